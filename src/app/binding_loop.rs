@@ -172,7 +172,7 @@ impl App {
                 self.health.not_ready(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Changed { .. } | SourceError::Again { .. } => {
-                warn!(%error, "jetsink checks the durable again, and then goes on pulling");
+                warn!(%error, "jetsink stops pulling and checks the durable again; `error` says why. If the durable is usable, jetsink pulls again");
                 self.health.not_ready(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Refused { .. } => {

@@ -36,13 +36,17 @@ pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
         let exporter = SpanExporter::builder().with_http().with_http_client(client).build();
         // The error can contain the value, and a URL can contain a password.
         exporter.map_err(|_| {
-            "its value, or another variable that begins with OTEL_EXPORTER_OTLP, cannot be used".to_owned()
+            "an environment variable that begins with OTEL_EXPORTER_OTLP cannot be used".to_owned()
         })
     });
     let mut exporter = match exporter {
         Ok(exporter) => exporter,
         Err(error) => {
-            warn!(variable, error, "jetsink sends no traces");
+            warn!(
+                variable,
+                error,
+                "jetsink cannot set up the export of traces, and works without traces. Fix what `error` names and restart jetsink"
+            );
             return None;
         }
     };

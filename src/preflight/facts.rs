@@ -46,13 +46,13 @@ pub struct Facts {
     pub durable: Seen<ConsumerInfo>,
     /// The daemon has just created the durable.
     pub created_now: bool,
-    /// Where the durable differs from the file, or cannot be used.
+    /// Where the durable differs from the configuration file, or cannot be used.
     pub differences: Vec<String>,
     /// The fields of the durable that the daemon will change at its start.
     pub planned: Vec<String>,
     /// The configuration of the durable after the daemon has created or changed it.
     pub wanted: Option<ConsumerConfig>,
-    /// Why a server of this version cannot create the durable that the file describes.
+    /// Why a server of this version cannot create the durable that the configuration file describes.
     pub cannot_make: Option<String>,
     /// All consumers of the stream, with the durable.
     pub consumers: Seen<Vec<ConsumerInfo>>,
@@ -90,9 +90,9 @@ pub enum NoJetStream {
 /// Facts about the connected server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerFacts {
-    /// Its version.
+    /// The version of nats-server.
     pub version: String,
-    /// The largest message that it accepts.
+    /// The size in bytes of the largest message that the server accepts.
     pub max_payload: usize,
 }
 

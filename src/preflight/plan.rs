@@ -63,7 +63,7 @@ pub struct Plan {
 /// What a sink's destination tells about earlier runs. jetsink creates a missing durable only where that cannot repeat old messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Past {
-    /// Nothing, as a pipe or a webhook.
+    /// The sink cannot tell which durable has written there, if any. Examples: a pipe, a webhook, a table with rows.
     #[default]
     Unknown,
     /// No durable has written there yet.
@@ -85,9 +85,9 @@ pub struct LetterPlan {
     pub pattern: String,
     /// All subjects of the dead letters.
     pub subjects: Vec<String>,
-    /// The stream, if the file names it.
+    /// The dead-letter stream, if the configuration names one.
     pub stream: Option<String>,
-    /// The advisory stream (`*` where the file does not name it) and its durable; `None` where advisories are not read.
+    /// The advisory stream (`*` if the configuration names none) and its durable; `None` where advisories are not read.
     pub advisories: Option<(String, String)>,
     /// What a dead letter leaves out.
     pub left_out: LeftOut,
@@ -96,11 +96,11 @@ pub struct LetterPlan {
 /// What dead letters leave out. It is lost where the source stream deletes settled messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeftOut {
-    /// The body, and the file does not allow its loss.
+    /// Dead letters leave out the body, and `allow_body_loss` is off.
     pub body: bool,
-    /// The headers.
+    /// Dead letters leave out the headers.
     pub headers: bool,
-    /// The signature, and messages need one.
+    /// Dead letters redact the signature, although the authenticity check needs the signature.
     pub signature: bool,
 }
 

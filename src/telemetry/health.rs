@@ -70,10 +70,12 @@ impl NotReady {
             Self::ConsumerUnbound => {
                 "Change the durable or the file if they differ. If the server does not answer, look at the server."
             }
-            Self::ConsumerGone => "Find out who did that, then create it again.",
+            Self::ConsumerGone => {
+                "Find out who deleted or replaced the stream or the durable. Then create what is missing."
+            }
             Self::NoQuorum => "Start the servers that the line names.",
             Self::SinkDown | Self::SinkPlaceDown => "Fix what the line names.",
-            Self::SinkLocked => "Stop one, or give each its own directory.",
+            Self::SinkLocked => "Stop one daemon, or give each daemon its own directory.",
             Self::DeadLetterUnavailable => {
                 "Check that the dead-letter stream exists, has room, is not sealed and captures the subject."
             }
@@ -280,7 +282,7 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NotReady, Standing>> {
-        // The map is complete after every statement, so a panic elsewhere leaves it usable.
+        // This mutex has no poisoning. That is safe: no statement leaves the map half changed.
         self.shared.reasons.lock()
     }
 }

@@ -114,7 +114,7 @@ pub async fn run(rig: impl AsyncFn() -> Rig) {
             6 => turns(&rig).await,
             _ => a_probe(&rig).await,
         }
-        // All work must have ended before the rig is dropped.
+        // `close` ends the work of the sink before the test drops the rig. `close` must not add or remove a record.
         let stored = sorted((rig.stored)());
         assert_eq!(rig.sink.close(DEADLINE).await, Ok(()));
         assert_eq!(sorted((rig.stored)()), stored);

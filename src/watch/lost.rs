@@ -81,7 +81,7 @@ fn removed_unread(before: &Look, look: &Look, report: &mut Report) {
     if before.durable.created != look.durable.created || before.durable.config != look.durable.config {
         return;
     }
-    // After a reset the server counts pending messages anew. Then nothing is gone.
+    // A reset of the durable can lower `num_pending` too. So jetsink reports a loss only if the stream has removed messages.
     let gone = |look: &Look| (look.stream.state.first_seq, look.stream.state.num_deleted);
     if gone(before) == gone(look) {
         return;

@@ -49,7 +49,7 @@ pub struct Stored {
     pub domain: Option<String>,
 }
 
-/// Why the server refused a request.
+/// Why a request failed after jetsink had sent it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// Nothing listens on the subject.

@@ -1,4 +1,6 @@
-//! A daemon's connection. It gives the daemon its ports, and tests can cut it.
+//! The connection of one daemon to the model server. Tests can cut the connection.
+//!
+//! The daemon gets its ports here: [`Source`], [`Acker`], [`ConsumerWatch`] and [`DeadLetterPublisher`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,25 +34,25 @@ impl ModelConnection {
         self.id
     }
 
-    /// Where its deliveries come from.
+    /// The port from which the daemon pulls messages.
     #[must_use]
     pub fn source(&self) -> Box<dyn Source> {
         Box::new(ModelSource::new(self.server.clone(), self.id, self.expires))
     }
 
-    /// Where its settlements go.
+    /// The port through which the daemon settles messages.
     #[must_use]
     pub fn acker(&self) -> Arc<dyn Acker> {
         Arc::new(ModelAcker::new(self.server.clone(), self.id))
     }
 
-    /// What it learns of the durable.
+    /// The port through which the daemon reads the state of the durable.
     #[must_use]
     pub fn watch(&self) -> Arc<dyn ConsumerWatch> {
         Arc::new(ModelWatch::new(self.server.clone(), self.id))
     }
 
-    /// Where its dead letters go.
+    /// The port through which the daemon publishes dead letters.
     #[must_use]
     pub fn publisher(&self) -> Arc<dyn DeadLetterPublisher> {
         Arc::new(ModelPublisher::new(self.server.clone(), self.id))

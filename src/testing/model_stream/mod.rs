@@ -30,7 +30,7 @@ use super::clock::ModelClock;
 use super::journal::Journal;
 use state::State;
 
-/// One daemon's connection; also its number in the journal.
+/// Identifies the connection of one daemon to the model server. The [`Journal`] uses the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u32);
 
