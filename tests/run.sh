@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The test command: brings the tools, then runs every test there is. Exit 0 only if all of them passed and no process is left.
+# The test command: brings the tools, then runs all tests but those of tests/soak.sh. Exit 0 only if all of them passed and no process is left.
 #
 #   tests/run.sh            everything; about ten minutes on two cores, once it is built
 #   tests/run.sh NAME…      the stages of these names only: tools manifests tests
