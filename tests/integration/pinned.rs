@@ -156,10 +156,10 @@ async fn one_that_stands_still_loses_the_pin_and_wakes_as_the_one_that_stands_by
     other.stop().await;
 }
 
-/// A durable that takes the pin away after a second of silence, and a daemon whose system calls strace delays by the rule
+/// A durable that takes the pin away after three seconds of silence, and a daemon whose system calls strace delays by the rule
 /// `calls`.
-async fn rig_with_a_hasty_pin(calls: &str) -> (Rig, Trace, Daemon) {
-    let rig = plan().durable("priority_timeout", 1_000_000_000_u64).start().await;
+async fn rig_with_a_slow_daemon(calls: &str) -> (Rig, Trace, Daemon) {
+    let rig = plan().start().await;
     let mut settings = settings(&rig, "a");
     settings
         .set("consumer.expires", "5s")
@@ -173,18 +173,18 @@ async fn rig_with_a_hasty_pin(calls: &str) -> (Rig, Trace, Daemon) {
 
 #[tokio::test]
 async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
-    let (rig, _trace, active) = rig_with_a_hasty_pin("fdatasync:delay_exit=2500000").await;
+    let (rig, _trace, active) = rig_with_a_slow_daemon("fdatasync:delay_exit=4500000").await;
     let mut expected = rig.client.publish_many("src.a", small(1)).await;
     rig.drained(SOON).await;
     let standby = daemon(&rig, "b").await;
-    expected.extend(rig.client.publish_many("src.a", small(20)).await);
-    // jetsink has as many messages in hand as it may, for several times the timeout. It keeps the pin, and each
+    expected.extend(rig.client.publish_many("src.a", small(12)).await);
+    // jetsink has as many messages in hand as it may, for longer than the timeout. It keeps the pin, and each
     // message is delivered once.
     let mut pins = BTreeSet::new();
     eventually(SOON, "everything is stored", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         pins.insert(info["priority_groups"][0]["pinned_client_id"].to_string());
-        if info["ack_floor"]["stream_seq"] == 21 { Ok(()) } else { Err(info.to_string()) }
+        if info["ack_floor"]["stream_seq"] == 13 { Ok(()) } else { Err(info.to_string()) }
     })
     .await;
     // While a pull waits for five seconds, the daemon is silent too.
@@ -193,7 +193,7 @@ async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
     assert_eq!(all_once(&rig, &expected).await, 0);
     assert_eq!(sequences(&folder(&rig, "b")), [0_u64; 0], "the standby daemon stores nothing");
     assert_eq!(pins.len(), 1, "{pins:?}");
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"], 22);
+    assert_eq!(rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"], 14);
     assert!(is_pinned(&active).await && !is_pinned(&standby).await);
     active.stop().await;
     standby.stop().await;

@@ -143,6 +143,18 @@ impl Server {
         .await;
     }
 
+    /// Waits until the disk has the first acknowledgement of durable `w`. The server saves it in the background, and version 2.9 can stop
+    /// before that. After its restart it would deliver the message again.
+    pub(crate) async fn has_saved_the_first_ack(&self) {
+        let state = self.store().join("jetstream/$G/streams/SRC/obs/w/o.dat");
+        eventually(SOON, "the server saves the ack floor", async || match fs::read(&state).as_deref() {
+            // Two bytes of header, then the ack floor.
+            Ok([_, _, 1, ..]) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+    }
+
     /// Pauses the server (SIGSTOP). Its connections stay open.
     pub(crate) fn pause(&self) {
         self.signal(Signal::STOP);
