@@ -88,16 +88,17 @@ impl Notices {
     /// Logs how many lines were left out, if no later line has said so.
     pub(super) fn log_suppressed(&self) {
         for ((event, stage, reason), count) in self.overdue(Instant::now()) {
+            let is_lost = reason == ReasonCode::MessageLost;
             let (stage, reason) = (stage.as_str(), reason.as_str());
-            if event == Event::Rejected {
-                info!(stage, reason, count, "more messages were rejected for this reason");
-            } else {
-                warn!(
-                    stage,
-                    reason,
-                    count,
-                    "jetsink has handled `count` more messages with this stage and reason, and left out their log lines"
-                );
+            match event {
+                Event::Rejected => info!(stage, reason, count, "more messages were rejected for this reason"),
+                Event::Warned => {
+                    warn!(stage, reason, count, "the policy would reject more messages, but its mode is warn")
+                }
+                Event::GivenUp if is_lost => error!(stage, reason, count, "more messages are lost"),
+                Event::GivenUp => {
+                    warn!(stage, reason, count, "jetsink dead-letters more messages for this reason")
+                }
             }
         }
     }

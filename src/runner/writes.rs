@@ -70,7 +70,7 @@ impl Writes {
         let Some(still) = state.since.map(|since| now.duration_since(since)) else { return };
         if state.slow.is_none() && still >= SLOW {
             let detail = format!(
-                "no write has succeeded for {} s: is the sink slow, or does it hang?",
+                "no write has succeeded for {} s or longer: is the sink slow, or does it hang?",
                 still.as_secs()
             );
             state.slow = Some(detail.into());

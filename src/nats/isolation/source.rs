@@ -269,6 +269,7 @@ impl IsolatingSource {
         match self.culprit.take().filter(|sequence| self.quarantine().hold(*sequence)) {
             Some(stream_sequence) => error!(
                 stream_sequence,
+                %error,
                 "this message ends the connection, and jetsink cannot read it from the stream. It stays there, and the server does not \
                  deliver it while jetsink runs. Let jetsink's user publish to {subject} (this request reads the message) and restart \
                  jetsink, or delete the message"
