@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::core::Core;
 use super::suspicion::may_lapse;
@@ -37,6 +37,10 @@ pub(super) async fn extend_leases(core: Arc<Core>) {
         if let Some(ownership) = ownership.filter(|_| is_confirmed) {
             ownership.confirmed(now, bound.durable.ack_wait);
         }
-        sleep((third / 4).max(Duration::from_millis(10))).await;
+        let wake = Instant::now() + (third / 4).max(Duration::from_millis(10));
+        sleep_until(wake).await;
+        if let Some(ownership) = ownership.filter(|_| wake.elapsed() > third) {
+            ownership.woke_late();
+        }
     }
 }

@@ -16,6 +16,8 @@ use crate::delivery::Guarantee;
 
 /// The longest write. Such a sink is asked for its answer as long as possible: without the answer nobody knows what it will store.
 const LONGEST_WRITE: Duration = Duration::from_secs(300);
+/// Time to read the deliveries that have waited in the socket.
+const SOCKET_DRAIN: Duration = Duration::from_secs(1);
 /// How often jetsink checks whether it can count on its messages again.
 const CHECK: Duration = Duration::from_millis(50);
 
@@ -40,10 +42,20 @@ impl Ownership {
     pub(super) fn confirmed(&self, at: Instant, ack_wait: Duration) {
         self.until.send_modify(|until| {
             if *until < Instant::now() {
-                *self.lost_before.lock() = Some(*until);
+                self.lose_before(*until);
             }
             *until = at + ack_wait / 2;
         });
+    }
+
+    /// Notes that the process stood still. Deliveries that waited in the socket meanwhile arrive now, and only look new.
+    pub(super) fn woke_late(&self) {
+        self.lose_before(Instant::now() + SOCKET_DRAIN);
+    }
+
+    fn lose_before(&self, time: Instant) {
+        let mut lost_before = self.lost_before.lock();
+        *lost_before = lost_before.max(Some(time));
     }
 
     fn is_certain(&self) -> bool {
