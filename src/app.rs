@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -52,8 +53,8 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
     // jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs more memory.
     let _in_small_pages = rustix::thread::disable_transparent_huge_pages(true);
     raise_limit_on_open_files();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
+    let (control, workers) = match runtimes() {
+        Ok(runtimes) => runtimes,
         Err(error) => {
             // There are no logs yet.
             let text = format!(
@@ -63,7 +64,7 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
             return ExitCode::from(EXIT_SOFTWARE);
         }
     };
-    let code = runtime.block_on(async {
+    let code = control.block_on(async {
         let stop = CancellationToken::new();
         let may_take = settings.delivery.shutdown_timeout.saturating_add(3 * CLOSE);
         tokio::select! {
@@ -72,12 +73,22 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
                 warn!("a second signal: jetsink ends at once. The server delivers its unfinished messages again, if their stream still has them");
                 ExitCode::from(EXIT_UNFINISHED)
             }
-            code = start(settings, started, stop) => code,
+            code = start(settings, started, stop, workers.handle()) => code,
         }
     });
     // A write that hangs in the kernel must not keep the process.
-    runtime.shutdown_timeout(Duration::from_millis(500));
+    workers.shutdown_timeout(Duration::from_millis(500));
+    control.shutdown_timeout(Duration::from_millis(100));
     code
+}
+
+/// The main thread serves signals and the admin listener, so both answer when the loop hangs. The workers move the messages. The loop
+/// runs there with the NATS client, because waking another thread for each message is expensive.
+fn runtimes() -> std::io::Result<(Runtime, Runtime)> {
+    Ok((
+        Builder::new_current_thread().enable_all().build()?,
+        Builder::new_multi_thread().enable_all().build()?,
+    ))
 }
 
 /// Raises the soft limit on open files to the hard limit.
@@ -86,7 +97,12 @@ fn raise_limit_on_open_files() {
     let _as_before = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-async fn start(mut settings: Settings, started: Started, stop: CancellationToken) -> ExitCode {
+async fn start(
+    mut settings: Settings,
+    started: Started,
+    stop: CancellationToken,
+    workers: &Handle,
+) -> ExitCode {
     // An error in jetsink. Logging has not started.
     let Ok(metrics) = Metrics::new().map(Arc::new) else { return ExitCode::from(EXIT_SOFTWARE) };
     if let Err(error) = logs::init(&settings.logging, metrics.log_lines_left_out.clone()) {
@@ -124,13 +140,11 @@ async fn start(mut settings: Settings, started: Started, stop: CancellationToken
             say_what_is_checked(&gate);
             let reloading =
                 signals::reload_on_hangup(Arc::clone(&gate), Arc::clone(&metrics), health.clone(), started);
-            // In the same task as the loop: if the loop hangs, the watchdog gets no report either.
-            let watchdog = signals::keep_watchdog(health.clone());
+            let app = App { settings, gate, metrics, health, stop, quarantine, advisories, spans };
             tokio::select! {
                 biased;
                 () = reloading => ExitCode::from(EXIT_SOFTWARE),
-                () = watchdog => ExitCode::from(EXIT_SOFTWARE),
-                code = run_with_sink(App { settings, gate, metrics, health, stop, quarantine, advisories, spans }) => code,
+                code = async { workers.spawn(run_with_watchdog(app)).await } => code.unwrap_or_else(|_panic| ExitCode::from(EXIT_SOFTWARE)),
             }
         }
         Err(error) => config_error(&error),
@@ -185,6 +199,15 @@ struct App {
     advisories: Arc<AdvisoryMemory>,
     /// `None` without a collector of traces.
     spans: Option<Spans>,
+}
+
+/// Reports to the watchdog in the same task as the loop: if the loop hangs, the watchdog gets no report either.
+async fn run_with_watchdog(app: App) -> ExitCode {
+    tokio::select! {
+        biased;
+        () = signals::keep_watchdog(app.health.clone()) => ExitCode::from(EXIT_SOFTWARE),
+        code = Box::pin(run_with_sink(app)) => code,
+    }
 }
 
 async fn run_with_sink(app: App) -> ExitCode {

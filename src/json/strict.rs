@@ -108,14 +108,24 @@ impl<'json> Visitor<'json> for Strict<'_, 'json> {
             self.keys.push(key);
             fields.next_value_seed(self.inner())?;
         }
-        let own = self.keys.get_mut(first..).unwrap_or_default();
-        own.sort_unstable();
-        if own.windows(2).any(|pair| pair.first() == pair.last()) {
+        if has_duplicate(self.keys.get_mut(first..).unwrap_or_default()) {
             return Err(A::Error::custom("an object has a key twice"));
         }
         self.keys.truncate(first);
         Ok(())
     }
+}
+
+/// Whether a key occurs twice. For a few keys, comparing all pairs is faster than sorting: most pairs differ in length.
+fn has_duplicate(keys: &mut [Cow<'_, str>]) -> bool {
+    if keys.len() <= USUAL_KEYS {
+        return keys
+            .iter()
+            .enumerate()
+            .any(|(index, key)| keys.iter().take(index).any(|earlier| earlier == key));
+    }
+    keys.sort_unstable();
+    keys.windows(2).any(|pair| pair.first() == pair.last())
 }
 
 #[cfg(test)]

@@ -18,11 +18,7 @@ pub fn write_canonical_string(text: &str, out: &mut Vec<u8>) {
 /// Appends a JSON text as part of one line. Line breaks between its tokens become spaces. U+0085, U+2028 and U+2029, which some
 /// readers take for the end of a line and which can only stand in strings, become escapes. Nothing else changes.
 pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
-    const fn may_end_a_line(byte: u8) -> bool {
-        matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2)
-    }
-    // Most texts have no such byte. The compiler turns this loop, which never ends early, into vector instructions.
-    if !json.bytes().fold(false, |found, byte| found | may_end_a_line(byte)) {
+    if !has_byte(json, |byte| matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2)) {
         out.extend_from_slice(json.as_bytes());
         return;
     }
@@ -35,9 +31,17 @@ pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
     }
 }
 
+/// Whether the text has such a byte. The compiler turns this loop, which never ends early, into vector instructions.
+fn has_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> bool {
+    text.bytes().fold(false, |found, byte| found | is_wanted(byte))
+}
+
 /// Appends the text with an escape for each character that begins with a `special` byte, if it has one.
 fn escape(text: &str, special: impl Fn(u8) -> bool, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
+    if !has_byte(text, &special) {
+        return out.extend_from_slice(rest);
+    }
     while let Some(plain) = rest.iter().position(|byte| special(*byte)) {
         let (safe, tail) = rest.split_at(plain);
         out.extend_from_slice(safe);
@@ -68,11 +72,8 @@ fn escape(text: &str, special: impl Fn(u8) -> bool, out: &mut Vec<u8>) {
 
 /// Appends lower-case hexadecimal digits.
 pub fn write_hex(bytes: &[u8], out: &mut Vec<u8>) {
-    for byte in bytes {
-        for half in [byte >> 4, byte & 15] {
-            out.push(if half < 10 { b'0' + half } else { b'a' + half - 10 });
-        }
-    }
+    let digit = |half: u8| if half < 10 { b'0' + half } else { b'a' + half - 10 };
+    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
 }
 
 /// Appends a decimal number.

@@ -25,6 +25,8 @@ const CONFIRMATION: Duration = Duration::from_secs(1);
 const VERIFICATION: Duration = Duration::from_secs(3);
 /// The most open requests when jetsink asks for a confirmation of every settlement.
 const PIPELINE: usize = 256;
+/// Settlements that share one deadline for sending. Each deadline costs a reading of the clock.
+const CHUNK: usize = 64;
 
 /// Settles the deliveries of one bound durable.
 #[derive(Debug)]
@@ -146,9 +148,9 @@ impl NatsAcker {
 
     /// Sends all settlements in order. Returns false if the client did not take them.
     async fn send_each(&self, settlements: &[Settlement]) -> bool {
-        for settlement in settlements {
-            let message = reply::of_message(settlement.reply());
-            if !self.bound.connection.settle(message, self.payload(settlement)).await {
+        for chunk in settlements.chunks(CHUNK) {
+            let chunk = chunk.iter().map(|own| (reply::of_message(own.reply()), self.payload(own))).collect();
+            if !self.bound.connection.settle_each(chunk).await {
                 return false;
             }
         }

@@ -36,11 +36,19 @@ pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
         _ => return None,
     };
     let mut tokens = rest.split(|byte| *byte == b'.').skip(skipped);
-    let mut number = || std::str::from_utf8(tokens.next()?).ok()?.parse::<u64>().ok();
+    let mut number = || tokens.next().and_then(decimal);
     let (delivered, stream_sequence, consumer_sequence) = (number()?, number()?, number()?);
     let stored_at = Timestamp(i64::try_from(number()?).ok()?);
     let pending = number()?;
     Some(DeliveryFacts { delivered, stream_sequence, consumer_sequence, stored_at, pending })
+}
+
+/// Reads a decimal number. `str::parse` would need a check for UTF-8 first.
+fn decimal(digits: &[u8]) -> Option<u64> {
+    let append = |number: u64, digit: &u8| {
+        number.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
+    };
+    digits.iter().try_fold(0, append).filter(|_| !digits.is_empty())
 }
 
 /// The reply subject of a message, from its stream sequence and the consumer sequence of its delivery. Every server knows this form.

@@ -143,8 +143,19 @@ impl Connection {
 
     /// Sends a settlement, and does not wait for an answer. Returns false if the client did not take it.
     pub(in crate::nats) async fn settle(&self, reply: Bytes, payload: Bytes) -> bool {
-        let Ok(subject) = Subject::try_from(reply) else { return true };
-        matches!(timeout(SEND, self.client.publish(subject, payload)).await, Ok(Ok(())))
+        self.settle_each(vec![(reply, payload)]).await
+    }
+
+    /// The same for several reply subjects and payloads, in order and with one deadline for all.
+    pub(in crate::nats) async fn settle_each(&self, settlements: Vec<(Bytes, Bytes)>) -> bool {
+        let send = async {
+            for (reply, payload) in settlements {
+                let Ok(subject) = Subject::try_from(reply) else { continue };
+                self.client.publish(subject, payload).await.ok()?;
+            }
+            Some(())
+        };
+        matches!(timeout(SEND, send).await, Ok(Some(())))
     }
 
     /// The server's version.

@@ -127,6 +127,9 @@ impl<'a> BatchEncoder<'a> {
     }
 
     fn place(&mut self, envelope: &Envelope) -> Result<usize, Refusal> {
+        if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
+            return Ok(0);
+        }
         let partition = self.directory.partition.folder_of(envelope)?;
         if let Some(place) = self.places.get(&*partition) {
             return Ok(*place);
