@@ -126,7 +126,8 @@ fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
             for finding in &findings {
                 output::to_stderr(&format!("{finding}\n"));
             }
-            let is_unavailable = findings.is_empty() && matches!(error, NatsError::Connect(_));
+            let is_unavailable = findings.iter().all(|finding| finding.level == Level::Info)
+                && matches!(error, NatsError::Connect(_));
             Err(fail(if is_unavailable { EXIT_UNAVAILABLE } else { EXIT_CONFIG }, &chain(&error)))
         }
     }

@@ -133,6 +133,8 @@ closed_set! {
         SinkStream = "sink_stream",
         /// The table of a database lacks something, or jetsink may not write into it.
         SinkTable = "sink_table",
+        /// Whether the bucket gets each message once, or at least once.
+        SinkGuarantee = "sink_guarantee",
         /// A message can come again after the destination has forgotten that it was stored.
         SinkForgetsSoon = "sink_forgets_soon",
         /// The server version has a fault that loses or keeps messages of such a stream wrongly.

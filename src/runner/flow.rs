@@ -17,14 +17,14 @@ use super::{Runner, TaskResult};
 use crate::delivery::{Received, Turn};
 use crate::envelope::Body;
 use crate::reason::ReasonCode;
+use crate::telemetry::BatchEnd;
 
 /// The loop wakes at least this often, so that liveness and metrics stay current.
 const TICK: Duration = Duration::from_secs(1);
 
 impl Runner {
     /// Takes one delivery into memory, unless a copy of the message is there already.
-    pub(super) fn take_in(&mut self, received: Received) {
-        let now = Instant::now();
+    pub(super) fn take_in(&mut self, received: Received, now: Instant) {
         let (metrics, envelope) = (&self.core.metrics, received.envelope());
         if envelope.body == Body::Lost && self.core.in_hand.holds_sequence(envelope.stream_sequence) {
             // This delivery reports a lost message. But the message is still in hand, so jetsink drops the report. The
@@ -127,10 +127,17 @@ impl Runner {
     }
 
     fn start_out_of_turn(&mut self, work: Vec<Work>) {
-        self.start(Ready { work, turn: Turn::now(), first_try: FirstTry::default() });
+        let limit = Some(BatchEnd::Recovery);
+        self.start(Ready { work, turn: Turn::now(), first_try: FirstTry::default(), limit });
     }
 
     fn start(&mut self, ready: Ready) {
+        self.core.metrics.batches.increment(match ready.limit {
+            Some(limit) => limit,
+            None if self.core.is_draining() => BatchEnd::Stopping,
+            None if self.linger().is_none() => BatchEnd::Recovery,
+            None => BatchEnd::Linger,
+        });
         self.running += 1;
         let core = Arc::clone(&self.core);
         self.tasks.spawn(async move {

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::round::{Tried, Work};
 use super::settings::{DeliverySettings, Order};
 use crate::delivery::{Budget, Received, SinkLimits, Turn, TurnOver, TurnQueue};
+use crate::telemetry::BatchEnd;
 
 /// Without `delivery.linger` a batch that is not full begins at the earliest this long after the one before it. So a message that
 /// comes alone is written at once, and at steady rates one sync and one acknowledgement serve several messages.
@@ -48,6 +49,8 @@ pub(super) struct Ready {
     pub(super) work: Vec<Work>,
     pub(super) turn: Turn,
     pub(super) first_try: FirstTry,
+    /// The limit that closed the batch. `None`: the batch has room for more.
+    pub(super) limit: Option<BatchEnd>,
 }
 
 /// A batch holds this during its first try. When it is dropped, the sink can store the next batch of the lane.
@@ -121,7 +124,15 @@ impl Lanes {
         let (order, strict) = (self.order, self.strict);
         let limits = Budget { messages: self.limits.messages.min(most), ..self.limits };
         let lane = self.lanes.iter_mut().find(|lane| lane.may_try(now, linger, order, strict, limits))?;
+        let has_enough_bytes = lane.bytes >= limits.bytes;
         let mut work = lane.take_batch(limits);
+        let limit = if work.len() >= self.limits.messages {
+            Some(BatchEnd::Size)
+        } else if has_enough_bytes {
+            Some(BatchEnd::Bytes)
+        } else {
+            (!lane.queue.is_empty()).then_some(BatchEnd::Recovery)
+        };
         (lane.blocked_until, lane.began) = (None, Some(now));
         while work.len() < limits.messages
             && let Some(tried) = retries.pop_front()
@@ -139,7 +150,7 @@ impl Lanes {
                 turn
             }
         };
-        Some(Ready { work, turn, first_try })
+        Some(Ready { work, turn, first_try, limit })
     }
 
     /// The failed records that wait in a lane.

@@ -278,21 +278,22 @@ impl Runner {
     }
 
     fn take_received(&mut self, received: Vec<Received>) {
+        let now = Instant::now();
         // Messages that were read from the stream have no consumer sequence. They are not deliveries, so they do not
         // count.
         let counts = received.iter().filter(|delivery| delivery.envelope().consumer_sequence > 0);
         let counts = counts.map(|delivery| delivery.envelope().delivery_count);
-        self.suspicion.arrived(counts.clone().max().unwrap_or(0), Instant::now());
+        self.suspicion.arrived(counts.clone().max().unwrap_or(0), now);
         self.core.metrics.messages_received.add(counts.clone().count());
         self.core.metrics.redeliveries_received.add(counts.filter(|count| *count > 1).count());
         if !received.is_empty() {
-            self.standstill.moved(Instant::now());
+            self.standstill.moved(now);
         }
         let mut markers = Vec::new();
         for delivery in received {
             match delivery.into_marker(self.stream_makes_markers) {
                 Ok(marker) => markers.push(marker.acknowledge()),
-                Err(delivery) => self.take_in(*delivery),
+                Err(delivery) => self.take_in(*delivery, now),
             }
         }
         if !markers.is_empty() {

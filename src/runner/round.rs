@@ -4,6 +4,7 @@
 //! never sleeps. Records that wait for their next try wait in the loop and join a later batch. If other records of
 //! that batch succeed, they show that the sink works.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -120,6 +121,7 @@ pub(super) async fn run_round(
     outcome.has_witness = witness != Witness::None || failed.iter().any(|(_, fault)| is_of_place(fault));
     let mut given_back = Vec::new();
     let mut head_judged = false;
+    let mut due_by_failures = BTreeMap::new();
     for (record, fault) in failed {
         let history = histories.get(&record.identity()).copied().unwrap_or_default();
         let tried = Tried { record, history, due: Instant::now(), raised_hold: false };
@@ -128,8 +130,14 @@ pub(super) async fn run_round(
             outcome.retries.push(Work::Again(tried));
             continue;
         }
+        let waits_for_place = is_of_place(&fault);
         match judge(&core, tried, fault, witness) {
             Next::Rejected => {}
+            Next::Retry(tried) if waits_for_place => {
+                // These records share their jitter. Otherwise one large batch would come back as many small ones.
+                let due = *due_by_failures.entry(tried.history.uncounted_failures).or_insert(tried.due);
+                outcome.retries.push(Work::Again(Tried { due, ..tried }));
+            }
             Next::Retry(tried) => outcome.retries.push(Work::Again(tried)),
             Next::GiveBack(tried) => given_back.push(Work::Again(tried)),
             Next::Hold(tried, detail) => {

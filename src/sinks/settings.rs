@@ -48,7 +48,7 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
-    /// Looks at the destination and changes nothing: at each start of the daemon, and for `jetsink check --connect`.
+    /// Looks at the destination and changes no records: at each start of the daemon, and for `jetsink check --connect`.
     /// The method must return within seconds, also when the destination is down.
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(std::future::ready(DestinationCheck::default()))

@@ -132,6 +132,22 @@ closed_set! {
     }
 }
 
+closed_set! {
+    /// Why a batch took no more messages.
+    pub enum BatchEnd {
+        /// The batch has as many messages as it may have.
+        Size = "batch_size",
+        /// The batch has as many bytes as it may have.
+        Bytes = "batch_bytes",
+        /// No more messages came in time.
+        Linger = "linger",
+        /// jetsink stops.
+        Stopping = "stopping",
+        /// After a failure or a crash jetsink writes small batches.
+        Recovery = "recovery",
+    }
+}
+
 /// Makes closed sets the values of one label.
 macro_rules! labels {
     ($($Set:ty = $name:literal,)*) => {$(
@@ -157,6 +173,7 @@ labels! {
     StreamLimit = "limit",
     NotReady = "reason",
     Pause = "cause",
+    BatchEnd = "closed_by",
     Warning = "warning",
 }
 
@@ -220,6 +237,7 @@ mod tests {
         assert_distinct::<PullStatus>();
         assert_distinct::<NotReady>();
         assert_distinct::<Pause>();
+        assert_distinct::<BatchEnd>();
         assert_distinct::<Warning>();
         assert_distinct::<(Stage, ReasonCode)>();
     }

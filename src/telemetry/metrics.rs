@@ -5,7 +5,7 @@ use prometheus::{IntGauge, Opts, Registry, TextEncoder};
 
 use super::build::COMMIT;
 use super::health::{Health, NotReady};
-use super::labels::{AdvisoryOutcome, Pause, PublishFailure, PullStatus, Reload, StreamLimit};
+use super::labels::{AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit};
 use super::measures::{Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram};
 use super::warning::Warning;
 use crate::reason::{ReasonCode, Stage};
@@ -133,6 +133,8 @@ metrics! {
     message_age: DurationHistogram = "jetsink_message_age_seconds",
     /// When the stream stored the newest message that the sink has stored, in seconds since 1970; 0 = none since the start.
     stored_up_to: Gauge = "jetsink_stored_up_to_timestamp_seconds",
+    /// Batches, by what closed them.
+    batches: CounterBy<BatchEnd> = "jetsink_batches_total",
     /// Records in a batch.
     batch_records: SizeHistogram = "jetsink_batch_records",
     /// Status messages of the server about pulls, by class.

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::{Bucket, Daemon, Rig, RigPlan, SOON, Settings, eventually, free_port, skipped, small};
@@ -163,4 +164,120 @@ async fn an_outage_of_the_store_costs_no_message() {
     daemon.stop().await;
     assert_eq!(bucket.counts("parquet"), (200, 200));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+}
+
+#[tokio::test]
+async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let mut settings = settings(&rig, &bucket, "parquet");
+    settings.set("sink.object_store.access_key_id", "guest");
+    bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]);
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.not_ready_because("check that the key may list the bucket", SOON).await;
+
+    bucket.allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]);
+    daemon.ready().await;
+    assert!(daemon.log().contains("so it stores each message once"), "{}", daemon.log());
+
+    bucket.allow_guest(&["s3:PutObject"]);
+    rig.client.publish_many("src.a", small(50)).await;
+    daemon.not_ready_because("the key may no longer get objects", RECOVERY).await;
+    daemon.stop().await;
+    assert_eq!(unsettled(&rig).await, 50);
+
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(RECOVERY).await;
+    assert!(daemon.log().contains("so it stores each message at least once"), "{}", daemon.log());
+    assert_eq!(bucket.counts("parquet"), (50, 50));
+}
+
+#[tokio::test]
+async fn a_store_that_is_silent_at_the_start_is_reported_and_tried_again() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (Rig::start().await, Bucket::start().await);
+    bucket.proxy.silence();
+    let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &[]);
+    daemon.not_ready_because("the store does not answer", RECOVERY).await;
+    bucket.proxy.open();
+    rig.client.publish_many("src.a", small(5)).await;
+    rig.drained(RECOVERY).await;
+    assert_eq!(bucket.counts("parquet"), (5, 5));
+}
+
+#[tokio::test]
+async fn a_metric_says_what_closed_each_object() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let mut settings = settings(&rig, &bucket, "parquet");
+    settings
+        .set("delivery.batch_size", 10)
+        .set("delivery.batch_bytes", "128KiB")
+        .set("delivery.linger", "5s");
+    // Two full batches, two large messages that leave no room for the third, and the third.
+    rig.client.publish_many("src.a", small(20)).await;
+    rig.client.publish_many("src.a", vec![vec![b'x'; 50_000]; 3]).await;
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    let metrics = daemon.metrics().await.unwrap();
+    let closed_by = |end| metrics.sum("jetsink_batches_total", &[&format!("closed_by=\"{end}\"")]);
+    assert_eq!(["batch_size", "batch_bytes", "linger", "recovery"].map(closed_by), [2.0, 1.0, 1.0, 0.0]);
+}
+
+#[tokio::test]
+async fn a_folder_that_the_store_refuses_makes_no_dead_letters_and_no_small_objects() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let mut settings = settings(&rig, &bucket, "parquet");
+    settings.set("sink.object_store.partition", "subject").set("delivery.max_attempts", 1);
+    settings.set("delivery.batch_size", 100).set("delivery.linger", "10s");
+    let blocked = bucket.folder().join("archive/src.a");
+    fs::create_dir(blocked.parent().unwrap()).unwrap();
+    fs::write(&blocked, "a file where the folder belongs").unwrap();
+    rig.client.publish_many("src.a", small(50)).await;
+    rig.client.publish_many("src.b", small(50)).await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.not_ready_because("messages that wait for folder /src.a: 50", SOON).await;
+    assert_eq!(bucket.counts("parquet"), (50, 50));
+    fs::remove_file(&blocked).unwrap();
+    rig.drained(RECOVERY).await;
+    assert_eq!(bucket.counts("parquet"), (100, 100));
+    assert_eq!(fs::read_dir(&blocked).unwrap().count(), 1);
+    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+}
+
+#[tokio::test]
+async fn a_daemon_that_stood_still_uploads_no_delivery_that_waited_in_its_socket() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let mut settings = settings(&rig, &bucket, "parquet");
+    settings.set("consumer.expires", "4s");
+    let mut paused = Daemon::start(&settings, &[]);
+    paused.ready().await;
+    eventually(SOON, "a pull is open", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
+    })
+    .await;
+    paused.signal(Signal::STOP);
+    rig.client.publish_many("src.a", small(10)).await;
+    // This daemon writes files. So the bucket does not show its messages, as during an upload.
+    let other = Daemon::start(&rig.settings(), &[]);
+    rig.drained(SOON).await;
+    other.stop().await;
+    paused.signal(Signal::CONT);
+    rig.client.publish_many("src.a", small(1)).await;
+    rig.drained(SOON).await;
+    paused.stop().await;
+    assert_eq!(bucket.counts("parquet"), (1, 1));
 }

@@ -84,6 +84,15 @@ impl Partition {
     /// # Errors
     /// The message lacks a value of the template, or a name would be too long.
     pub(in crate::sinks) fn folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
+        self.path_of(envelope, |_, text| escape(text))
+    }
+
+    /// Joins the levels. `name_of` turns the text of a level into the name of its folder.
+    fn path_of(
+        &self,
+        envelope: &Envelope,
+        name_of: fn(&Template, &str) -> String,
+    ) -> Result<String, Refusal> {
         let mut path = String::new();
         let mut level_text = String::new();
         for level in &self.levels {
@@ -92,7 +101,7 @@ impl Partition {
                 reason: ReasonCode::SinkRefused,
                 detail: format!("{missing}, which partition = {:?} needs", self.text),
             })?;
-            let name = escape(&level_text);
+            let name = name_of(level, &level_text);
             if name.len() > MAX_NAME_BYTES {
                 return Err(Refusal {
                     reason: ReasonCode::NameTooLong,
@@ -113,6 +122,20 @@ impl Partition {
 
 #[cfg(feature = "object_store")]
 impl Partition {
+    /// As [`folder_of`](Self::folder_of), for folders that tools read as a table. They take `name=value` for a column, so a `=` from a
+    /// message is escaped.
+    pub(in crate::sinks) fn table_folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
+        self.path_of(envelope, |level, text| {
+            let kept = if level.names_messages() { level.prefix() } else { text }.matches('=').count();
+            escape(text).replace('=', "%3D").replacen("%3D", "=", kept)
+        })
+    }
+
+    /// The names of the levels with the form `name=value`.
+    pub(in crate::sinks) fn columns(&self) -> impl Iterator<Item = &str> {
+        self.levels.iter().filter_map(|level| Some(level.prefix().split_once('=')?.0))
+    }
+
     /// The folders for messages of this time, up to the first one that needs more than the time. Says whether others follow.
     pub(in crate::sinks) fn folder_at(&self, stored_at: Timestamp) -> (String, bool) {
         let names = self.levels.iter().map_while(|level| level.at(stored_at));

@@ -11,16 +11,18 @@ mod provider;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod trial;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tokio::task::{spawn_blocking, yield_now};
 
 pub use format::Format;
@@ -31,6 +33,7 @@ use self::format::Object;
 use self::memory::{Content, Memory, Place};
 use self::name::{Name, StreamTag};
 use self::provider::fault;
+use self::trial::Access;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
 use crate::envelope::{Envelope, Identity, SourceNames};
@@ -39,8 +42,6 @@ use crate::envelope::{Envelope, Identity, SourceNames};
 const UPLOADS: usize = 8;
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_TURN: usize = 256 << 10;
-/// The object with which jetsink tries whether it can write. Tools for tables ignore names that begin with a dot.
-const TRIAL: &str = ".jetsink-trial";
 
 struct Bucket {
     store: Mutex<Arc<dyn ObjectStore>>,
@@ -50,11 +51,19 @@ struct Bucket {
     source: Arc<SourceNames>,
     /// When the stream was created, in nanoseconds since 1970; 0 = not known.
     created: AtomicI64,
+    /// Whether a trial since the start has shown that the key may read. Until then jetsink looks for no message in the bucket.
+    may_read: AtomicBool,
     memory: Memory,
 }
 
-/// Messages of a batch for one folder, each with its number in the batch.
+/// Messages of a batch for one folder, sorted by identity, each with its index in the batch.
 type Group<'batch> = Vec<(usize, &'batch Envelope)>;
+
+/// Indexes in the batch, and the result that these messages share.
+type Outcome = (Vec<usize>, Result<(), Fault>);
+
+/// Whether the bucket works. jetsink tries that once for a batch, after its first failure.
+type Trial = OnceCell<Result<(), Fault>>;
 
 impl Bucket {
     fn open(settings: &ObjectStoreSettings, source: &Arc<SourceNames>) -> Result<Self, String> {
@@ -65,36 +74,22 @@ impl Bucket {
             settings: settings.clone(),
             source: Arc::clone(source),
             created: AtomicI64::new(0),
+            may_read: AtomicBool::new(false),
             memory: Memory::default(),
         })
     }
 
-    /// Writes, reads and removes an object.
+    /// Tries whether the bucket works. A running daemon never lowers its guarantee.
     async fn try_out(&self) -> Result<(), Fault> {
-        let (trial, store) = (self.root.clone().join(TRIAL), self.store());
-        store.put(&trial, TRIAL.into()).await.map_err(|error| fault(&error))?;
-        // Another daemon can remove it at any time.
-        match store.get(&trial).await {
-            Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(error) => return Err(fault(&error)),
+        let may_read = Access::try_out(&*self.store(), &self.root).await? == Access::ReadAndWrite;
+        let could_read = self.may_read.fetch_or(may_read, Ordering::Relaxed);
+        if could_read && !may_read {
+            return Err(Fault::sink_down(
+                "the key may no longer get objects; let it get and list objects again, \
+                 or restart jetsink to store each message at least once",
+            ));
         }
-        let mut listed = store.list(Some(&self.root));
-        listed.next().await.transpose().map_err(|error| fault(&error))?;
-        // jetsink does not need the permission to remove objects.
-        let _removed = store.delete(&trial).await;
         Ok(())
-    }
-
-    /// Whether jetsink has written nothing here yet, as far as the first thousand objects show.
-    async fn is_new(&self) -> Result<bool, Fault> {
-        let mut listed = self.store().list(Some(&self.root)).take(1000);
-        while let Some(object) = listed.next().await {
-            let path = object.map_err(|error| fault(&error))?.location;
-            if path.filename().and_then(Name::parse).is_some() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     fn store(&self) -> Arc<dyn ObjectStore> {
@@ -107,7 +102,7 @@ impl Bucket {
         Path::parse(format!("{}/{path}", self.root)).unwrap_or_else(|_| self.root.clone())
     }
 
-    fn place<'a>(&self, folder: &'a Path, and_below: bool) -> Result<Place<'a>, Fault> {
+    fn stream(&self) -> Result<StreamTag, Fault> {
         let created = self.created.load(Ordering::Relaxed);
         if created == 0 {
             return Err(Fault::sink_down(format!(
@@ -116,62 +111,87 @@ impl Bucket {
                 self.source.stream
             )));
         }
-        Ok(Place {
-            store: self.store(),
-            folder,
-            and_below,
-            stream: StreamTag::of(&self.source.stream, created),
-        })
+        Ok(StreamTag::of(&self.source.stream, created))
     }
 
-    /// Writes the messages that the folder does not have yet into one object. Returns the result for each.
-    async fn write_into(&self, folder: String, group: Group<'_>) -> Vec<(usize, Result<(), Fault>)> {
-        let folder = self.folder(&folder);
+    /// Which of these messages jetsink sees in the folder, in their order.
+    async fn find(&self, folder: &Path, and_below: bool, messages: &[Identity]) -> Result<Vec<bool>, Fault> {
+        if !self.may_read.load(Ordering::Relaxed) {
+            return Ok(vec![false; messages.len()]);
+        }
+        self.memory
+            .find(Place { store: self.store(), folder, and_below, stream: self.stream()? }, messages)
+            .await
+    }
+
+    /// Sorts the messages into their folders. Refuses those that have no folder.
+    fn groups<'a>(&self, batch: &'a WriteBatch, report: &mut WriteReport) -> BTreeMap<String, Group<'a>> {
+        let mut messages: Group<'a> = batch.envelopes().enumerate().collect();
+        messages.sort_by_key(|(_, message)| message.identity());
+        // Formatting a time is slow, so messages of the same second share that work.
+        let may_share = self.settings.partition.keeps_seconds_together();
+        let second = |message: &Envelope| message.stored_at.0.div_euclid(1_000_000_000);
+        let mut groups: BTreeMap<String, Group<'a>> = BTreeMap::new();
+        for run in messages.chunk_by(|(_, one), (_, next)| may_share && second(one) == second(next)) {
+            let Some((_, first)) = run.first() else { continue };
+            match self.settings.folder_of(first) {
+                Ok(folder) => groups.entry(folder).or_default().extend(run),
+                Err(refusal) => run.iter().for_each(|(index, _)| report.refuse(*index, refusal.clone())),
+            }
+        }
+        groups
+    }
+
+    /// Writes the messages of one folder, and finds out what is to blame for a failure. A store does not read objects, so no message is
+    /// to blame. If the trial passes, the folder is down: jetsink counts no attempts for that, and so publishes no dead letters.
+    async fn write_group(&self, folder: String, group: Group<'_>, trial: &Trial) -> Vec<Outcome> {
+        let mut outcomes = self.write_into(&self.folder(&folder), group).await;
+        for (_, result) in &mut outcomes {
+            let Err(fault @ (Fault::Transient { .. } | Fault::SinkDown { .. })) = result else { continue };
+            *fault = match trial.get_or_init(|| self.try_out()).await {
+                Ok(()) => {
+                    Fault::PlaceDown { place: format!("folder /{folder}"), detail: fault.detail().into() }
+                }
+                Err(down) => Fault::sink_down(down.detail()),
+            };
+        }
+        outcomes
+    }
+
+    /// Writes the messages that the folder does not have yet into one object.
+    async fn write_into(&self, folder: &Path, group: Group<'_>) -> Vec<Outcome> {
         let identities: Vec<_> = group.iter().map(|(_, message)| message.identity()).collect();
-        let found = match self.place(&folder, false) {
-            Ok(place) => self.memory.find(place, &identities).await,
-            Err(fault) => Err(fault),
-        };
-        let found = match found {
+        let found = match self.find(folder, false, &identities).await {
             Ok(found) => found,
-            Err(fault) => return group.iter().map(|(index, _)| (*index, Err(fault.clone()))).collect(),
+            Err(fault) => return vec![(group.iter().map(|(index, _)| *index).collect(), Err(fault))],
         };
-        let (mut object, mut written, mut results) = (Object::new(&self.settings), Vec::new(), Vec::new());
-        let (mut identities, mut since) = (Vec::new(), 0);
-        let mut seen = HashSet::<_, foldhash::fast::RandomState>::default();
+        let (mut object, mut content) = (Object::new(&self.settings), Vec::with_capacity(group.len()));
+        let (mut stored, mut added, mut outcomes) = (Vec::new(), Vec::with_capacity(group.len()), Vec::new());
+        let mut bytes_in_turn = 0;
         for ((index, message), is_stored) in group.into_iter().zip(found) {
             if is_stored {
-                results.push((index, Ok(())));
-                continue;
+                stored.push(index);
+            } else if content.last() == Some(&message.identity()) {
+                // The batch has this message twice.
+                added.push(index);
+            } else if let Err(refusal) = object.add(message) {
+                outcomes.push((vec![index], Err(Fault::Refused(refusal))));
+            } else {
+                content.push(message.identity());
+                added.push(index);
             }
-            let is_copy = !seen.insert(message.identity());
-            match if is_copy { Ok(()) } else { object.add(message) } {
-                Ok(()) => {
-                    if !is_copy {
-                        identities.push(message.identity());
-                    }
-                    written.push(index);
-                }
-                Err(refusal) => {
-                    seen.remove(&message.identity());
-                    results.push((index, Err(Fault::Refused(refusal))));
-                }
-            }
-            since += message.weight();
-            if since >= BYTES_PER_TURN {
-                since = 0;
+            bytes_in_turn += message.weight();
+            if bytes_in_turn >= BYTES_PER_TURN {
+                bytes_in_turn = 0;
                 yield_now().await;
             }
         }
-        identities.sort_unstable();
-        let uploaded = self.upload(&folder, object, &identities).await;
-        results.extend(written.into_iter().map(|index| (index, uploaded.clone())));
-        results
+        outcomes.extend([(stored, Ok(())), (added, self.upload(folder, object, &content).await)]);
+        outcomes
     }
 
     async fn upload(&self, folder: &Path, object: Object, messages: &[Identity]) -> Result<(), Fault> {
-        let stream = self.place(folder, false)?.stream;
-        let Some(name) = Name::of(stream, messages) else { return Ok(()) };
+        let Some(name) = Name::of(self.stream()?, messages) else { return Ok(()) };
         let bytes = match spawn_blocking(move || object.finish()).await {
             Ok(bytes) => bytes,
             Err(error) => Err(error.to_string()),
@@ -203,39 +223,23 @@ impl Sink for Bucket {
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
             let mut report = WriteReport::new(batch);
-            let mut groups: BTreeMap<String, Group<'a>> = BTreeMap::new();
-            // Most messages have the folder of the message before. To format its name again is slow.
-            let may_share = self.settings.partition.keeps_seconds_together();
-            let mut last: Option<(i64, String)> = None;
-            for (index, message) in batch.envelopes().enumerate() {
-                let second = message.stored_at.0.div_euclid(1_000_000_000);
-                let folder = match &last {
-                    Some((own, folder)) if may_share && *own == second => Ok(folder.clone()),
-                    _ => self.settings.partition.folder_of(message),
-                };
-                match folder {
-                    Ok(folder) => {
-                        last = Some((second, folder.clone()));
-                        groups.entry(folder).or_default().push((index, message));
-                    }
-                    Err(refusal) => report.refuse(index, refusal),
-                }
-            }
+            let groups = self.groups(batch, &mut report);
             turn.wait().await;
             let window = if batch.keeps_order() { 1 } else { UPLOADS };
+            let trial = Trial::new();
             let mut uploads = Vec::with_capacity(groups.len());
             for (folder, group) in groups {
-                uploads.push(self.write_into(folder, group));
+                uploads.push(self.write_group(folder, group, &trial));
             }
             let mut uploads = stream::iter(uploads).buffer_unordered(window);
-            while let Some(results) = uploads.next().await {
+            while let Some(outcomes) = uploads.next().await {
                 let mut has_failed = false;
-                for (index, result) in results {
+                for (indexes, result) in outcomes {
                     match result {
-                        Ok(()) => report.commit(index),
+                        Ok(()) => indexes.into_iter().for_each(|index| report.commit(index)),
                         Err(fault) => {
                             has_failed |= !matches!(fault, Fault::Refused(_));
-                            report.fail(index, fault);
+                            indexes.into_iter().for_each(|index| report.fail(index, fault.clone()));
                         }
                     }
                 }
@@ -261,8 +265,7 @@ impl Sink for Bucket {
         Box::pin(async move {
             // The subject is not known, so the message can be in any folder below those that its time names.
             let (path, and_below) = self.settings.partition.folder_at(message.stored_at);
-            let folder = self.folder(&path);
-            let found = self.memory.find(self.place(&folder, and_below).ok()?, &[message]).await.ok()?;
+            let found = self.find(&self.folder(&path), and_below, &[message]).await.ok()?;
             Some(found.contains(&true))
         })
     }

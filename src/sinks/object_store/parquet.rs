@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::reader::ColumnReader;
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DoubleType, Int64Type};
@@ -28,6 +28,9 @@ use crate::record::{FieldPath, PayloadMode, Record, RecordEncoder};
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp (TIMESTAMP(NANOS,true)); \
     REQUIRED BINARY subject (STRING); OPTIONAL BINARY message_id (STRING); REQUIRED BINARY headers (STRING); \
     OPTIONAL BINARY payload (STRING); OPTIONAL BINARY payload_base64 (STRING);";
+
+/// Subjects, ids and headers share blocks of this size, which saves an allocation for each.
+const BLOCK_BYTES: usize = 16 << 10;
 
 /// A column for one value of the messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,10 +64,10 @@ impl ColumnType {
     const fn in_words(self) -> &'static str {
         match self {
             Self::Text => "text",
-            Self::Integer => "a whole number (type integer)",
+            Self::Integer => "a whole number in plain digits (type integer)",
             Self::Double => "a number (type double)",
             Self::Boolean => "true or false (type boolean)",
-            Self::Time => "a time in the form of RFC 3339 (type time)",
+            Self::Time => "a time of the years 1678 to 2261 in the form of RFC 3339 (type time)",
         }
     }
 }
@@ -83,6 +86,10 @@ pub(super) struct Columns {
     own: [Values; 7],
     declared: Vec<(String, Column, Values)>,
     encoder: RecordEncoder,
+    /// The headers of the last message, as JSON.
+    headers: Vec<u8>,
+    /// The free part of the current block.
+    block: BytesMut,
 }
 
 impl Columns {
@@ -107,6 +114,8 @@ impl Columns {
             own: [number(), number(), text(), text(), text(), text(), text()],
             declared,
             encoder: RecordEncoder::new(Record::Full, PayloadMode::default()),
+            headers: Vec::new(),
+            block: BytesMut::with_capacity(BLOCK_BYTES),
         }
     }
 
@@ -123,20 +132,23 @@ impl Columns {
         for ((_, _, values), value) in self.declared.iter_mut().zip(declared) {
             values.push(value);
         }
-        let mut headers = Vec::new();
-        self.encoder.write_headers(&envelope.headers, &mut headers);
+        self.headers.clear();
+        self.encoder.write_headers(&envelope.headers, &mut self.headers);
         let Timestamp(stored_at) = envelope.stored_at;
         let is_text = std::str::from_utf8(&envelope.payload).is_ok();
         let payload = (envelope.body == Body::Present).then_some(&envelope.payload);
-        let text = |text: &str| Some(Value::Text(text.into()));
+        let mut text = |text: &[u8]| {
+            self.block.extend_from_slice(text);
+            Some(Value::Text(self.block.split().freeze().into()))
+        };
         let own = [
             i64::try_from(envelope.stream_sequence).ok().map(Value::Integer),
             Some(Value::Integer(stored_at)),
-            text(&envelope.subject),
-            envelope.message_id().and_then(text),
-            Some(Value::Text(headers.into())),
+            text(envelope.subject.as_bytes()),
+            envelope.message_id().and_then(|id| text(id.as_bytes())),
+            text(&self.headers),
             payload.filter(|_| is_text).map(|payload| Value::Text(payload.clone().into())),
-            payload.filter(|_| !is_text).and_then(|payload| text(&STANDARD.encode(payload))),
+            payload.filter(|_| !is_text).and_then(|payload| text(STANDARD.encode(payload).as_bytes())),
         ];
         for (values, value) in self.own.iter_mut().zip(own) {
             values.push(value);

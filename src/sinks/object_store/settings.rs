@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::Bucket;
 use super::format::{Format, Object};
 use super::parquet::Column;
-use super::provider::Provider;
+use super::provider::{self, Provider};
+use super::trial::{Access, is_new};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::preflight::Past;
+use crate::reason::ReasonCode;
 use crate::record::PayloadMode;
 use crate::secret::Secret;
 use crate::setting::secret::secret_setting;
@@ -25,6 +27,10 @@ use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Partition, SinkSe
 
 /// The folders of a table for DuckDB, Athena, Trino and Spark.
 const HOURS: &str = "dt={timestamp:%Y-%m-%d}/hour={timestamp:%H}";
+/// How long the store can take for all requests of a check.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// Bytes for the URL and the folders. A key can have 1,024 bytes, and the name of an object needs 80 of them.
+const LONGEST_PATH: usize = 940;
 /// Columns that each Parquet object has.
 const OWN_COLUMNS: [&str; 7] =
     ["stream_sequence", "timestamp", "subject", "message_id", "headers", "payload", "payload_base64"];
@@ -80,6 +86,19 @@ impl Default for ObjectStoreSettings {
 }
 
 impl ObjectStoreSettings {
+    /// The folder of a message below the URL.
+    pub(super) fn folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
+        let folder = self.partition.table_folder_of(envelope)?;
+        let bytes = self.url.expose().len() + folder.len();
+        if bytes > LONGEST_PATH {
+            let detail = format!(
+                "the URL and the folders of this message have {bytes} bytes; {LONGEST_PATH} are possible"
+            );
+            return Err(Refusal { reason: ReasonCode::NameTooLong, detail });
+        }
+        Ok(folder)
+    }
+
     /// Reads the secret of the access key.
     pub(super) fn secret_access_key(&self) -> Result<Option<Secret>, String> {
         self.secret_access_key
@@ -88,6 +107,12 @@ impl ObjectStoreSettings {
             .transpose()
             .map_err(|error| format!("the secret of sink.object_store.access_key_id: {error}"))
     }
+}
+
+/// Ends a check that the store does not answer. The HTTP client has no deadline, since an upload can take long.
+async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Result<T, Fault> {
+    let late = |_| Err(Fault::sink_down(format!("the store does not answer within {PATIENCE:?}")));
+    tokio::time::timeout(PATIENCE, check).await.unwrap_or_else(late)
 }
 
 impl SinkSettings for ObjectStoreSettings {
@@ -114,14 +139,22 @@ impl SinkSettings for ObjectStoreSettings {
             "is one half of a key",
             "set access_key_id and secret_access_key_file, or neither",
         );
+        // Tools for tables ignore the case of a name, and take a folder such as `dt=…` for a column.
+        let names = || {
+            OWN_COLUMNS
+                .into_iter()
+                .chain(self.partition.columns())
+                .chain(self.columns.keys().map(String::as_str))
+        };
         let is_column = |name: &str| {
-            !OWN_COLUMNS.contains(&name)
-                && !name.starts_with(|first: char| first.is_ascii_digit())
+            names().filter(|other| other.eq_ignore_ascii_case(name)).count() == 1
+                && name.starts_with(|first: char| !first.is_ascii_digit())
                 && name.chars().all(|own| own.is_ascii_alphanumeric() || own == '_')
         };
         if let Some(name) = self.columns.keys().find(|name| !is_column(name)) {
-            let remedy = "choose a name of letters, digits and _ that no other column has";
-            checks.refuse("columns", format!("{name} cannot be the name of a column"), remedy);
+            let remedy =
+                "choose a name of letters, digits and _ that no other column and no folder of partition has";
+            checks.refuse("columns", format!("{name:?} cannot be the name of a column"), remedy);
         }
         checks.require(
             self.columns.is_empty() || self.format == Format::Parquet,
@@ -148,32 +181,29 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.partition.folder_of(envelope).and_then(|_| Object::new(self).add(envelope)).err()
+        self.folder_of(envelope).and_then(|_| Object::new(self).add(envelope)).err()
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let bucket = match Bucket::open(self, source) {
-                Ok(bucket) => bucket,
+            let (store, root) = match provider::open(self) {
+                Ok(opened) => opened,
                 Err(wrong) => return DestinationCheck::refused(&wrong),
             };
-            let look = async {
-                bucket.try_out().await?;
-                bucket.is_new().await
+            let check = async {
+                let access = Access::try_out(&*store, &root).await?;
+                let is_new = access == Access::ReadAndWrite && is_new(&*store, &root).await?;
+                let past = if is_new { Past::New { empty_directory: None } } else { Past::Unknown };
+                Ok(DestinationCheck { past, findings: vec![access.finding(&self.url)], remembers_for: None })
             };
-            let past = match look.await {
-                Ok::<_, Fault>(true) => Past::New { empty_directory: None },
-                Ok(false) => Past::Unknown,
-                Err(fault) => return DestinationCheck::down(fault.detail()),
-            };
-            DestinationCheck { past, ..DestinationCheck::default() }
+            in_time(check).await.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
     }
 
     fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let bucket = Bucket::open(self, source).map_err(|wrong| OpenError::Refused(wrong.into()))?;
-            bucket.try_out().await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+            in_time(bucket.try_out()).await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)
         })
     }

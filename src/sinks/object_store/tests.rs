@@ -5,6 +5,8 @@ use object_store::memory::InMemory;
 use super::format::read;
 use super::*;
 use crate::reason::ReasonCode;
+use crate::setting::Checks;
+use crate::sinks::SinkSettings as _;
 use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};
 
 fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
@@ -15,6 +17,7 @@ fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
         settings,
         source: SourceNames::shared("ORDERS", "sink"),
         created: AtomicI64::new(EPOCH - 1),
+        may_read: AtomicBool::new(true),
         memory: Memory::default(),
     }
 }
@@ -88,6 +91,30 @@ async fn folders_follow_the_stored_time_and_the_subject() {
 }
 
 #[tokio::test]
+async fn a_publisher_can_neither_add_a_column_nor_make_a_key_too_long() {
+    let store = Arc::new(InMemory::new());
+    let sink = bucket(&store, "partition = \"r={subject}/{subject}/{subject}/{subject}\"");
+    let mut batch = messages(1..=2);
+    (batch[0].subject, batch[1].subject) = ("a=b".into(), "x".repeat(250));
+    let failed = write_now(&sink, batch).await;
+    let [(2, Fault::Refused(refusal))] = &failed[..] else { panic!("{failed:?}") };
+    assert_eq!(refusal.reason, ReasonCode::NameTooLong);
+    let (name, _) = &objects(&store).await[0];
+    assert!(name.starts_with("archive/r=a%3Db/a%3Db/"), "{name}");
+}
+
+#[test]
+fn a_column_needs_a_name_that_nothing_else_has() {
+    for (name, mistakes) in [("total", 0), ("", 1), ("1st", 1), ("Payload", 1), ("dt", 1), ("N", 1)] {
+        let columns = format!("n.value = 'subject'\n{name:?}.value = 'subject'");
+        let text = format!("url = 's3://events'\nformat = 'parquet'\n[columns]\n{columns}");
+        let mut checks = Checks::new("sink.object_store", Vec::new());
+        toml::from_str::<ObjectStoreSettings>(&text).unwrap().check_values(&mut checks);
+        assert_eq!(checks.into_findings().0.len(), mistakes, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn messages_of_one_second_can_have_different_folders() {
     let store = Arc::new(InMemory::new());
     assert_eq!(write_now(&bucket(&store, "partition = \"{timestamp:%f}\""), messages([1, 2])).await, []);
@@ -107,6 +134,6 @@ async fn a_value_without_the_type_of_its_column_refuses_its_message_alone() {
     let failed = write_now(&sink, batch).await;
     let [(2, Fault::Refused(refusal))] = &failed[..] else { panic!("{failed:?}") };
     assert_eq!(refusal.reason, ReasonCode::SinkRefused);
-    assert_eq!(refusal.detail, "the value for column n is not a whole number (type integer)");
+    assert_eq!(refusal.detail, "the value for column n is not a whole number in plain digits (type integer)");
     assert_eq!(objects(&store).await[0].1.len(), 2);
 }

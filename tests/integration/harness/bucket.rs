@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use rustix::fs::{XattrFlags, setxattr};
+use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
@@ -36,8 +38,18 @@ impl Bucket {
         let mut bucket = Self { directory, port, secret, child: None, proxy: Proxy::start(port).await };
         fs::create_dir_all(bucket.folder()).unwrap();
         fs::write(bucket.key(), &bucket.secret).unwrap();
+        let guest = json!({ "access": "guest", "secret": bucket.secret, "role": "user" });
+        let users = json!({ "accessAccounts": { "guest": guest } });
+        fs::write(bucket.directory.path().join("users.json"), users.to_string()).unwrap();
         bucket.restart().await;
         bucket
+    }
+
+    /// Sets the bucket policy: the access key `guest` may do only these actions.
+    pub(crate) fn allow_guest(&self, actions: &[&str]) {
+        let policy = json!({ "Statement": [{ "Effect": "Allow", "Principal": "guest", "Action": actions,
+                                             "Resource": ["arn:aws:s3:::events", "arn:aws:s3:::events/*"] }] });
+        setxattr(self.folder(), "user.policy", policy.to_string().as_bytes(), XattrFlags::empty()).unwrap();
     }
 
     /// From now on the server accepts only this secret key.
@@ -51,6 +63,7 @@ impl Bucket {
         self.kill();
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = Command::new(binary());
+        command.arg("--iam-dir").arg(self.directory.path());
         command.args(["--access", "jetsink", "--secret", &self.secret, "--port"]);
         command
             .arg(format!("127.0.0.1:{}", self.port))
