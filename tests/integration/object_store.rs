@@ -281,3 +281,33 @@ async fn a_daemon_that_stood_still_uploads_no_delivery_that_waited_in_its_socket
     paused.stop().await;
     assert_eq!(bucket.counts("parquet"), (1, 1));
 }
+
+#[tokio::test]
+async fn duckdb_reads_times_of_all_years_in_microseconds() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let mut settings = settings(&rig, &bucket, "parquet");
+    settings
+        .set("sink.object_store.columns.due.value", "payload.due")
+        .set("sink.object_store.columns.due.type", "time");
+    for due in [
+        "0001-01-01T00:00:00Z",
+        "2026-12-24T18:00:00.123456789+01:00",
+        "9999-12-31T23:59:59Z",
+        "2026-12-24T18:00:00",
+    ] {
+        rig.client.publish("src.a", json!({ "due": due }).to_string()).await;
+    }
+    let _daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    assert_eq!(
+        bucket.select(
+            "make_timestamp(epoch_us(due)), epoch_us(timestamp) = timestamp_ns // 1000, subject",
+            "parquet"
+        ),
+        "0001-01-01 00:00:00,true,src.a\n2026-12-24 17:00:00.123456,true,src.a\n9999-12-31 23:59:59,true,src.a\n"
+    );
+    assert_eq!(rig.dead_letters().await, [4], "a time needs its offset");
+}

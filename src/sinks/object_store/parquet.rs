@@ -7,6 +7,8 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
+use jiff::civil::date;
+use jiff::fmt::temporal::Pieces;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::reader::ColumnReader;
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DoubleType, Int64Type};
@@ -24,8 +26,8 @@ use crate::envelope::{Body, Envelope, Identity};
 use crate::reason::ReasonCode;
 use crate::record::{FieldPath, PayloadMode, Record, RecordEncoder};
 
-/// The columns that each object begins with.
-const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp (TIMESTAMP(NANOS,true)); \
+/// The columns that each object begins with. Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
+const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
     REQUIRED BINARY subject (STRING); OPTIONAL BINARY message_id (STRING); REQUIRED BINARY headers (STRING); \
     OPTIONAL BINARY payload (STRING); OPTIONAL BINARY payload_base64 (STRING);";
 
@@ -67,7 +69,7 @@ impl ColumnType {
             Self::Integer => "a whole number in plain digits (type integer)",
             Self::Double => "a number (type double)",
             Self::Boolean => "true or false (type boolean)",
-            Self::Time => "a time of the years 1678 to 2261 in the form of RFC 3339 (type time)",
+            Self::Time => "a time in the form of RFC 3339 (type time)",
         }
     }
 }
@@ -83,7 +85,7 @@ enum Values {
 /// The columns of an object that is being made.
 pub(super) struct Columns {
     schema: String,
-    own: [Values; 7],
+    own: [Values; 8],
     declared: Vec<(String, Column, Values)>,
     encoder: RecordEncoder,
     /// The headers of the last message, as JSON.
@@ -101,7 +103,7 @@ impl Columns {
                 ColumnType::Integer => ("INT64 @", Values::Integer(Vec::new())),
                 ColumnType::Double => ("DOUBLE @", Values::Double(Vec::new())),
                 ColumnType::Boolean => ("BOOLEAN @", Values::Boolean(Vec::new())),
-                ColumnType::Time => ("INT64 @ (TIMESTAMP(NANOS,true))", Values::Integer(Vec::new())),
+                ColumnType::Time => ("INT64 @ (TIMESTAMP(MICROS,true))", Values::Integer(Vec::new())),
             };
             schema.push_str(&format!(" OPTIONAL {};", kind.replace('@', name)));
             (name.clone(), column.clone(), values)
@@ -111,7 +113,7 @@ impl Columns {
         let number = || Values::Integer(Vec::new());
         Self {
             schema: schema + " }",
-            own: [number(), number(), text(), text(), text(), text(), text()],
+            own: [number(), number(), number(), text(), text(), text(), text(), text()],
             declared,
             encoder: RecordEncoder::new(Record::Full, PayloadMode::default()),
             headers: Vec::new(),
@@ -144,6 +146,7 @@ impl Columns {
         let own = [
             i64::try_from(envelope.stream_sequence).ok().map(Value::Integer),
             Some(Value::Integer(stored_at)),
+            Some(Value::Integer(stored_at.div_euclid(1000))),
             text(envelope.subject.as_bytes()),
             envelope.message_id().and_then(|id| text(id.as_bytes())),
             text(&self.headers),
@@ -164,8 +167,8 @@ impl Columns {
         let mut rows = writer.next_row_group()?;
         let declared = self.declared.into_iter().map(|(_, _, values)| values);
         for (place, values) in self.own.into_iter().chain(declared).enumerate() {
-            // The first three columns and the headers are never NULL.
-            values.write(&mut rows, matches!(place, 0..=2 | 4))?;
+            // The first four columns and the headers are never NULL.
+            values.write(&mut rows, matches!(place, 0..=3 | 5))?;
         }
         rows.close()?;
         writer.into_inner()
@@ -189,13 +192,22 @@ impl Value {
                 text.parse().ok().filter(|number: &f64| number.is_finite()).map(Self::Double)
             }
             ColumnType::Boolean => text.parse().ok().map(Self::Boolean),
-            ColumnType::Time => Timestamp::from_rfc3339(&text).map(|Timestamp(time)| Self::Integer(time)),
+            ColumnType::Time => microseconds(&text).map(Self::Integer),
         };
         value.ok_or_else(|| Refusal {
             reason: ReasonCode::SinkRefused,
             detail: format!("the value for column {name} is not {}", kind.in_words()),
         })
     }
+}
+
+/// Reads a time with its offset, as microseconds since 1970. Producers send the years 1 and 9999 for "never", which [`Timestamp`] cannot hold.
+fn microseconds(text: &str) -> Option<i64> {
+    let pieces = Pieces::parse(text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time()?).duration_since(date(1970, 1, 1).into());
+    Some(
+        i64::try_from(local.as_micros()).ok()? - i64::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000,
+    )
 }
 
 impl Values {

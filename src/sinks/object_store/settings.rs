@@ -32,8 +32,16 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// Bytes for the URL and the folders. A key can have 1,024 bytes, and the name of an object needs 80 of them.
 const LONGEST_PATH: usize = 940;
 /// Columns that each Parquet object has.
-const OWN_COLUMNS: [&str; 7] =
-    ["stream_sequence", "timestamp", "subject", "message_id", "headers", "payload", "payload_base64"];
+const OWN_COLUMNS: [&str; 8] = [
+    "stream_sequence",
+    "timestamp_ns",
+    "timestamp",
+    "subject",
+    "message_id",
+    "headers",
+    "payload",
+    "payload_base64",
+];
 
 /// `[sink.object_store]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

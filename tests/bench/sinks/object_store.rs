@@ -108,7 +108,7 @@ fn lines(messages: &[Envelope]) -> Vec<u8> {
 }
 
 fn columns(messages: &[Envelope]) -> Vec<u8> {
-    let schema = "message bare { REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp (TIMESTAMP(NANOS,true)); \
+    let schema = "message bare { REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
         REQUIRED BINARY subject (STRING); OPTIONAL BINARY message_id (STRING); REQUIRED BINARY headers (STRING); \
         OPTIONAL BINARY payload (STRING); OPTIONAL BINARY payload_base64 (STRING); }";
     let schema = parse_message_type(schema).unwrap().into();
@@ -118,6 +118,7 @@ fn columns(messages: &[Envelope]) -> Vec<u8> {
     let sequence = |message: &Envelope| i64::try_from(message.stream_sequence).ok();
     column::<Int64Type>(&mut rows, messages, true, sequence);
     column::<Int64Type>(&mut rows, messages, true, |message| Some(message.stored_at.0));
+    column::<Int64Type>(&mut rows, messages, true, |message| Some(message.stored_at.0 / 1000));
     column::<ByteArrayType>(&mut rows, messages, true, |message| Some(message.subject.as_str().into()));
     column::<ByteArrayType>(&mut rows, messages, false, |message| message.message_id().map(ByteArray::from));
     let headers = |message: &Envelope| Some(serde_json::to_vec(&headers(message)).unwrap().into());

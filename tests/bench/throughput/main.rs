@@ -6,7 +6,7 @@
 //! nothing is unacknowledged.
 //!
 //! Options: `--messages N` [200000], `--rounds N` [3], `--only CONTESTANT` (again for more), `--write` (puts the table into
-//! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of N and of 200000), `--subjects N` [1].
+//! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of 10000, 200000 and N), `--subjects N` [1].
 
 #![expect(
     clippy::unwrap_used,
@@ -104,11 +104,15 @@ async fn compare_contestants(options: &Options) -> Report {
     report
 }
 
-/// Runs the daemon on the last 200,000 messages of the backlog, and on all of it.
+/// Runs the daemon on the last 10,000 and 200,000 messages of the backlog, and on all of it.
 async fn compare_backlogs(backlog: u64) -> Report {
     let track = Track::prepare(backlog, 1).await;
     let mut report = Report::new(backlog);
-    for (name, first) in [("backlog-200000", backlog.saturating_sub(200_000) + 1), ("backlog-all", 1)] {
+    for (name, first) in [
+        ("backlog-10000", backlog.saturating_sub(10_000) + 1),
+        ("backlog-200000", backlog.saturating_sub(200_000) + 1),
+        ("backlog-all", 1),
+    ] {
         let figures = track.carry(Contestant::Full, first).await;
         eprintln!("{name}: {figures}");
         report.add(name, figures);

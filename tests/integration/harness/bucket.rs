@@ -92,18 +92,20 @@ impl Bucket {
 
     /// How many records the objects of this format have, and how many different messages.
     pub(crate) fn counts(&self, format: &str) -> (u64, u64) {
+        let text = self.select("count(*), count(DISTINCT (stream_sequence, timestamp))", format);
+        let (records, messages) = text.trim().split_once(',').unwrap();
+        (records.parse().unwrap(), messages.parse().unwrap())
+    }
+
+    /// What DuckDB selects from the objects of this format, as sorted lines of CSV.
+    pub(crate) fn select(&self, columns: &str, format: &str) -> String {
         let reader = if format == "parquet" { "read_parquet" } else { "read_json" };
         let files = format!("{}/archive/**/*.{format}", self.folder().display());
-        let sql =
-            format!("SELECT count(*), count(DISTINCT (stream_sequence, timestamp)) FROM {reader}('{files}')");
+        let sql = format!("SELECT {columns} FROM {reader}('{files}') ORDER BY ALL");
         let duckdb = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/duckdb");
         let output = Command::new(duckdb).args(["-csv", "-noheader", "-c", &sql]).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        let counts = text
-            .trim()
-            .split_once(',')
-            .and_then(|(records, messages)| Some((records.parse().ok()?, messages.parse().ok()?)));
-        counts.unwrap_or_else(|| panic!("{output:?}"))
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Where clients connect.
