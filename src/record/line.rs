@@ -13,6 +13,9 @@ use crate::disposition::Refusal;
 use crate::envelope::{Body, Envelope, Headers, Metadata, Origin};
 use crate::json;
 
+/// Estimated size of a full record without subject, headers and payload.
+pub(crate) const BYTES_PER_RECORD: usize = 256;
+
 /// With more header lines than this, a map collects the lines of each name.
 const FEW_HEADERS: usize = 32;
 

@@ -12,4 +12,4 @@ pub use field_path::{FieldPath, PathError};
 pub use payload::{PayloadMode, Record};
 pub use template::{Missing, Template, TemplateError};
 
-pub(crate) use line::RecordEncoder;
+pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};

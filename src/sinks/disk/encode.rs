@@ -7,13 +7,10 @@ use super::{Directory, Layout};
 use crate::delivery::WriteBatch;
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, Identity};
-use crate::record::RecordEncoder;
+use crate::record::{BYTES_PER_RECORD, RecordEncoder};
 
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_TURN: usize = 256 << 10;
-
-/// Estimated size of a full record without subject, headers and payload.
-const BYTES_PER_RECORD: usize = 256;
 
 /// The records of one partition.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use super::settings::ObjectStoreSettings;
 use crate::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, Identity};
-use crate::record::{Record, RecordEncoder};
+use crate::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,12 +52,17 @@ pub(super) enum Object {
 }
 
 impl Object {
-    pub(super) fn new(settings: &ObjectStoreSettings) -> Self {
+    /// An empty object with room for these messages.
+    pub(super) fn new<'a>(
+        settings: &ObjectStoreSettings,
+        messages: impl ExactSizeIterator<Item = &'a Envelope>,
+    ) -> Self {
         match settings.format {
-            Format::Parquet => Self::Columns(Box::new(Columns::new(&settings.columns))),
+            Format::Parquet => Self::Columns(Box::new(Columns::new(&settings.columns, messages.len()))),
             format @ (Format::Ndjson | Format::NdjsonGzip | Format::NdjsonZstd) => {
                 let encoder = Box::new(RecordEncoder::new(Record::Full, settings.payload_mode));
-                Self::Lines { lines: Vec::new(), encoder, format }
+                let bytes = messages.map(|message| message.weight() + BYTES_PER_RECORD).sum();
+                Self::Lines { lines: Vec::with_capacity(bytes), encoder, format }
             }
         }
     }

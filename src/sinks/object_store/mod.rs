@@ -165,7 +165,8 @@ impl Bucket {
             Ok(found) => found,
             Err(fault) => return vec![(group.iter().map(|(index, _)| *index).collect(), Err(fault))],
         };
-        let (mut object, mut content) = (Object::new(&self.settings), Vec::with_capacity(group.len()));
+        let mut object = Object::new(&self.settings, group.iter().map(|(_, message)| *message));
+        let mut content = Vec::with_capacity(group.len());
         let (mut stored, mut added, mut outcomes) = (Vec::new(), Vec::with_capacity(group.len()), Vec::new());
         let mut bytes_in_turn = 0;
         for ((index, message), is_stored) in group.into_iter().zip(found) {

@@ -13,7 +13,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::reader::ColumnReader;
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DoubleType, Int64Type};
 use parquet::errors::{ParquetError, Result};
-use parquet::file::properties::WriterProperties;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
@@ -95,7 +95,8 @@ pub(super) struct Columns {
 }
 
 impl Columns {
-    pub(super) fn new(declared: &BTreeMap<String, Column>) -> Self {
+    /// Columns with room for this many rows.
+    pub(super) fn new(declared: &BTreeMap<String, Column>, rows: usize) -> Self {
         let mut schema = format!("message jetsink {{ {OWN}");
         let declared = declared.iter().map(|(name, column)| {
             let (kind, values) = match column.kind {
@@ -109,8 +110,8 @@ impl Columns {
             (name.clone(), column.clone(), values)
         });
         let declared = declared.collect();
-        let text = || Values::Text(Vec::new());
-        let number = || Values::Integer(Vec::new());
+        let text = || Values::Text(Vec::with_capacity(rows));
+        let number = || Values::Integer(Vec::with_capacity(rows));
         Self {
             schema: schema + " }",
             own: [number(), number(), number(), text(), text(), text(), text(), text()],
@@ -162,8 +163,7 @@ impl Columns {
     /// The bytes of the object.
     pub(super) fn finish(self) -> Result<Vec<u8>> {
         let schema = Arc::new(parse_message_type(&self.schema)?);
-        let properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
-        let mut writer = SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties.build()))?;
+        let mut writer = SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties()))?;
         let mut rows = writer.next_row_group()?;
         let declared = self.declared.into_iter().map(|(_, _, values)| values);
         for (place, values) in self.own.into_iter().chain(declared).enumerate() {
@@ -173,6 +173,20 @@ impl Columns {
         rows.close()?;
         writer.into_inner()
     }
+}
+
+fn properties() -> WriterProperties {
+    let mut properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+    // A dictionary saves nothing where nearly every row has another value.
+    for column in ["stream_sequence", "timestamp_ns", "timestamp", "message_id", "payload", "payload_base64"]
+    {
+        properties = properties.set_column_dictionary_enabled(column.into(), false);
+    }
+    // Statistics help a query for a range of values. Nobody asks for a range of these.
+    for column in ["headers", "payload", "payload_base64"] {
+        properties = properties.set_column_statistics_enabled(column.into(), EnabledStatistics::None);
+    }
+    properties.build()
 }
 
 enum Value {

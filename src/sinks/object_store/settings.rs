@@ -189,7 +189,7 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.folder_of(envelope).and_then(|_| Object::new(self).add(envelope)).err()
+        self.folder_of(envelope).and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope)).err()
     }
 
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
