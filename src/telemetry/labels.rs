@@ -133,13 +133,13 @@ closed_set! {
 }
 
 closed_set! {
-    /// Why a batch took no more messages.
+    /// Why jetsink closed a batch.
     pub enum BatchEnd {
-        /// The batch has as many messages as it may have.
+        /// The batch reached its limit of messages.
         Size = "batch_size",
-        /// The batch has as many bytes as it may have.
+        /// The batch reached its limit of bytes.
         Bytes = "batch_bytes",
-        /// No more messages came in time.
+        /// `delivery.linger` ended before the batch was full.
         Linger = "linger",
         /// jetsink stops.
         Stopping = "stopping",

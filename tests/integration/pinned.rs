@@ -178,7 +178,7 @@ async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
     rig.drained(SOON).await;
     let standby = daemon(&rig, "b").await;
     expected.extend(rig.client.publish_many("src.a", small(12)).await);
-    // jetsink has as many messages in hand as it may, for longer than the timeout. It keeps the pin, and each
+    // The slow sink keeps jetsink from pulling for longer than `priority_timeout`. jetsink keeps the pin, and each
     // message is delivered once.
     let mut pins = BTreeSet::new();
     eventually(SOON, "everything is stored", async || {

@@ -182,7 +182,7 @@ fn properties() -> WriterProperties {
     {
         properties = properties.set_column_dictionary_enabled(column.into(), false);
     }
-    // Statistics help a query for a range of values. Nobody asks for a range of these.
+    // Query engines skip pages by their minimum and maximum. Queries rarely filter on a whole payload or on all headers.
     for column in ["headers", "payload", "payload_base64"] {
         properties = properties.set_column_statistics_enabled(column.into(), EnabledStatistics::None);
     }
