@@ -70,6 +70,7 @@ async fn the_disk_is_full() {
     let mut settings = rig.settings();
     settings.set("sink.file.directory", mount.path().join("sink").to_str().unwrap());
     let mut daemon = started(&mut settings).await;
+    rig.has_open_pull().await;
     mount.fill();
     rig.client.publish_many("src.a", small(20)).await;
     all_name(&mut daemon, REASON, "sink_down", TRUTH).await;

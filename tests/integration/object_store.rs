@@ -264,11 +264,7 @@ async fn a_daemon_that_stood_still_uploads_no_delivery_that_waited_in_its_socket
     settings.set("consumer.expires", "4s");
     let mut paused = Daemon::start(&settings, &[]);
     paused.ready().await;
-    eventually(SOON, "a pull is open", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
-    })
-    .await;
+    rig.has_open_pull().await;
     paused.signal(Signal::STOP);
     rig.client.publish_many("src.a", small(10)).await;
     // This daemon writes files. So the bucket does not show its messages, as during an upload.

@@ -137,6 +137,7 @@ async fn no_late_ack_settles_a_message_of_the_new_stream() {
     settings.set("sink.file.directory", directory.to_str().unwrap());
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
+    rig.has_open_pull().await;
     let ballast = mount.fill();
     rig.client.publish_many("src.a", numbered(0, 10)).await;
     daemon.not_ready_because("sink_down", SOON).await;

@@ -30,6 +30,7 @@ async fn a_short_blip_burns_no_deliveries_and_makes_no_dead_letters() {
     let (rig, mount) = (Rig::start().await, Tmpfs::mount("1m"));
     let mut daemon = daemon_on(&rig, &mount);
     daemon.ready().await;
+    rig.has_open_pull().await;
     let ballast = mount.fill();
     let expected = rig.client.publish_many("src.a", small(20)).await;
     daemon.not_ready_because("sink_down", SOON).await;
@@ -177,6 +178,7 @@ async fn a_daemon_that_holds_leaves_what_it_has_to_a_healthy_one() {
     let (rig, mount) = (Rig::start().await, Tmpfs::mount("1m"));
     let mut holding = daemon_on(&rig, &mount);
     holding.ready().await;
+    rig.has_open_pull().await;
     let ballast = mount.fill();
     let mut expected = rig.client.publish_many("src.a", small(20)).await;
     holding.not_ready_because("sink_down", SOON).await;

@@ -12,7 +12,7 @@ use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Client, Daemon, Server, ServerKind, ServerPlan, Settings, eventually, sequences};
+use super::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, sequences};
 
 /// The settings of a rig that a test can change.
 #[derive(Clone, Debug)]
@@ -183,6 +183,15 @@ impl Rig {
         let mut sequences = own.collect::<Vec<u64>>();
         sequences.sort_unstable();
         sequences
+    }
+
+    /// Waits until a daemon pulls. A ready daemon can still run its first probe, and the end of a probe frees space on a full disk.
+    pub(crate) async fn has_open_pull(&self) {
+        eventually(SOON, "a pull is open", async || {
+            let info = self.client.consumer_info("SRC", "w").await;
+            if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
+        })
+        .await;
     }
 
     /// Waits until the durable has nothing left: nothing pending, nothing unsettled.
