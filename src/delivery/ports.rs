@@ -30,7 +30,7 @@ pub struct Budget {
 /// Where deliveries come from.
 pub trait Source: Send {
     /// Waits for deliveries, and returns those that have arrived. `budget` is what jetsink can take besides
-    /// everything in hand; the source itself subtracts what open pulls can still bring. With an empty budget the
+    /// everything in memory; the source itself subtracts what open pulls can still bring. With an empty budget the
     /// source sends no pull, but it still returns what open pulls bring. An empty result means that nothing is there
     /// now, or that the last open pull has just ended.
     ///

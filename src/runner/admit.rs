@@ -2,7 +2,7 @@
 //!
 //! Fast checks run in the task of the round. Slow ones (a public-key signature takes tens of microseconds) would
 //! delay all other tasks of the thread. So they run on the blocking pool, in chunks, several at once. The order of
-//! the messages stays. A panic in a check ends the loop, as a panic in the round does. All messages in hand are then
+//! the messages stays. A panic in a check ends the loop, as a panic in the round does. All messages in memory are then
 //! delivered again, and the crash limit finds the one that is to blame.
 
 use std::collections::HashMap;

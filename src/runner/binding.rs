@@ -208,7 +208,7 @@ fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, L
 }
 
 /// The crash limit must be below `max_deliver`, since the server gives up after the last delivery. But if
-/// `max_deliver` is 2 or 3, the limit equals it: otherwise a single crash could dead-letter all messages in hand.
+/// `max_deliver` is 2 or 3, the limit equals it: otherwise a single crash could dead-letter all messages in memory.
 fn crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 {
     match max_deliver {
         Some(max_deliver) if max_deliver <= configured => {

@@ -1,7 +1,7 @@
-//! All messages that this process has in hand: one entry for each, from its arrival until it is settled or given
+//! All messages that this process has in memory: one entry for each, from its arrival until it is settled or given
 //! back.
 //!
-//! Three tasks need this list: the permits (how much is in hand), the leases (which ack waits to extend), and the
+//! Three tasks need this list: the permits (how much is in memory), the leases (which ack waits to extend), and the
 //! search for copies (a message that arrives again). One lock covers the search for a copy and its entry. Otherwise
 //! two copies could both be written. Each lock is short and never held across an await.
 
@@ -22,7 +22,7 @@ use crate::telemetry::{Span, SpanEnd, Spans};
 /// How many places of the sink readiness names after the first.
 const NAMED: usize = 5;
 
-/// How much is in hand, or how much can be in hand at most.
+/// How much is in memory, or how much can be in memory at most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
     /// Messages and bytes of batches.
@@ -69,9 +69,9 @@ struct Place {
 /// Whether a message has arrived for the first time.
 #[derive(Debug)]
 pub(super) enum Arrival {
-    /// No copy of the message is in hand.
+    /// No copy of the message is in memory.
     First(Received),
-    /// A copy of the message is in hand already. This delivery is settled together with it. `replaced`: an earlier
+    /// A copy of the message is in memory already. This delivery is settled together with it. `replaced`: an earlier
     /// waiting copy was dropped for this one.
     Copy { replaced: bool },
 }
@@ -195,7 +195,7 @@ impl InHand {
         identities
     }
 
-    /// Whether a message with this stream sequence is in hand, whatever its stored time is. Searches all entries.
+    /// Whether a message with this stream sequence is in memory, whatever its stored time is. Searches all entries.
     pub(super) fn holds_sequence(&self, sequence: u64) -> bool {
         self.lock().entries.keys().any(|identity| identity.sequence == sequence)
     }
@@ -288,13 +288,13 @@ impl InHand {
         }
     }
 
-    /// How much is in hand.
+    /// How much is in memory.
     pub(super) fn usage(&self) -> Load {
         self.lock().usage
     }
 
     /// Takes the leases that were not extended for `period`, and counts them as extended now. Leaves out a message
-    /// that has been in hand for `cap`, if `may_lapse` allows it for its number of deliveries. A message that waits
+    /// that has been in memory for `cap`, if `may_lapse` allows it for its number of deliveries. A message that waits
     /// for its dead letter is never left out.
     pub(super) fn due_leases(
         &self,

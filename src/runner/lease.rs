@@ -14,7 +14,7 @@ use crate::delivery::Confirm;
 /// How often to check for a binding while there is none.
 const UNBOUND: Duration = Duration::from_millis(100);
 
-/// Sends in-progress for each message in hand every third of the ack wait. Never ends.
+/// Sends in-progress for each message in memory every third of the ack wait. Never ends.
 pub(super) async fn extend_leases(core: Arc<Core>) {
     let (ownership, mut is_confirmed) = (core.ownership.as_ref(), true);
     loop {

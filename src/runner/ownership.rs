@@ -21,7 +21,7 @@ const SOCKET_DRAIN: Duration = Duration::from_secs(1);
 /// How often jetsink checks whether it can count on its messages again.
 const CHECK: Duration = Duration::from_millis(50);
 
-/// Until when the server certainly gives no message in hand to another daemon.
+/// Until when the server certainly gives another daemon no message that jetsink holds.
 #[derive(Debug)]
 pub(super) struct Ownership {
     until: watch::Sender<Instant>,
@@ -37,7 +37,7 @@ impl Ownership {
         is_needed.then(|| Self { until, lost_before: Mutex::default() })
     }
 
-    /// The server has confirmed in-progress, sent at this time, for all messages in hand whose last one is older than a third of the ack
+    /// The server has confirmed in-progress, sent at this time, for all messages in memory whose last one is older than a third of the ack
     /// wait. So two thirds are certain. The last sixth is for a write that is given up and still on its way to the sink.
     pub(super) fn confirmed(&self, at: Instant, ack_wait: Duration) {
         self.until.send_modify(|until| {

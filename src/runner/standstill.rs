@@ -1,7 +1,7 @@
 //! Notices when no message moves: a daemon that is connected and receives nothing must not look healthy.
 //!
 //! All other reasons for not being ready name something that failed. This one is for silent failures: messages wait
-//! and jetsink pulls, but none arrives; or messages are in hand and no write ends. It is checked each time the state
+//! and jetsink pulls, but none arrives; or messages are in memory and no write ends. It is checked each time the state
 //! of the durable is read, and ends when a message moves. A loop that waits on purpose (a hold, an open breaker, the
 //! parking limit, an orderly stop) has its own reason and does not count.
 
@@ -15,7 +15,7 @@ use crate::delivery::ConsumerFacts;
 /// The state of the loop when the state of the durable was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
-    /// Messages in hand, without the parked ones.
+    /// Messages in memory, without the parked ones.
     pub(super) in_hand: usize,
     /// The loop waits on purpose.
     pub(super) waits: bool,

@@ -3,7 +3,7 @@
 //!
 //! A high count does not prove that a message crashes the process. The count also rises with each nak, each ack wait
 //! that ends, each lost connection, and each crash that another message caused. So it only decides how few other
-//! messages can be in hand at the same time. If the process crashes again, their counts rise too.
+//! messages can be in memory at the same time. If the process crashes again, their counts rise too.
 //!
 //! jetsink learns the count of a message only when it arrives, together with the others of the same pull. So after
 //! two crashes in a row the process is on probation: it takes one message at a time, also new ones, until everything
@@ -16,7 +16,7 @@ use tracing::info;
 
 use crate::disposition::{Death, LeftBehind};
 
-/// How many messages can be in hand, according to the latest deliveries.
+/// How many messages can be in memory, according to the latest deliveries.
 #[derive(Debug)]
 pub(super) struct Suspicion {
     cap: usize,
@@ -25,7 +25,7 @@ pub(super) struct Suspicion {
     probation: Option<Probation>,
 }
 
-/// While this lasts, one message at a time is in hand.
+/// While this lasts, one message at a time is in memory.
 #[derive(Debug)]
 struct Probation {
     /// Probation ends when everything up to this stream sequence is settled.
@@ -35,9 +35,9 @@ struct Probation {
     lapsed: Instant,
 }
 
-/// From this delivery on, at most [`FEW`] messages are in hand.
+/// From this delivery on, at most [`FEW`] messages are in memory.
 const DOUBTFUL: u64 = 3;
-/// From this delivery on, the message is the only one in hand.
+/// From this delivery on, the message is the only one in memory.
 const SUSPECT: u64 = 4;
 const FEW: usize = 32;
 /// A message with at most this many deliveries left before the crash limit is taken alone. One delivery can be lost
@@ -73,7 +73,7 @@ impl Suspicion {
         }
     }
 
-    /// Whether a message with this delivery count must be the only one in hand.
+    /// Whether a message with this delivery count must be the only one in memory.
     pub(super) const fn is_suspect(delivery_count: u64) -> bool {
         delivery_count >= SUSPECT
     }
@@ -110,12 +110,12 @@ impl Suspicion {
         };
     }
 
-    /// How many messages can be in hand now.
+    /// How many messages can be in memory now.
     pub(super) const fn cap(&self) -> usize {
         self.cap
     }
 
-    /// How many more messages can arrive while `in_hand` are in hand. `tried` of them were already handed to the
+    /// How many more messages can arrive while `in_hand` are in memory. `tried` of them were already handed to the
     /// sink, and the process still runs, so they are not to blame. They do not count, since a message that waits for
     /// its next try must not stop all others. But on probation they count until all earlier ack waits have ended: a
     /// message that crashes the process must then be alone.

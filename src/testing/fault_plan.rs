@@ -21,7 +21,7 @@ pub enum Disturbance {
     BreakClient,
     /// The server is killed, and starts again after this time.
     KillServer(Duration),
-    /// The server redelivers a message that a daemon still has in hand.
+    /// The server redelivers a message that a daemon still has in memory.
     RedeliverNow,
     /// A daemon is killed, and started again after this time.
     Crash(Duration),

@@ -102,15 +102,15 @@ pub enum Step {
     Started {
         /// Which daemon.
         daemon: u32,
-        /// The most messages that this daemon can have in hand. Rejected messages that wait for their dead letters count too.
+        /// The most messages that this daemon can have in memory. Rejected messages that wait for their dead letters count too.
         in_hand_limit: usize,
     },
-    /// A daemon has ended. The messages that it had in hand belong to no daemon now.
+    /// A daemon has ended. The messages that it had in memory belong to no daemon now.
     Ended {
         /// Which daemon.
         daemon: u32,
     },
-    /// How many deliveries a daemon has in hand, as the server counts them.
+    /// How many deliveries a daemon has in memory, as the server counts them.
     InHand {
         /// Which daemon.
         daemon: u32,

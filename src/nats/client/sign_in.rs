@@ -92,7 +92,7 @@ fn jwt_of(text: &str) -> &str {
     decorated(text, "NATS USER JWT").unwrap_or_else(|| text.trim())
 }
 
-/// The text between `-----BEGIN label-----` and the next line of dashes.
+/// Returns the first line after `-----BEGIN label-----` that is not empty and does not begin with a dash.
 fn decorated<'a>(text: &'a str, label: &str) -> Option<&'a str> {
     let (_, after) = text.split_once(&format!("BEGIN {label}"))?;
     after.lines().skip(1).map(str::trim).find(|line| !line.is_empty() && !line.starts_with('-'))

@@ -27,7 +27,7 @@ pub struct BoundConsumer {
     pub(in crate::nats) quarantine: Arc<Quarantine>,
     /// What the server said about it.
     pub info: Arc<ConsumerInfo>,
-    /// Its stream; `None` where STREAM.INFO is not permitted.
+    /// The stream of the durable. `None` if STREAM.INFO failed, for example because the user lacks the permission.
     pub stream: Option<Arc<StreamInfo>>,
     /// It did not exist, and was created by this bind.
     pub created_now: bool,

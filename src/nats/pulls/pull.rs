@@ -70,7 +70,9 @@ pub(in crate::nats) struct PullSource {
     pub(super) single_answers: Alarm,
     /// The durable cannot be verified.
     unverified: Alarm,
-    /// The open verification, and the number of kept messages that had arrived before it. A dropped pull does not end it.
+    /// The running CONSUMER.INFO request that checks whether the durable is still the same. The number says how many
+    /// messages the inbox held when the request began. The answer covers only those. If the caller cancels a pull,
+    /// the next pull continues this request.
     verification: Option<(usize, Verification)>,
     /// The number of the last connection on which the durable was verified.
     connects: u64,
@@ -193,8 +195,8 @@ impl PullSource {
         }
     }
 
-    /// Ends the binding where one acknowledgement settles many messages, if a delivery is missing or came again. A new connection can have
-    /// lost some. The next binding resets the durable.
+    /// With `ack_policy = "all"`, returns an error if a delivery is missing or repeated. It also does so after each
+    /// reconnect, since a reconnect can lose deliveries. jetsink then binds again and resets the durable.
     fn check_sequence(&mut self) -> Result<(), SourceError> {
         let Some(cumulative) = &self.bound.guard.cumulative else { return Ok(()) };
         if self.connects != self.bound.connection.connects() {

@@ -11,7 +11,8 @@ use super::answer::Failure;
 use super::session::Session;
 use crate::sinks::table::{Database as _, Layout, Rows, list, literal};
 
-/// Messages come in the order of their sequences, so most batches are above everything that the table can have, and jetsink need not ask.
+/// Finds out which messages of a batch the table already has. Most batches begin above the highest stream sequence
+/// in the table. For those jetsink skips the query.
 #[derive(Default)]
 pub(super) struct Known {
     /// The highest sequence that the table can have. `None` before the first batch: the table may be older than this process.

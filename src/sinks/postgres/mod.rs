@@ -62,7 +62,8 @@ impl Postgres {
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
             let written = session.write(lines.clone(), *way).await;
-            // A new session reads the table again, so it can say what a sink that is down lacks.
+            // jetsink also drops the session when the sink is down. The next session reads the definition of the table
+            // again, so its error can name what is missing.
             if session.is_usable()
                 && !matches!(written, Err(Failure::Lost | Failure::Fault(Fault::SinkDown { .. })))
             {
