@@ -505,7 +505,14 @@ mod tests {
                 headers.append(name.into_owned(), value);
             }
             let subject = "dlq".into();
-            StreamMessage { subject, headers, body: part.body, sequence, stored_at: Timestamp(1) }
+            StreamMessage {
+                subject,
+                headers,
+                has_header_block: true,
+                body: part.body,
+                sequence,
+                stored_at: Timestamp(1),
+            }
         };
         (first..).zip(parts).map(stored).collect()
     }

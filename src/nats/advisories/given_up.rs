@@ -50,6 +50,7 @@ pub(super) fn lost(
         stored_at: advisory.at,
         subject: subject.unwrap_or_default().to_owned(),
         headers: Headers::new(),
+        has_header_block: false,
         body: Bytes::new(),
     };
     let envelope = Envelope { body: Body::Lost, ..nothing.into_envelope(source, advisory.deliveries.max(1)) };

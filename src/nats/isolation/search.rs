@@ -98,6 +98,8 @@ impl Search {
         known: Arc<Quarantine>,
     ) -> impl Stream<Item = Result<Option<Malformed>, ApiError>> + Send + use<> {
         let info = Arc::clone(&self.bound.info);
+        // For these durables the server adds `Nats-Msg-Size` or `Nats-Pin-Id` to each delivery.
+        let server_adds_header = info.config.headers_only || !info.config.priority_groups.is_empty();
         let is_wanted = move |message: &StreamMessage| {
             ready(info.config.delivers(&message.subject) && !known.knows(message.sequence))
         };
@@ -105,7 +107,7 @@ impl Search {
         self.reader.range(range, AT_ONCE).try_filter(is_wanted).and_then(move |message| {
             let reader = reader.clone();
             async move {
-                let cause = cause(&reader, &message).await?;
+                let cause = cause(&reader, &message, server_adds_header).await?;
                 Ok(cause.map(|detail| (message, undeliverable(detail))))
             }
         })
@@ -113,13 +115,17 @@ impl Search {
 }
 
 /// Why the client cannot read a message, without data of the message; `None` when it can.
-async fn cause(reader: &StreamReader, message: &StreamMessage) -> Result<Option<String>, ApiError> {
+async fn cause(
+    reader: &StreamReader,
+    message: &StreamMessage,
+    server_adds_header: bool,
+) -> Result<Option<String>, ApiError> {
     let mut causes = Vec::new();
     if let Some(Err(error)) = message.headers.raw_block().map(|block| Headers::parse_block(block)) {
         causes.push(error.to_string());
     }
-    // If the message has headers, the client reads a subject with white space as two words.
-    if message.subject.split_whitespace().count() != 1 {
+    // In a delivery with a header block, the client reads a subject with white space as two words.
+    if (message.has_header_block || server_adds_header) && message.subject.split_whitespace().count() != 1 {
         causes.push("the subject has white space".into());
     }
     if !reader.is_subject_exact(message).await? {

@@ -35,6 +35,8 @@ pub struct StreamMessage {
     pub subject: String,
     /// Its headers. A malformed header block is kept [as raw bytes](Headers::raw_block).
     pub headers: Headers,
+    /// Whether it has a header block. A block can be there without any header in it.
+    pub has_header_block: bool,
     /// Its body.
     pub body: Bytes,
 }
@@ -237,12 +239,16 @@ fn read(message: Message<'_>) -> Result<StreamMessage, serde_json::Error> {
         let bytes = STANDARD.decode(text.unwrap_or_default());
         bytes.map(Bytes::from).map_err(<serde_json::Error as serde::de::Error>::custom)
     };
-    let headers = match decoded(message.hdrs)? {
-        block if block.is_empty() => Headers::new(),
-        block => Headers::parse_block(&block).unwrap_or_else(|_| Headers::unread(block)),
+    let block = decoded(message.hdrs)?;
+    let has_header_block = !block.is_empty();
+    let headers = if has_header_block {
+        Headers::parse_block(&block).unwrap_or_else(|_| Headers::unread(block))
+    } else {
+        Headers::new()
     };
     Ok(StreamMessage {
         headers,
+        has_header_block,
         body: decoded(message.data)?,
         subject: message.subject,
         sequence: message.seq,

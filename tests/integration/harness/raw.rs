@@ -2,8 +2,9 @@
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-use super::Server;
+use super::{SOON, Server};
 
 /// One raw connection.
 #[derive(Debug)]
@@ -62,6 +63,18 @@ impl RawClient {
         let verb: &[u8] = if block.is_some() { b"HPUB " } else { b"PUB " };
         self.send(&[verb, subject, sizes.as_bytes(), head, payload, b"\r\n"].concat()).await;
         self.settle().await;
+    }
+
+    /// Pulls messages from durable `w` of stream `SRC` and leaves them unsettled.
+    pub(crate) async fn pull_and_leave(mut self, count: usize) {
+        let batch = count.to_string();
+        let pull = format!("PUB $JS.API.CONSUMER.MSG.NEXT.SRC.w raw {}\r\n{batch}\r\n", batch.len());
+        self.send(format!("SUB raw 1\r\n{pull}").as_bytes()).await;
+        let (mut lines, mut deliveries) = (self.stream.split(b'\n'), 0);
+        while deliveries < count {
+            let line = timeout(SOON, lines.next_segment()).await.unwrap().unwrap().unwrap();
+            deliveries += usize::from(line.starts_with(b"MSG ") || line.starts_with(b"HMSG "));
+        }
     }
 
     async fn send(&mut self, bytes: &[u8]) {
