@@ -367,6 +367,8 @@ fn a_letter_of_a_letter_says_how_deep_it_is() {
     assert_eq!(with(of_another), (1, Some("2".into())));
     assert_eq!(with(own), (1, Some("2".into())));
     assert_eq!(with(&[own, &[("Jetsink-Letter-Depth", b"2")]].concat()), (2, Some("3".into())));
+    assert_eq!(with(&[own, &[("Jetsink-Letter-Depth", b"3")]].concat()), (3, Some("3".into())));
+    assert_eq!(with(&[own, &[("Jetsink-Letter-Depth", b"4294967295")]].concat()), (3, Some("3".into())));
     assert_eq!(with(&[own, &[("Jetsink-Letter-Depth", b"0")]].concat()), (1, Some("2".into())));
     assert_eq!(with(&[own, &[("Jetsink-Letter-Depth", b"x")]].concat()), (1, Some("2".into())));
 }

@@ -121,6 +121,8 @@ async fn two_pipelines_that_read_each_others_letters_stop_soon_and_say_so() {
     })
     .await;
     first.stop().await;
+    let metrics = second.metrics().await.unwrap();
+    assert!(metrics.sum("jetsink_dead_letter_publish_failures_total", &["kind=\"comes_back\""]) >= 1.0);
     second.stop().await;
 }
 

@@ -8,10 +8,11 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use jetsink::dead_letter::{Format, Part};
 use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
+use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::harness::{Rig, RigPlan, ServerKind, dlq, letter, start_dlq};
+use crate::harness::{Rig, RigPlan, ServerKind, dlq, letter, small, start_dlq};
 
 /// The most resident memory, also with 100,000 dead letters.
 const PEAK_KIB: u64 = 64 << 10;
@@ -124,4 +125,40 @@ async fn the_other_part_of_a_letter_is_looked_for_where_it_is() {
         }
         assert!((1..30).contains(&count), "{count} messages were read");
     }
+}
+
+/// `ls` reads one window of sequences at a time. Each window in a gap asks once where the gap ends.
+#[tokio::test]
+async fn a_window_grows_over_gaps() {
+    let rig = Rig::start().await;
+    fill(&rig, 1..=1).await;
+    rig.client.publish_many("dlq.gap", small(20_000)).await;
+    fill(&rig, 2..=2).await;
+    rig.client.api("STREAM.PURGE.DLQ", &json!({ "filter": "dlq.gap" })).await;
+    let mut asked = rig.client.core().subscribe("$JS.API.STREAM.MSG.GET.DLQ").await.unwrap();
+    rig.client.core().flush().await.unwrap();
+    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"]).await.fine();
+    assert_eq!(listed.lines().len(), 2);
+    // The answer arrives after every request of the command.
+    assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 2);
+    asked.unsubscribe().await.unwrap();
+    let mut windows = 0;
+    while let Some(request) = asked.next().await {
+        windows += usize::from(String::from_utf8_lossy(&request.payload).contains("next_by_subj"));
+    }
+    assert!((1..15).contains(&windows), "{windows} windows were read");
+}
+
+#[tokio::test]
+async fn a_window_that_shrinks_among_large_letters_lists_each_once() {
+    let rig = Rig::start().await;
+    // Together they have more than the 4 MiB of a window.
+    for number in 1..=150 {
+        let own = envelope(number).payload(vec![b'x'; 40_000]).build();
+        let parts = letter(&own, (Stage::Sink, ReasonCode::SinkRefused), Format::Json, 65_536);
+        rig.client.store_parts("dlq.src", parts).await;
+    }
+    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"]).await.fine().lines();
+    let found: Vec<_> = listed.iter().map(|line| line["sequence"].as_u64().unwrap()).collect();
+    assert_eq!(found, (1..=150).rev().collect::<Vec<u64>>());
 }

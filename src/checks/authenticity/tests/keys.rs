@@ -1,5 +1,6 @@
 //! Keys: valid and invalid ones, where they are read, several at a time, and validity times.
 
+use super::super::keys::KeyRing;
 use super::*;
 
 fn text(bytes: &[u8]) -> Secret {
@@ -161,4 +162,34 @@ fn a_key_outside_its_window_counts_as_not_there() {
     ] {
         assert_eq!(reason(&window(first, last), &message), expected, "{first:?} {last:?}");
     }
+}
+
+/// Whether the Ed25519 key of the tests accepts this signature of the bytes `message`.
+fn accepts(signature: &str) -> bool {
+    let keys = vec![verifying(&key(Algorithm::Ed25519), "k1")];
+    let rules = vec![rule(">", Algorithm::Ed25519, keys, DEFAULT_FIELDS)];
+    let settings =
+        AuthenticitySettings { headers: AuthenticityHeaders::default(), rules, allow_unmatched: false };
+    let ring = KeyRing::read(&settings).unwrap();
+    ring.get(0, "k1", Timestamp(0)).unwrap().verifies(b"message", &STANDARD.decode(signature).unwrap())
+}
+
+#[test]
+fn a_signature_whose_r_has_small_order_is_refused() {
+    use ed25519_dalek::{Signature, Verifier as _};
+    // R is the neutral element and S = k·a, so the equation holds.
+    let weak = "AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAADUxTIxMf+Wg8+z0wGXx4bJBD8QUtbC1Sk/Gdbza5ERBA==";
+    let signature = Signature::from_slice(&STANDARD.decode(weak).unwrap()).unwrap();
+    let public = ed25519_dalek::SigningKey::from_bytes(&[7; 32]).verifying_key();
+    assert!(public.verify(b"message", &signature).is_ok(), "a check that is not strict accepts it");
+    assert!(!accepts(weak));
+}
+
+#[test]
+fn an_s_beyond_the_group_order_is_refused() {
+    let good = "nkatCVJCSGq2iwtmZK3gkJyY4C3gGdmIEMRI1+WNQxnIrpQaR09u9k6p3SIQbFxSGW5HKPmjRkc3u6yE3y+rCg==";
+    // The order of the group is added to S. A library that reduces S accepts it.
+    let beyond = "nkatCVJCSGq2iwtmZK3gkJyY4C3gGdmIEMRI1+WNQxm1gop3YbKATiVG1cXuZTtnGW5HKPmjRkc3u6yE3y+rGg==";
+    assert!(accepts(good));
+    assert!(!accepts(beyond));
 }
