@@ -144,7 +144,7 @@ fn exhausted(code: Code, facts: &Facts, findings: &mut Vec<Finding>) {
     let named: Vec<_> = sequences.iter().map(u64::to_string).collect();
     let (name, named) = (&stream.config.name, named.join(", "));
     let others =
-        if *in_hand > 0 { format!(" ({in_hand} of those stored are merely in hand)") } else { String::new() };
+        if *in_hand > 0 { format!(" ({in_hand} of those stored are only unsettled)") } else { String::new() };
     let seen = format!(
         "{count} messages of stream {name} exceeded max_deliver and stay there: sequences {named}{others}"
     );

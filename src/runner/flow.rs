@@ -27,7 +27,7 @@ impl Runner {
     pub(super) fn take_in(&mut self, received: Received, now: Instant) {
         let (metrics, envelope) = (&self.core.metrics, received.envelope());
         if envelope.body == Body::Lost && self.core.in_hand.holds_sequence(envelope.stream_sequence) {
-            // This delivery reports a lost message. But the message is still in hand, so jetsink drops the report. The
+            // This delivery reports a lost message. But the message is still in memory, so jetsink drops the report. The
             // server delivers the advisory again, and jetsink then checks again.
             return;
         }

@@ -138,7 +138,7 @@ pub struct Runner {
     breaker_hold: Option<BreakerHold>,
     /// Holds in a row without a committed record between them.
     holds_without_commit: u32,
-    /// Work on messages in hand. An orderly stop waits for these tasks.
+    /// Work on messages in memory. An orderly stop waits for these tasks.
     tasks: JoinSet<TaskResult>,
     /// Probes and requests to the server. An orderly stop does not wait for them.
     questions: JoinSet<TaskResult>,
@@ -352,7 +352,7 @@ impl Runner {
         }
     }
 
-    /// Whether a record in hand failed at the sink and can fail again.
+    /// Whether a record in memory failed at the sink and can fail again.
     fn has_failed_before(&self) -> bool {
         self.running > 0 || !self.retries.is_empty() || self.lanes.tried().next().is_some()
     }

@@ -118,7 +118,7 @@ impl Standstill {
 
 fn stuck(in_hand: usize, still: Duration) -> String {
     format!(
-        "{in_hand} messages are in hand and no write has ended for {} s, longer than a write and its retry can take; if this \
+        "{in_hand} messages are in memory and no write has ended for {} s, longer than a write and its retry can take; if this \
          lasts, restart jetsink and report it with the log",
         still.as_secs()
     )
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(look(&mut standstill, FACTS, working, now + ROUND), None);
         let late = now + ROUND + Duration::from_secs(1);
         let said = look(&mut standstill, FACTS, working, late).expect("a standstill");
-        assert!(said.contains("3 messages are in hand"), "{said}");
+        assert!(said.contains("3 messages are in memory"), "{said}");
         standstill.moved(late);
         assert_eq!(look(&mut standstill, FACTS, working, late), None);
     }

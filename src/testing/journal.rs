@@ -171,11 +171,11 @@ impl fmt::Display for Entry {
                 write!(formatter, "dead letter   {} {reason}", identity.sequence)
             }
             Step::Started { daemon, in_hand_limit } => {
-                write!(formatter, "started       daemon {daemon}, at most {in_hand_limit} in hand")
+                write!(formatter, "started       daemon {daemon}, at most {in_hand_limit} in memory")
             }
             Step::Ended { daemon } => write!(formatter, "ended         daemon {daemon}"),
             Step::InHand { daemon, deliveries } => {
-                write!(formatter, "in hand       {deliveries} with daemon {daemon}")
+                write!(formatter, "in memory     {deliveries} with daemon {daemon}")
             }
             Step::Readiness { daemon, ready, backlog } => {
                 write!(formatter, "readiness     daemon {daemon}: {ready}, backlog {backlog}")

@@ -89,7 +89,7 @@ async fn messages_that_wait_their_turn_are_not_delivered_twice() {
 #[tokio::test]
 async fn after_a_kill_what_was_in_hand_comes_back_within_the_ack_wait() {
     let (rig, _trace, mut daemon) = rig_with_a_slow_sink().await;
-    eventually(SOON, "more than a batch is in hand", async || {
+    eventually(SOON, "more than a batch is in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["num_ack_pending"].as_u64() > Some(150) { Ok(()) } else { Err(info.to_string()) }
     })

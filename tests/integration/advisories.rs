@@ -85,18 +85,18 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
     let rig = Rig::start().await;
     make_advisories(&rig).await;
     let mut settings = rig.settings();
-    // The batch waits for more messages, so the message stays in hand.
+    // The batch waits for more messages, so the message stays in memory.
     settings.set("delivery.linger", "4s");
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    eventually(SOON, "the message is in hand", async || {
+    eventually(SOON, "the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
         if held == 1.0 { Ok(()) } else { Err(held.to_string()) }
     })
     .await;
     rig.client.publish(EXHAUSTED, forged(sequence).to_string()).await;
-    eventually(SOON, "jetsink waits for the outcome of the message in hand", async || {
+    eventually(SOON, "jetsink waits for the outcome of the message in memory", async || {
         let metrics = daemon.metrics().await?;
         let copies = metrics.sum("jetsink_second_deliveries_total", &[]);
         if copies == 1.0 { Ok(()) } else { Err(copies.to_string()) }
@@ -316,7 +316,7 @@ async fn without_permissions_it_warns_and_goes_on() {
     daemon.stop().await;
 }
 
-/// The stream removes a message while jetsink has it in hand. The server reports it as terminated, but the sink gets
+/// The stream removes a message while jetsink has it in memory. The server reports it as terminated, but the sink gets
 /// it.
 #[tokio::test]
 async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
@@ -327,7 +327,7 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    eventually(SOON, "the message is in hand", async || {
+    eventually(SOON, "the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
         if held == 1.0 { Ok(()) } else { Err(held.to_string()) }
     })

@@ -153,7 +153,7 @@ async fn a_shorter_ack_wait_is_followed_without_a_restart() {
     .await;
 }
 
-/// jetsink finishes the messages in hand before it binds the changed durable. So the server delivers no message twice.
+/// jetsink finishes the messages in memory before it binds the changed durable. So the server delivers no message twice.
 #[tokio::test]
 async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
     let plan = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64);
@@ -180,7 +180,7 @@ async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
     daemon.stop().await;
 }
 
-/// An operator changes the durable, and then deletes it while the daemon still writes the messages in hand.
+/// An operator changes the durable, and then deletes it while the daemon still writes the messages in memory.
 #[tokio::test]
 async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_is_back() {
     let plan = RigPlan::patient();
@@ -191,7 +191,7 @@ async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_i
     let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(5)).await;
-    eventually(SOON, "the daemon has all five messages in hand", async || {
+    eventually(SOON, "the daemon has all five messages in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["num_ack_pending"] == 5 { Ok(()) } else { Err(info.to_string()) }
     })

@@ -32,7 +32,7 @@ async fn one_kill_dead_letters_nothing() {
     let stop = CancellationToken::new();
     let (published, daemon) = tokio::join!(publish_on(&rig.client, &stop), async {
         let mut killed = Daemon::start(&settings(&rig), &[]);
-        eventually(SOON, "the daemon has 50 messages in hand", async || {
+        eventually(SOON, "the daemon has 50 messages in memory", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             if info["num_ack_pending"].as_u64() >= Some(50) { Ok(()) } else { Err(info.to_string()) }
         })

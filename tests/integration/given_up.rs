@@ -173,7 +173,7 @@ async fn the_daemons_own_limit_acts_before_the_servers() {
     .await;
 }
 
-/// The test kills the daemon while it has the last delivery of a message in hand.
+/// The test kills the daemon while it has the last delivery of a message in memory.
 async fn killed_during_the_last_delivery(kind: ServerKind, retention: &str) {
     let plan = RigPlan::default().source("retention", retention).durable("max_deliver", 1);
     let rig = start(plan, kind).await;
@@ -184,7 +184,7 @@ async fn killed_during_the_last_delivery(kind: ServerKind, retention: &str) {
     let retries = async |daemon: &Daemon| {
         daemon.metrics().await.map(|metrics| metrics.sum("jetsink_retries_total", &[]))
     };
-    eventually(SOON, "the message is in hand and tried again", async || {
+    eventually(SOON, "the message is in memory and tried again", async || {
         let retries = retries(&daemon).await?;
         if retries >= 1.0 { Ok(()) } else { Err(retries.to_string()) }
     })

@@ -126,11 +126,11 @@ async fn an_outage_longer_than_every_delivery_dead_letters_nothing_of_two_thousa
         .set("sink.file.directory", mount.path().join("sink").to_str().unwrap())
         .set("delivery.batch_size", 500);
     let expected = rig.client.publish_many("src.a", small(2500)).await;
-    // Each write takes a second, so the daemon has time to pull as many messages as it may have in hand.
+    // Each write takes a second, so the daemon has time to pull as many messages as it may have in memory.
     let trace = Trace::injecting("pwrite64:delay_enter=1000000:when=1..9");
     let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
     daemon.ready().await;
-    eventually(SOON, "the daemon has more than 1,500 messages in hand", async || {
+    eventually(SOON, "the daemon has more than 1,500 messages in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["num_ack_pending"].as_u64() > Some(1500) { Ok(()) } else { Err(info.to_string()) }
     })
@@ -147,7 +147,7 @@ async fn an_outage_longer_than_every_delivery_dead_letters_nothing_of_two_thousa
         if fits { Ok(()) } else { Err(info.to_string()) }
     })
     .await;
-    assert!(most > 1500, "the daemon had too few messages in hand: {most}");
+    assert!(most > 1500, "the daemon had too few messages in memory: {most}");
     fs::remove_file(ballast).unwrap();
     rig.drained(Duration::from_secs(60)).await;
     daemon.ready().await;

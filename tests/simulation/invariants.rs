@@ -127,7 +127,7 @@ fn nothing_rejected_is_stored(entries: &[Entry], expectations: &Expectations) ->
         .collect()
 }
 
-/// I4: what is in hand stays bounded.
+/// I4: what is in memory stays bounded.
 fn in_hand_is_bounded(entries: &[Entry]) -> Vec<Violation> {
     let mut limits = HashMap::new();
     let mut violations = Vec::new();
@@ -137,7 +137,7 @@ fn in_hand_is_bounded(entries: &[Entry]) -> Vec<Violation> {
             Step::InHand { daemon, deliveries } => {
                 let limit = limits.get(daemon).copied().unwrap_or(0);
                 if *deliveries > limit {
-                    let detail = format!("daemon {daemon} has {deliveries} in hand, {limit} at most");
+                    let detail = format!("daemon {daemon} has {deliveries} in memory, {limit} at most");
                     violations.push(Violation { invariant: "I4", detail, identity: None });
                 }
             }

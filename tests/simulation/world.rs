@@ -275,7 +275,7 @@ impl World {
         }
     }
 
-    /// How many messages one daemon may have in hand: those of its batches, and parked ones.
+    /// How many messages one daemon may have in memory: those of its batches, and parked ones.
     fn in_hand_limit(&self) -> usize {
         let delivery = &self.setup.delivery;
         let limit = self.setup.durable.max_ack_pending;
@@ -384,7 +384,7 @@ impl World {
         self.server.facts().map(|facts| facts.pending + facts.ack_pending as u64)
     }
 
-    /// How many messages all daemons have in hand, by their own count. After a purge the server counts fewer.
+    /// How many messages all daemons have in memory, by their own count. After a purge the server counts fewer.
     pub(crate) fn in_hand(&self) -> i64 {
         self.daemons.iter().flatten().map(|daemon| daemon.metrics.in_hand_messages.value()).sum()
     }

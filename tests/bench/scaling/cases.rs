@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// `max_ack_pending` of the cases that do not measure this limit: more than three daemons have in hand.
+/// `max_ack_pending` of the cases that do not measure this limit: more than three daemons have in memory.
 const PLENTY: u64 = 10_000;
 /// `delivery.max_in_flight_batches` of the cases that measure the limit: so many that no daemon waits for answers to its acks.
 const ROUNDS_OVER_A_LINE: u32 = 32;

@@ -106,7 +106,7 @@ impl Track {
             self.client.api(&format!("CONSUMER.PAUSE.{stream}.{durable}"), &json!({})).await;
         }
         let figures = self.measure(case, &stream, &durables, &mut daemons).await;
-        // The bench kills the daemons: they have nothing in hand any more, and an orderly stop would wait for the open pulls.
+        // The bench kills the daemons: they have nothing in memory any more, and an orderly stop would wait for the open pulls.
         drop(daemons);
         for durable in &durables {
             self.client.api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null).await;

@@ -14,7 +14,7 @@ use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use crate::shared::{Bare, DEADLINE, LOOK_EVERY, Look, Watch, per_second, publish};
 
 const PAYLOAD_BYTES: usize = 512;
-/// Unacknowledged messages that the durable allows: more than the daemon has in hand.
+/// Unacknowledged messages that the durable allows: more than the daemon has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;
 
 /// A server with the messages on it.

@@ -14,7 +14,7 @@ async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_n
         bench.durable("I", "busy", json!({ "ack_wait": 60_000_000_000_u64 })).await;
         bench.client.publish_many("i.x", small(5)).await;
         bench.pull("I", "w", Some("+ACK")).await;
-        // Consumer `busy` has all messages in hand, and no pull waits at the server.
+        // Consumer `busy` has all messages in memory, and no pull waits at the server.
         bench.pull("I", "busy", None).await;
         bench.check(&bench.settings("I")).await.is_silent_about("stalled_consumer");
 

@@ -77,7 +77,7 @@ async fn messages_deleted_while_they_are_in_flight_are_named() {
         bench.stream("D", json!({})).await;
         bench.durable("D", "w", json!({ "ack_wait": 60_000_000_000_u64 })).await;
         bench.client.publish_many("d.x", small(6)).await;
-        // Another client of the durable has these messages in hand.
+        // Another client of the durable has these messages in memory.
         assert_eq!(bench.pull("D", "w", None).await, 6);
         let mut daemon = Daemon::start(&settings(&bench, "D"), &[]);
         daemon.ready().await;

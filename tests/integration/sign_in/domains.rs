@@ -87,7 +87,7 @@ async fn a_domain_that_nobody_has_is_named() {
     }
 }
 
-/// Creates a stream and a durable with the same names on the leaf. Another client has three messages of this durable in hand.
+/// Creates a stream and a durable with the same names on the leaf. Another client has three messages of this durable in memory.
 async fn namesake(leaf: &Server) -> Client {
     let client = Client::connect(leaf, ConnectOptions::new()).await;
     client.create_stream(&json!({ "name": "SRC", "subjects": ["leaf.>"], "storage": "file" })).await;

@@ -43,7 +43,7 @@ enum Move {
     Publish,
     /// Pulls this many messages.
     Pull(usize),
-    /// Settles the n-th message in hand, counted in a circle. Does nothing when there is none.
+    /// Settles the n-th message in memory, counted in a circle. Does nothing when there is none.
     Say(usize, Verb),
 }
 

@@ -90,7 +90,7 @@ impl Player {
         if matches!(verb, Verb::InProgress) {
             self.acker.extend(vec![self.in_hand[&sequence].lease()], Confirm::Last).await;
         } else {
-            let delivery = self.in_hand.remove(&sequence).expect("it is in hand");
+            let delivery = self.in_hand.remove(&sequence).expect("it is in memory");
             let settlement = match verb {
                 Verb::Nak => delivery.release(None),
                 Verb::NakLater => delivery.release(Some(NAK_DELAY)),

@@ -33,10 +33,10 @@ async fn three_crashes_with_two_thousand_in_hand_are_no_livelock() {
             pending == 2_000 && world.in_hand() >= if crash == 2 { 1 } else { 1_000 }
         };
         if crash == 0 {
-            until(&mut world, Duration::from_secs(600), "2,000 in hand", |world| world.in_hand() >= 2_000)
+            until(&mut world, Duration::from_secs(600), "2,000 in memory", |world| world.in_hand() >= 2_000)
                 .await;
         } else {
-            until(&mut world, Duration::from_secs(600), "many messages are in hand again", loaded).await;
+            until(&mut world, Duration::from_secs(600), "many messages are in memory again", loaded).await;
         }
         world.crash(0, Duration::from_secs(1));
         world.pass(Duration::from_secs(1)).await;
@@ -55,7 +55,7 @@ async fn messages_that_come_one_at_a_time_after_crashes_wait_for_no_others() {
     setup.delivery.linger = Duration::from_secs(10);
     let mut world = world_with(setup, 200);
     for _ in 0..2 {
-        until(&mut world, ACK_WAIT * 3, "many are in hand", |world| world.in_hand() >= 100).await;
+        until(&mut world, ACK_WAIT * 3, "many are in memory", |world| world.in_hand() >= 100).await;
         world.crash(0, Duration::from_secs(1));
         world.pass(Duration::from_secs(1)).await;
     }

@@ -15,7 +15,7 @@ use crate::world::{Setup, World};
 const ACK_WAIT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The sink of one of two daemons fails while both have messages in hand; the other one gets them within `patience`.
+/// The sink of one of two daemons fails while both have messages in memory; the other one gets them within `patience`.
 async fn does_not_starve_its_sibling(conduct: Conduct, patience: Duration) {
     let mut world = World::new(Setup {
         durable: DurableConfig { ack_wait: ACK_WAIT, max_ack_pending: 10_000, ..DurableConfig::default() },
@@ -35,7 +35,7 @@ async fn does_not_starve_its_sibling(conduct: Conduct, patience: Duration) {
     let both_hold = |world: &World| {
         world.daemons.iter().flatten().all(|daemon| daemon.metrics.in_hand_messages.value() >= 50)
     };
-    until(&mut world, Duration::from_secs(60), "both daemons have messages in hand", both_hold).await;
+    until(&mut world, Duration::from_secs(60), "both daemons have messages in memory", both_hold).await;
     world.warehouses[0].set_conduct(conduct);
     for warehouse in &world.warehouses {
         warehouse.set_latency(Duration::from_millis(1));
@@ -68,7 +68,7 @@ async fn a_lone_daemon_keeps_its_leases_while_the_sink_is_down() {
         100,
     );
     world.warehouses[0].set_latency(Duration::from_secs(2));
-    until(&mut world, Duration::from_secs(60), "some are in hand", |world| world.in_hand() >= 50).await;
+    until(&mut world, Duration::from_secs(60), "some are in memory", |world| world.in_hand() >= 50).await;
     world.warehouses[0].set_conduct(Conduct::Down);
     world.pass(ACK_WAIT * 6).await;
     world.warehouses[0].set_conduct(Conduct::Works);
@@ -88,7 +88,8 @@ async fn second_delivery_in_hand(conduct: Conduct, records: usize) {
         1,
     );
     world.warehouses[0].set_latency(Duration::from_secs(2));
-    until(&mut world, Duration::from_secs(10), "the message is in hand", |world| world.in_hand() == 1).await;
+    until(&mut world, Duration::from_secs(10), "the message is in memory", |world| world.in_hand() == 1)
+        .await;
     world.warehouses[0].set_conduct(conduct);
     world.server.redeliver_now(1);
     let twice = |world: &World| count(world, |step| matches!(step, Step::Delivered { .. })) == 2;
@@ -117,7 +118,8 @@ async fn a_second_delivery_shares_the_dead_letter_of_the_first() {
     world.server.set_dead_letters(jetsink::testing::model_stream::DeadLetterConduct::Missing);
     let bad = HashSet::from([world.publish("src.a", true)]);
     world.start_all();
-    until(&mut world, Duration::from_secs(10), "the message is in hand", |world| world.in_hand() == 1).await;
+    until(&mut world, Duration::from_secs(10), "the message is in memory", |world| world.in_hand() == 1)
+        .await;
     world.server.redeliver_now(1);
     world.pass(Duration::from_secs(10)).await;
     world.server.set_dead_letters(jetsink::testing::model_stream::DeadLetterConduct::Works);

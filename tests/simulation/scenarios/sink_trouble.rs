@@ -18,11 +18,11 @@ fn setup() -> Setup {
     }
 }
 
-/// Two thousand messages are in hand when the sink begins to fail; it fails for a minute.
+/// Two thousand messages are in memory when the sink begins to fail; it fails for a minute.
 async fn outage(conduct: Conduct, says_so: bool) {
     let mut world = world_with(setup(), 6_000);
     world.warehouses[0].set_latency(Duration::from_secs(10));
-    until(&mut world, Duration::from_secs(300), "2,000 in hand", |world| world.in_hand() >= 2_000).await;
+    until(&mut world, Duration::from_secs(300), "2,000 in memory", |world| world.in_hand() >= 2_000).await;
     world.warehouses[0].set_conduct(conduct);
     world.warehouses[0].set_latency(Duration::from_millis(1));
     world.pass(Duration::from_secs(60)).await;
@@ -86,7 +86,8 @@ async fn a_sink_that_does_not_say_what_it_has_is_down() {
     setup.delivery.crash_limit = 2;
     let mut world = world_with(setup, 1);
     world.warehouses[0].set_latency(Duration::from_secs(20));
-    until(&mut world, Duration::from_secs(60), "the message is in hand", |world| world.in_hand() == 1).await;
+    until(&mut world, Duration::from_secs(60), "the message is in memory", |world| world.in_hand() == 1)
+        .await;
     world.crash(0, Duration::from_secs(1));
     world.pass(Duration::from_secs(5)).await;
     world.warehouses[0].set_conduct(Conduct::Hangs);

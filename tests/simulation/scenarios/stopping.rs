@@ -43,7 +43,7 @@ async fn a_stop_with_a_sink_that_hangs_ends_in_time_and_loses_nothing() {
     until(&mut world, Duration::from_secs(60), "some are stored", |world| world.warehouses[0].len() >= 30)
         .await;
     world.warehouses[0].set_conduct(Conduct::Hangs);
-    until(&mut world, Duration::from_secs(60), "some are in hand", |world| world.in_hand() >= 30).await;
+    until(&mut world, Duration::from_secs(60), "some are in memory", |world| world.in_hand() >= 30).await;
     let began = Instant::now();
     let ended = world.stop(0).await.expect("it stops");
     assert!(began.elapsed() <= SHUTDOWN + Duration::from_millis(1), "{:?}", began.elapsed());
@@ -58,7 +58,7 @@ async fn a_stop_with_a_sink_that_hangs_ends_in_time_and_loses_nothing() {
 async fn a_stop_on_hold_gives_everything_back_at_once() {
     let mut world = world_with(setup(), 300);
     world.warehouses[0].set_latency(Duration::from_secs(1));
-    until(&mut world, Duration::from_secs(60), "some are in hand", |world| world.in_hand() >= 30).await;
+    until(&mut world, Duration::from_secs(60), "some are in memory", |world| world.in_hand() >= 30).await;
     world.warehouses[0].set_conduct(Conduct::Down);
     let holds = |world: &World| !super::is_ready(world, 0);
     until(&mut world, Duration::from_secs(30), "the daemon holds", holds).await;
