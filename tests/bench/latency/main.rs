@@ -3,7 +3,8 @@
 //!
 //! The release binary writes messages of 512 bytes to files, with its defaults. The bench publishes them and sees the acknowledgements, since it
 //! subscribes to their subjects. For comparison it prints how long it takes to write and sync one message. It also prints the time from the
-//! start of the daemon until it acknowledges its first message.
+//! start of the daemon until it acknowledges its first message. At 1,000 messages/s it also runs a bare loop, and the daemon with a short
+//! and with a long `delivery.linger`.
 //!
 //! Options: `--seconds N` [10] for each rate, `--only RATE`.
 
@@ -16,6 +17,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
 #![expect(clippy::indexing_slicing, reason = "the bench knows the lengths")]
 
+mod bare;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
 mod harness;
@@ -34,11 +36,13 @@ use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::harness::daemon::processor_time;
-use crate::harness::{Client, Daemon, Server, ServerPlan, Settings};
+use crate::harness::{Client, Daemon, Server, ServerPlan, Settings, eventually};
 use crate::shared::payload;
 
 /// Messages a second.
 const RATES: [u64; 4] = [0, 100, 1_000, 10_000];
+/// The rate at which the bench compares the defaults with other ways to form batches.
+const COMPARED_RATE: u64 = 1_000;
 /// The bench publishes once in this time.
 const TICK: Duration = Duration::from_millis(1);
 /// How long one acknowledgement may take.
@@ -49,6 +53,7 @@ fn main() {
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match &*word {
+            bare::ROLE => return bare::run(&words.next().unwrap(), &words.next().unwrap()),
             "--seconds" => seconds = words.next().unwrap().parse().unwrap(),
             "--only" => only = words.next().map(|rate| rate.parse::<u64>().unwrap()),
             // Cargo adds this one.
@@ -62,7 +67,13 @@ fn main() {
             println!("start to first acknowledgement: {}", in_words(starts().await));
         }
         for rate in RATES.into_iter().filter(|rate| only.is_none_or(|only| only == *rate)) {
-            measure(rate, Duration::from_secs(seconds)).await;
+            let duration = Duration::from_secs(seconds);
+            measure_daemon(rate, duration, None).await;
+            if rate == COMPARED_RATE {
+                measure_daemon(rate, duration, Some("1ms")).await;
+                measure_daemon(rate, duration, Some("20ms")).await;
+                measure_bare(rate, duration).await;
+            }
         }
     });
 }
@@ -101,21 +112,42 @@ async fn starts() -> Vec<Duration> {
     times
 }
 
-async fn measure(rate: u64, duration: Duration) {
+async fn measure_daemon(rate: u64, duration: Duration, linger: Option<&str>) {
     let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let (_server, client, settings) = prepare(&folder).await;
-    let acks = client.core().subscribe("$JS.ACK.>").await.unwrap();
+    let (_server, client, mut settings) = prepare(&folder).await;
+    if let Some(linger) = linger {
+        settings.set("delivery.linger", linger);
+    }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    let (before, began) = (processor_time(daemon.id()), Instant::now());
+    let name = linger.map_or_else(|| "defaults".to_owned(), |linger| format!("linger {linger}"));
+    measure(&name, &client, daemon.id(), rate, duration).await;
+    daemon.stop().await;
+}
+
+async fn measure_bare(rate: u64, duration: Duration) {
+    let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let (server, client, _) = prepare(&folder).await;
+    let child = bare::spawn(&server.url(), &folder.path().join("lines"));
+    eventually(PATIENCE, "the bare loop pulls", async || {
+        let info = client.consumer_info("BENCH", "latency").await;
+        if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
+    })
+    .await;
+    measure("bare loop", &client, child.0.id(), rate, duration).await;
+}
+
+/// Publishes at this rate, and prints the figures of the process that stores the messages.
+async fn measure(name: &str, client: &Client, process: u32, rate: u64, duration: Duration) {
+    let acks = client.core().subscribe("$JS.ACK.>").await.unwrap();
+    let (before, began) = (processor_time(process), Instant::now());
     let count = rate * duration.as_secs();
     let seen = tokio::spawn(watch(acks, usize::try_from(count).unwrap()));
-    let published = publish(&client, rate, duration).await;
+    let published = publish(client, rate, duration).await;
     let seen = seen.await.unwrap();
-    let used = (processor_time(daemon.id()) - before).as_secs_f64() / began.elapsed().as_secs_f64() * 100.0;
-    daemon.stop().await;
+    let used = (processor_time(process) - before).as_secs_f64() / began.elapsed().as_secs_f64() * 100.0;
     let times = seen.into_iter().map(|(sequence, at)| at - published[sequence - 1]).collect();
-    println!("{rate:>6} messages/s: {:<52} {used:>5.1} % of a core", in_words(times));
+    println!("{rate:>6} messages/s, {name:<12} {:<52} {used:>5.1} % of a core", in_words(times));
 }
 
 /// Publishes at a steady rate. Returns when each message was published.

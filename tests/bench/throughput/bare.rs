@@ -2,12 +2,13 @@
 
 use std::io::Write as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::{self, Message};
 use futures_util::StreamExt as _;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// What a loop does besides writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,18 +27,24 @@ pub(crate) enum Loop {
 pub(crate) const ROLE: &str = "--bare";
 const BATCH: usize = 500;
 
-/// Starts a loop as a child process.
-pub(crate) fn spawn(kind: Loop, url: &str, stream: &str, durable: &str, file: &Path) -> Child {
-    Command::new(std::env::current_exe().unwrap())
-        .args([ROLE, &format!("{kind:?}"), url, stream, durable])
-        .arg(file)
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap()
+/// The command that runs a loop as a child process.
+pub(crate) fn command(kind: Loop, url: &str, stream: &str, durable: &str, file: &Path) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args([ROLE, &format!("{kind:?}"), url, stream, durable]).arg(file).stdin(Stdio::null());
+    command
 }
 
-/// Fetches, writes, syncs and acknowledges messages until the bench kills the process.
-pub(crate) async fn carry(words: Vec<String>) {
+/// Runs a loop until SIGTERM. The process must exit by itself to report its allocations.
+pub(crate) async fn run(words: Vec<String>) {
+    let mut terminate = signal(SignalKind::terminate()).unwrap();
+    tokio::select! {
+        () = carry(words) => {}
+        _ = terminate.recv() => {}
+    }
+}
+
+/// Fetches, writes, syncs and acknowledges messages.
+async fn carry(words: Vec<String>) {
     let [kind, url, stream, durable, path] = &words[..] else {
         panic!("{ROLE} LOOP URL STREAM DURABLE FILE")
     };

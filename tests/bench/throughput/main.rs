@@ -3,7 +3,7 @@
 //! Starts a server, publishes JSON messages of 512 bytes, and lets each contestant write all of them from a new durable to a
 //! file: bare loops (fetch → write → fdatasync → ack), and the release binary with more and more to do. Every contestant is a
 //! process of its own. The bench measures by the state of the durable: from its first delivery until nothing is pending and
-//! nothing is unacknowledged.
+//! nothing is unacknowledged. One more run of each contestant counts its allocations; counting is too slow for the timed runs.
 //!
 //! Options: `--messages N` [200000], `--rounds N` [3], `--only CONTESTANT` (again for more), `--write` (puts the table into
 //! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of 10000, 200000 and N), `--subjects N` [1].
@@ -17,6 +17,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
 #![expect(clippy::indexing_slicing, reason = "answers of the server are read by field name")]
 
+mod allocations;
 mod bare;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
@@ -68,7 +69,7 @@ fn main() {
     let mut words = std::env::args().skip(1).peekable();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     if words.peek().is_some_and(|word| word == bare::ROLE) {
-        runtime.block_on(bare::carry(words.skip(1).collect()));
+        runtime.block_on(bare::run(words.skip(1).collect()));
         return;
     }
     let options = Options::read(words);
@@ -100,6 +101,9 @@ async fn compare_contestants(options: &Options) -> Report {
             eprintln!("round {round}, {}: {figures}", contestant.name());
             report.add(contestant.name(), figures);
         }
+    }
+    for contestant in contestants {
+        report.add_allocations(contestant.name(), track.count_allocations(*contestant).await);
     }
     report
 }

@@ -1,5 +1,6 @@
 //! Medians, ratios, and how they are shown.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -14,11 +15,13 @@ const MARKS: [&str; 2] = ["<!-- cargo bench --bench throughput -- --write -->\n"
 pub(crate) struct Report {
     messages: u64,
     runs: Vec<(&'static str, Vec<Figures>)>,
+    /// Allocations for each message, by contestant.
+    allocations: BTreeMap<&'static str, f64>,
 }
 
 impl Report {
     pub(crate) const fn new(messages: u64) -> Self {
-        Self { messages, runs: Vec::new() }
+        Self { messages, runs: Vec::new(), allocations: BTreeMap::new() }
     }
 
     pub(crate) fn add(&mut self, name: &'static str, figures: Figures) {
@@ -28,10 +31,14 @@ impl Report {
         }
     }
 
+    pub(crate) fn add_allocations(&mut self, name: &'static str, count: u32) {
+        self.allocations.insert(name, f64::from(count) / self.messages as f64);
+    }
+
     /// A table in Markdown. The ratio is that of the rates, to the bare loop.
     pub(crate) fn table(&self) -> String {
         let mut text = format!("{} messages of 512 bytes, medians:\n\n", self.messages);
-        text.push_str("| | messages/s | ratio | processor time | of the server | peak memory |\n|---|---|---|---|---|---|\n");
+        text.push_str("| | messages/s | ratio | processor time | of the server | allocations | peak memory |\n|---|---|---|---|---|---|---|\n");
         let median = |runs: &[Figures], figure: fn(&Figures) -> f64| {
             median(runs.iter().map(figure).collect()).unwrap_or_default()
         };
@@ -42,8 +49,10 @@ impl Report {
             let [own, servers] =
                 [median(runs, |run| run.microseconds[0]), median(runs, |run| run.microseconds[1])];
             let peak = runs.iter().map(|run| run.peak_rss_kib).max().unwrap_or_default().div_ceil(1024);
+            let allocations =
+                self.allocations.get(name).map_or_else(|| "-".to_owned(), |count| format!("{count:.1}"));
             let rate = rate(runs);
-            writeln!(text, "| `{name}` | {rate:.0} | {ratio} | {own:.1} µs | {servers:.1} µs | {peak} MiB |")
+            writeln!(text, "| `{name}` | {rate:.0} | {ratio} | {own:.1} µs | {servers:.1} µs | {allocations} | {peak} MiB |")
                 .unwrap();
         }
         text

@@ -2,19 +2,22 @@
 
 use std::fmt;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use async_nats::{ConnectOptions, HeaderMap};
 use jetsink::checks::authenticity::{Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey};
 use jetsink::envelope::Metadata;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::allocations;
 use crate::bare::{self, Loop};
 use crate::harness::daemon::processor_time;
-use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
+use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
 use crate::shared::{Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers};
 
-/// Unacknowledged messages that the durable allows: more than any contestant has in hand.
+/// Unacknowledged messages that the durable allows: more than any contestant has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;
 
 /// The program that writes the messages.
@@ -25,6 +28,8 @@ pub(crate) enum Contestant {
     Payload,
     /// The whole record, which is the default.
     Full,
+    /// Whole records, in batches of twice the default size.
+    LargeBatches,
     /// Whole records, and each acknowledgement is confirmed.
     Confirmed,
     /// Whole records of messages that must fit a JSON Schema.
@@ -43,6 +48,7 @@ impl Contestant {
         Self::Bare(Loop::Signed),
         Self::Payload,
         Self::Full,
+        Self::LargeBatches,
         Self::Confirmed,
         Self::Schema,
         Self::Signed,
@@ -57,6 +63,7 @@ impl Contestant {
             Self::Bare(Loop::Signed) => "bare-signed",
             Self::Payload => "payload",
             Self::Full => "full",
+            Self::LargeBatches => "large-batches",
             Self::Confirmed => "confirmed",
             Self::Schema => "schema",
             Self::Signed => "signed",
@@ -132,6 +139,42 @@ impl Track {
 
     /// Runs one contestant on the messages from stream sequence `first` on.
     pub(crate) async fn carry(&self, contestant: Contestant, first: u64) -> Figures {
+        let folder = self.begin_run(contestant, first).await;
+        let figures = if let Some(mut command) = self.bare_command(contestant, folder.path()) {
+            let child = Bare(command.spawn().unwrap());
+            self.watch(contestant, child.0.id()).await
+        } else {
+            let mut daemon = Daemon::start(&self.settings(contestant, folder.path()), &[]);
+            let figures = self.watch(contestant, daemon.id()).await;
+            assert_eq!(daemon.ended(), None, "the daemon works to the end:\n{}", daemon.log());
+            daemon.stop().await;
+            figures
+        };
+        self.end_run(contestant).await;
+        figures
+    }
+
+    /// Runs one contestant on all messages. Returns the allocations of its process, from start to exit.
+    pub(crate) async fn count_allocations(&self, contestant: Contestant) -> u32 {
+        let folder = self.begin_run(contestant, 1).await;
+        let summary = if let Some(mut command) = self.bare_command(contestant, folder.path()) {
+            let mut child = Bare(command.envs([allocations::COUNT]).stderr(Stdio::piped()).spawn().unwrap());
+            self.watch(contestant, child.0.id()).await;
+            kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
+            std::io::read_to_string(child.0.stderr.take().unwrap()).unwrap()
+        } else {
+            let mut daemon = Daemon::start(&self.settings(contestant, folder.path()), &[allocations::COUNT]);
+            self.watch(contestant, daemon.id()).await;
+            daemon.signal(Signal::TERM);
+            assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
+            daemon.log()
+        };
+        self.end_run(contestant).await;
+        allocations::read(&summary)
+    }
+
+    /// Creates the durable of a run, and the folder for its files.
+    async fn begin_run(&self, contestant: Contestant, first: u64) -> TempDir {
         let (stream, durable) = (contestant.stream(), contestant.name());
         let is_cumulative = matches!(contestant, Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative);
         let ack_policy = if is_cumulative { "all" } else { "explicit" };
@@ -142,20 +185,24 @@ impl Track {
                          "opt_start_seq": first, "replay_policy": "instant", "max_ack_pending": MAX_ACK_PENDING }),
             )
             .await;
-        let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let figures = if let Contestant::Bare(kind) = contestant {
-            let file = folder.path().join("lines");
-            let child = Bare(bare::spawn(kind, &self.server.url(), stream, durable, &file));
-            self.watch(contestant, child.0.id()).await
-        } else {
-            let mut daemon = Daemon::start(&self.settings(contestant, folder.path()), &[]);
-            let figures = self.watch(contestant, daemon.id()).await;
-            assert_eq!(daemon.ended(), None, "the daemon works to the end:\n{}", daemon.log());
-            daemon.stop().await;
-            figures
-        };
+        TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+    }
+
+    async fn end_run(&self, contestant: Contestant) {
+        let (stream, durable) = (contestant.stream(), contestant.name());
         self.client.api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null).await;
-        figures
+    }
+
+    /// `None` if the contestant is the daemon.
+    fn bare_command(&self, contestant: Contestant, folder: &Path) -> Option<Command> {
+        let Contestant::Bare(kind) = contestant else { return None };
+        Some(bare::command(
+            kind,
+            &self.server.url(),
+            contestant.stream(),
+            contestant.name(),
+            &folder.join("lines"),
+        ))
     }
 
     fn settings(&self, contestant: Contestant, folder: &Path) -> Settings {
@@ -180,6 +227,9 @@ impl Track {
             // As docs/guides/consumers.md recommends.
             settings.set("delivery.batch_size", 700);
         }
+        if contestant == Contestant::LargeBatches {
+            settings.set("delivery.batch_size", 1000);
+        }
         let checks = match contestant {
             Contestant::Schema => format!(
                 "[pre_sink_policy]\nenabled = true\n[[pre_sink_policy.rules]]\njson_schema = {:?}",
@@ -193,6 +243,7 @@ impl Track {
             Contestant::Bare(_)
             | Contestant::Payload
             | Contestant::Full
+            | Contestant::LargeBatches
             | Contestant::Confirmed
             | Contestant::Cumulative => String::new(),
         };
