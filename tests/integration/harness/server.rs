@@ -76,7 +76,7 @@ impl Server {
         let port = self.port;
         let text = format!(
             "listen: \"127.0.0.1:{port}\"\nports_file_dir: \"{folder}\"\nlog_file: \"{folder}/server.log\"\n\
-             jetstream {{ store_dir: \"{folder}/store\", max_mem: 256MB, max_file: 4GB }}\n{extra}\n"
+             jetstream {{ store_dir: \"{folder}/store\", max_mem: 256MB, max_file: 8GB }}\n{extra}\n"
         );
         fs::write(self.config(), text).unwrap();
     }
