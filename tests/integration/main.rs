@@ -144,3 +144,5 @@ mod traces;
 mod unanswered;
 #[cfg(test)]
 mod undeliverable;
+#[cfg(test)]
+mod white_space;

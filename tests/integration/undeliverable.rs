@@ -42,7 +42,7 @@ fn bytes(letter: &Value, field: &str) -> Vec<u8> {
 }
 
 /// Everything is settled, these sequences are dead-lettered and all others up to `last` are in the sink, each once.
-async fn isolated(rig: &Rig, poisons: &[u64], last: u64) {
+pub(crate) async fn isolated(rig: &Rig, poisons: &[u64], last: u64) {
     rig.drained(SOON).await;
     let good = (1..=last).filter(|sequence| !poisons.contains(sequence)).collect::<Vec<_>>();
     rig.sink_holds(&good, SOON).await;
@@ -150,41 +150,6 @@ async fn a_subject_that_is_not_utf8_is_isolated_as_well() {
     assert_eq!(letter["subject"], "src.\u{fffd}\u{fffd}");
     assert!(letter["error"].as_str().unwrap().contains("not UTF-8"), "{letter}");
     daemon.stop().await;
-}
-
-/// Without headers, the client splits the line of a delivery at spaces only.
-#[tokio::test]
-async fn white_space_in_a_subject_is_malformed_only_with_headers() {
-    let rig = RigPlan::patient().start().await;
-    let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\nA: 1\r\n\r\n", BODY).await;
-    raw.publish("src.a\x0bb", b"{}").await;
-    raw.publish("src.a\u{a0}b", b"{}").await;
-    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\n\r\n", BODY).await;
-    // The search reads only unsettled messages.
-    raw.pull_and_leave(4).await;
-    let daemon = rig.daemon();
-    isolated(&rig, &[1, 4], 4).await;
-    daemon.stop().await;
-}
-
-#[tokio::test]
-async fn white_space_in_a_subject_is_malformed_if_the_server_adds_a_header() {
-    let pinned = RigPlan::patient()
-        .durable("priority_groups", vec!["jetsink"])
-        .durable("priority_policy", "pinned_client")
-        .durable("priority_timeout", 3_000_000_000_u64);
-    for (plan, key, value) in [
-        (RigPlan::patient().durable("headers_only", true), "consumer.headers_only", "expected"),
-        (pinned, "consumer.priority_group", "jetsink"),
-    ] {
-        let rig = plan.start().await;
-        RawClient::connect(&rig.server).await.publish("src.a\u{a0}b", b"{}").await;
-        rig.client.publish("src.a", "{}").await;
-        let daemon = Daemon::start(rig.settings().set(key, value), &[]);
-        isolated(&rig, &[1], 2).await;
-        daemon.stop().await;
-    }
 }
 
 #[tokio::test]
