@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 
-use super::{answered, command, config, in_the_middle, standing};
+use super::{answered, command, config, in_the_middle, pull_exactly, standing};
 use crate::harness::{Client, Server, ServerKind, ServerPlan, eventually, free_port, on_both};
 use crate::preflight::bench::Bench;
 
@@ -80,7 +80,8 @@ async fn replicas_change_in_place_but_for_old_servers_which_forget_the_position(
             Err(format!("{now}, before {before}; {}", info["cluster"]))
         })
         .await;
-        assert_eq!(bench.pull("A", "w", Some("+ACK")).await, 4, "the durable continues at its old position");
+        // The durable continues at its old position.
+        pull_exactly(&bench, 4, Some("+ACK")).await;
     })
     .await;
 }

@@ -27,7 +27,7 @@ async fn prepared(kind: ServerKind) -> (Bench, Settings) {
 async fn in_the_middle(bench: &Bench) {
     for (count, settlement) in [(3, Some("+ACK")), (2, None)] {
         bench.client.publish_many("a.a", small(count)).await;
-        assert_eq!(bench.pull("A", "w", settlement).await, count);
+        pull_exactly(bench, count, settlement).await;
     }
     bench.client.publish_many("a.a", small(4)).await;
     // The server counts them for the durable a moment later.
@@ -36,6 +36,17 @@ async fn in_the_middle(bench: &Bench) {
         if *pending == 4 { Ok(()) } else { Err(pending.to_string()) }
     })
     .await;
+}
+
+/// Pulls until `count` messages have come. In a cluster a pull can end empty while the durable's server still catches up.
+async fn pull_exactly(bench: &Bench, count: usize, settlement: Option<&'static str>) {
+    let mut pulled = 0;
+    eventually(SOON, "the durable delivers the messages", async || {
+        pulled += bench.pull("A", "w", settlement).await;
+        if pulled >= count { Ok(()) } else { Err(format!("{pulled} of {count}")) }
+    })
+    .await;
+    assert_eq!(pulled, count, "the durable delivers no other messages");
 }
 
 async fn config(bench: &Bench) -> Value {
