@@ -207,7 +207,7 @@ impl PullSource {
         }
         self.pulls.forget();
         let detail = "a delivery was lost or repeated, so jetsink resets the durable to the last acknowledged message \
-                      (ack_policy = \"all\"); if this repeats, a malformed message ends the connection: follow \
+                      (ack_policy = \"all\"); if this repeats, a malformed message can be the cause: follow \
                       docs/guides/consumers.md#a-malformed-message-stops-the-pipeline, since deleting it without a reset can lose other messages";
         Err(SourceError::Changed { detail: detail.into() })
     }
