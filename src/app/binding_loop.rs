@@ -202,6 +202,7 @@ impl App {
             | NatsError::Api(_)
             | NatsError::Drift { .. }
             | NatsError::Changed(_)
+            | NatsError::Malformed { .. }
             | NatsError::DeadLetterStream(_) => self.health.not_ready(NotReady::ConsumerUnbound, text),
         }
         exit

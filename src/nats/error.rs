@@ -39,6 +39,17 @@ pub enum NatsError {
     /// The durable has changed since the plan was made, or did not become what was planned.
     #[error("{0}")]
     Changed(String),
+    /// Malformed messages stop a durable with `ack_policy = "all"`.
+    #[error(
+        "stream {stream} has malformed messages at the sequences {sequences:?}. With ack_policy = \"all\" jetsink pulls nothing until \
+         they are gone: follow docs/guides/consumers.md#a-malformed-message-stops-the-pipeline"
+    )]
+    Malformed {
+        /// The stream.
+        stream: String,
+        /// Their stream sequences. The stream can have more malformed messages.
+        sequences: Vec<u64>,
+    },
     /// The dead-letter stream would lose dead letters.
     #[error("the dead-letter stream cannot be used: {0}")]
     DeadLetterStream(String),

@@ -1,4 +1,4 @@
-//! One acknowledgement for many messages (`consumer.ack_policy = "all"`) with a real server. `tests/failpoints` kills the daemon with it.
+//! One acknowledgement for many messages (`consumer.ack_policy = "all"`) with a real server. `tests/failpoints` crashes the daemon at each crash point.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, Settings, eventually, oversized, sequences, small,
+    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, eventually, oversized, sequences, small,
+    whole_records,
 };
 
 async fn rig() -> (Rig, Settings) {
@@ -88,6 +89,61 @@ async fn a_server_that_is_killed_costs_nothing() {
     rig.drained(SOON).await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), (1..=800).collect::<Vec<_>>());
+}
+
+/// Each daemon gets SIGKILL at another point of a backlog. `JETSINK_KILLS` sets how many kills must leave unacknowledged messages.
+#[tokio::test]
+async fn a_daemon_that_is_killed_loses_nothing_and_stores_nothing_twice() {
+    const BACKLOG: u64 = 1000;
+    let wanted: u64 = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
+    let (rig, mut settings) = rig().await;
+    settings.set("sink.file.rotate_bytes", "64 KiB");
+    let (mut published, mut kills, mut busy_kills) = (0, 0, 0);
+    while busy_kills < wanted {
+        assert!(kills < wanted * 10, "only {busy_kills} of {kills} kills left unacknowledged messages");
+        let floor = ack_floor(&rig).await;
+        rig.client.publish_many("src.a", small((floor + BACKLOG - published).try_into().unwrap())).await;
+        published = floor + BACKLOG;
+        let mut daemon = Daemon::start(&settings, &[]);
+        eventually(SOON, "the daemon acknowledges a part of the backlog", async || {
+            if ack_floor(&rig).await > floor + kills * 37 % 200 { Ok(()) } else { Err(daemon.log()) }
+        })
+        .await;
+        daemon.kill();
+        kills += 1;
+        busy_kills += u64::from(rig.client.consumer_info("SRC", "w").await["num_ack_pending"] != 0);
+    }
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.drained(SOON).await;
+    daemon.stop().await;
+    assert_eq!(whole_records(&rig.sink()).len() as u64, published);
+    assert_eq!(sequences(&rig.sink()), (1..=published).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn malformed_messages_are_named_and_deleting_them_loses_no_other() {
+    let (rig, settings) = rig().await;
+    let mut raw = RawClient::connect(&rig.server).await;
+    rig.client.publish_many("src.a", small(20)).await;
+    raw.publish_with_block("src.a", b"NATS/1.0\r\nno colon\r\n\r\n", b"{}").await;
+    rig.client.publish_many("src.a", small(20)).await;
+    raw.publish_bytes(b"src.\xff", None, b"{}").await;
+    rig.client.publish_many("src.a", small(20)).await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    for (sequence, left) in [(21, "[21, 42]"), (42, "[42]")] {
+        let named = format!("malformed messages at the sequences {left}");
+        daemon.not_ready_because(&named, SOON).await;
+        let info = rig.client.consumer_info("SRC", "w").await;
+        assert!(info["num_ack_pending"] == 0 && info["num_waiting"] == 0, "jetsink pulls nothing: {info}");
+        rig.client.api("CONSUMER.RESET.SRC.w", &Value::Null).await;
+        rig.client.api("STREAM.MSG.DELETE.SRC", &json!({ "seq": sequence })).await;
+    }
+    rig.drained(SOON).await;
+    daemon.ready().await;
+    daemon.stop().await;
+    let good: Vec<_> = (1..=62).filter(|sequence| ![21, 42].contains(sequence)).collect();
+    assert_eq!(sequences(&rig.sink()), good);
 }
 
 #[tokio::test]

@@ -62,6 +62,7 @@ fn report(error: &NatsError) -> ExitCode {
     output::to_stderr(&format!("jetsink consumer: {}\n", chain(error)));
     match error {
         NatsError::Changed(_)
+        | NatsError::Malformed { .. }
         | NatsError::Api(ApiError::Refused { .. } | ApiError::NoJetStream { .. } | ApiError::Server { .. }) => {
             ExitCode::FAILURE
         }

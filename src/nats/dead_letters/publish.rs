@@ -119,6 +119,7 @@ impl NatsPublisher {
                 | NatsError::Connect(_)
                 | NatsError::Api(_)
                 | NatsError::Changed(_)
+                | NatsError::Malformed { .. }
                 | NatsError::Drift { .. } => DeadLetterError::Unavailable(error.to_string()),
             })?;
         }

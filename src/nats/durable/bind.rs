@@ -15,6 +15,7 @@ use crate::nats::durable::namesake::refuse_namesake;
 use crate::nats::durable::reconcile::reconcile_at_start;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
+use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::settings::{BindMode, ConsumerSettings};
 use crate::preflight::{IMPOSED_REMEDY, imposed_threshold, vanished_durable};
 
@@ -75,7 +76,8 @@ pub struct BindPlan {
 ///
 /// # Errors
 /// The durable is missing and must not be created. It is a push consumer. It differs from the
-/// configuration (all differences are named). The server does not answer.
+/// configuration (all differences are named). The server does not answer. With `ack_policy = "all"`: a malformed message
+/// has ended the last binding.
 pub async fn bind(
     connection: &Connection,
     settings: &ConsumerSettings,
@@ -127,7 +129,7 @@ pub async fn bind(
         let (stream, durable) = (settings.stream.clone(), settings.durable.clone());
         return Err(NatsError::Drift { stream, durable, differences });
     }
-    let begins_anew = info.config.settles_together();
+    let (begins_anew, delivered) = (info.config.settles_together(), info.delivered.stream_seq);
     let info =
         if begins_anew { begin_anew(connection, settings, stream.as_deref(), info).await? } else { info };
     connection.remember_durable(&settings.stream, &settings.durable);
@@ -135,7 +137,11 @@ pub async fn bind(
     let last = plan.last.as_ref().map(|last| &*last.guard).filter(|_| !begins_anew);
     let guard = Guard::new(connection.clone(), Arc::clone(&names), Arc::clone(&info), connects, last);
     let (connection, guard, quarantine) = (connection.clone(), Arc::new(guard), plan.quarantine);
-    Ok(BoundConsumer { connection, guard, names, quarantine, info, stream, created_now, warnings })
+    let bound = BoundConsumer { connection, guard, names, quarantine, info, stream, created_now, warnings };
+    if begins_anew && plan.last.is_some() {
+        refuse_malformed(&bound, delivered).await?;
+    }
+    Ok(bound)
 }
 
 /// Prepares a durable on which one acknowledgement settles many messages (`cumulative.rs`): resets it to the last acknowledged one, so that

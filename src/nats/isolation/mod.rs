@@ -5,5 +5,6 @@
 //! an [`IsolatingSource`](source::IsolatingSource) opens a `PullSource` instead, and the `quarantine` of a binding goes.
 
 pub(super) mod quarantine;
+pub(super) mod refusal;
 mod search;
 pub(super) mod source;

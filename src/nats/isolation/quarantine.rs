@@ -69,6 +69,8 @@ struct State {
     settled: BTreeSet<u64>,
     /// Messages that are held back: jetsink cannot read them, and sends in-progress so that the server does not deliver them.
     held: BTreeSet<u64>,
+    /// Malformed messages that stop a durable with `ack_policy = "all"`, in order.
+    blocking: Vec<u64>,
     /// The number of malformed messages found so far.
     isolated: u64,
 }
@@ -186,6 +188,15 @@ impl Quarantine {
     /// The messages that are held back.
     pub(super) fn held(&self) -> Vec<u64> {
         self.lock().held.iter().copied().collect()
+    }
+
+    /// The messages that stopped a durable with `ack_policy = "all"` at the last check, in order.
+    pub(super) fn blocking(&self) -> Vec<u64> {
+        self.lock().blocking.clone()
+    }
+
+    pub(super) fn set_blocking(&self, sequences: Vec<u64>) {
+        self.lock().blocking = sequences;
     }
 
     /// The sequences that these settlements end. Empty, and cheap, while no malformed message waits for its settlement.

@@ -207,8 +207,7 @@ impl PullSource {
         }
         self.pulls.forget();
         let detail = "a delivery was lost or repeated, so jetsink resets the durable to the last acknowledged message \
-                      (ack_policy = \"all\"); if this repeats, a malformed message can be the cause: follow \
-                      docs/guides/consumers.md#a-malformed-message-stops-the-pipeline, since deleting it without a reset can lose other messages";
+                      (ack_policy = \"all\"); if this repeats, read docs/guides/consumers.md#a-malformed-message-stops-the-pipeline";
         Err(SourceError::Changed { detail: detail.into() })
     }
 
