@@ -1,4 +1,7 @@
 //! Disks that are full or missing, and files that somebody removes. The tests mount real disks if they are allowed to.
+//!
+//! A child process of another test inherits all open files until its exec. So a closed file can keep its space, or keep its disk
+//! busy, for a moment.
 
 use std::process::Command;
 
@@ -20,9 +23,12 @@ impl SmallDisk {
     }
 
     fn remount(&self, options: &str) {
-        let status =
-            Command::new("mount").args(["-o", &format!("remount,{options}")]).arg(self.0.path()).status();
-        assert!(status.unwrap().success());
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,{options}")]).arg(self.0.path());
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+        while !mount.status().unwrap().success() {
+            assert!(tokio::time::Instant::now() < deadline, "the disk can be remounted with {options}");
+        }
     }
 }
 
@@ -50,12 +56,11 @@ fn is_down(failed: &[(u64, Fault)], text: &str) -> bool {
 
 #[tokio::test]
 async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
-    let Some(disk) = SmallDisk::new("64k") else {
-        eprintln!("skipped: this process is not allowed to mount a small file system");
-        return;
-    };
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        disk.remount("size=64k");
+        let Some(disk) = SmallDisk::new("64k") else {
+            eprintln!("skipped: this process is not allowed to mount a small file system");
+            return;
+        };
         let directory = disk.0.path().join(format!("{layout:?}"));
         let settings = FileSettings { layout: Some(layout), ..settings(&directory) };
         let sink = open_any(&settings);
@@ -85,8 +90,6 @@ async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
         let sink = reopen_any(&settings);
         write_ok(&*sink, large(0..201)).await;
         assert_eq!(sequences(&directory), (0..201).collect::<Vec<_>>());
-        drop(sink);
-        fs::remove_dir_all(&directory).unwrap();
     }
 }
 
@@ -185,7 +188,10 @@ async fn a_removed_segment_for_which_there_is_no_room_costs_nothing_more() {
     write_ok(&sink, large(0..400)).await;
     fs::write(disk.0.path().join(".ballast"), vec![1; 300_000]).unwrap();
     fs::remove_file(open_segment(disk.0.path())).unwrap();
-    write_ok(&sink, large(400..410)).await;
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+    while is_down(&write_now(&sink, large(400..410)).await, "No space left") {
+        assert!(tokio::time::Instant::now() < deadline, "the sink frees the space of the removed segment");
+    }
     assert_eq!(sequences(disk.0.path()), (400..410).collect::<Vec<_>>());
 }
 
@@ -329,7 +335,7 @@ async fn a_subject_whose_folder_cannot_be_written_stops_no_other() {
         // The result must be the same if the message is alone in its batch.
         let failed = write_now(&*sink, more.clone()).await;
         assert!(is_of_place(&failed), "{failed:?}");
-        fs::remove_file(ballast).unwrap();
+        fs::write(ballast, "").unwrap();
         write_ok(&*sink, more).await;
         drop(sink);
         let mut found = sequences(outer.path());
