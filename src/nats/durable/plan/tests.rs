@@ -291,6 +291,9 @@ fn any_config() -> impl Strategy<Value = Map<String, Value>> {
 }
 
 proptest! {
+    // The plan refuses most random pairs. The default limit of 1024 rejects would sometimes end the test.
+    #![proptest_config(proptest::prelude::ProptestConfig { max_global_rejects: 100_000, ..Default::default() })]
+
     #[test]
     fn a_plan_that_is_carried_out_leaves_nothing_to_do(settings in any_settings(), config in any_config()) {
         let before = whole(&Value::Object(config));
