@@ -13,6 +13,7 @@ use crate::nats::durable::fields::{new_configuration, server_policy};
 use crate::nats::durable::guard::Guard;
 use crate::nats::durable::namesake::refuse_namesake;
 use crate::nats::durable::reconcile::reconcile_at_start;
+use crate::nats::durable::sole_client::refuse_other_client;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
@@ -188,12 +189,7 @@ async fn begin_anew(
             "durable {durable} allows any number of unsettled messages; set its max_ack_pending"
         ));
     }
-    if info.num_waiting > 0 {
-        return Err(NatsError::Changed(format!(
-            "another client pulls from durable {durable} of stream {name}: with ack_policy = \"all\" one acknowledgement would also \
-             settle the messages of the other one. jetsink waits until the other one has ended"
-        )));
-    }
+    let info = refuse_other_client(connection, settings, info).await?;
     if info.num_ack_pending == 0 {
         return Ok(info);
     }

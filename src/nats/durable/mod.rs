@@ -11,4 +11,5 @@ pub(super) mod plan;
 mod quorum;
 pub(super) mod reconcile;
 mod settled;
+mod sole_client;
 pub(super) mod watch;
