@@ -59,6 +59,8 @@ recorded() {
     [ "$status" = 0 ] && return
     banner "what the failed tests said"
     sed -n '/^failures:$/,/^test result:/p' "$log" | cut -c1-600 | tail -n 300
+    banner "where they failed"
+    grep -A 3 '^thread .* panicked at' "$log" | cut -c1-400 | tail -n 25
     return "$status"
 }
 

@@ -31,6 +31,13 @@ async fn unsettled(rig: &Rig) -> u64 {
     info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap()
 }
 
+/// The sequences that are in the bucket more than once.
+fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
+    let sequences = bucket.select("stream_sequence", format);
+    let sequences: Vec<_> = sequences.lines().collect();
+    sequences.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned()).collect()
+}
+
 /// `JETSINK_KILLS` sets how often a daemon is killed; after twelve times everything begins anew.
 async fn survives_kills(format: &str) {
     if !Bucket::is_installed() {
@@ -71,7 +78,7 @@ async fn survives_twelve_kills(format: &str) {
         eventually(SOON, "some messages of this round are settled", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-            if floor >= wanted { Ok(()) } else { Err(format!("{floor} of {wanted}")) }
+            if floor >= wanted { Ok(()) } else { Err(format!("{floor} of {wanted}: {info}")) }
         })
         .await;
         let number = usize::try_from(kill).unwrap();
@@ -90,8 +97,8 @@ async fn survives_twelve_kills(format: &str) {
     }
     rig.drained(SOON).await;
     daemons.iter_mut().for_each(Daemon::kill);
-    assert_eq!(bucket.counts(format), (2400, 2400));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+    assert_eq!(bucket.counts(format), (2400, 2400), "twice: {:?}", repeated(&bucket, format));
 }
 
 #[tokio::test]

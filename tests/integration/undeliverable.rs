@@ -44,9 +44,9 @@ fn bytes(letter: &Value, field: &str) -> Vec<u8> {
 /// Everything is settled, these sequences are dead-lettered and all others up to `last` are in the sink, each once.
 pub(crate) async fn isolated(rig: &Rig, poisons: &[u64], last: u64) {
     rig.drained(SOON).await;
+    assert_eq!(rig.dead_letters().await, poisons);
     let good = (1..=last).filter(|sequence| !poisons.contains(sequence)).collect::<Vec<_>>();
     rig.sink_holds(&good, SOON).await;
-    assert_eq!(rig.dead_letters().await, poisons);
     let info = rig.client.consumer_info("SRC", "w").await;
     assert_eq!(info["ack_floor"]["stream_seq"], last, "everything is settled: {info}");
 }
@@ -210,8 +210,9 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
             rig.client.publish("src.a", "{}").await;
         }
     }
+    let settings = rig.settings_with_usual_limits();
     for letters in [1, 4] {
-        let mut daemon = rig.daemon();
+        let mut daemon = Daemon::start(&settings, &[]);
         eventually(SOON, "some messages have dead letters", async || {
             let found = rig.dead_letters().await.len();
             if found >= letters { Ok(()) } else { Err(found.to_string()) }
@@ -219,7 +220,7 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
         .await;
         daemon.kill();
     }
-    let daemon = rig.daemon();
+    let daemon = Daemon::start(&settings, &[]);
     isolated(&rig, &poisons, 30).await;
     daemon.stop().await;
 }
