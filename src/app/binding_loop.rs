@@ -369,7 +369,8 @@ impl App {
         let Some(settings) = &self.settings.dead_letter else { return Ok(Arc::new(NoDeadLetters)) };
         let publisher = Arc::new(NatsPublisher::new(bound, settings.clone(), last.sink.name()));
         match publisher.look().await {
-            // The dead-letter stream was right at the start. So good messages are stored and rejected ones wait, and readiness reports it.
+            // The dead-letter stream was usable when jetsink started, and broke later. So jetsink stores good messages, keeps rejected
+            // ones waiting, and is not ready.
             Err(NatsError::Missing(detail) | NatsError::DeadLetterStream(detail)) if last.was_bound() => {
                 warn!(
                     detail,

@@ -56,7 +56,7 @@ enum Command {
     Run(run::Arguments),
     /// Ask a running daemon for its state; exit code 0 = ready, 1 = not ready
     Status(status::Arguments),
-    /// The same, again and again
+    /// Show the state of a running daemon, and keep it up to date
     Top(status::Target),
     /// Check a configuration; with --connect also at the server
     Check(check::Arguments),

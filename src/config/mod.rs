@@ -60,7 +60,7 @@ pub fn load(path: &Path, environment: &Environment) -> Result<Loaded, ConfigErro
     parse(&document::read(path)?, path, environment)
 }
 
-/// The same for a text that is not in a file yet. Problems name it by this path.
+/// Loads a configuration from a text that is not in a file yet. Errors name the text by this path.
 ///
 /// # Errors
 /// [`ConfigError::Invalid`] contains everything that is wrong.

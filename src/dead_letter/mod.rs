@@ -134,8 +134,8 @@ pub fn render(
 /// letters, or that something forwards them back, so jetsink publishes it slowly.
 pub const MAX_DEPTH: u32 = 3;
 
-/// How many dead letters are wrapped around the message, up to [`MAX_DEPTH`]. Anybody can forge the headers that say so, so the
-/// depth alone never settles a message.
+/// 0 for an ordinary message, 1 for a dead letter, 2 for the dead letter of a dead letter, and so on up to [`MAX_DEPTH`]. A publisher
+/// can forge the headers that give the depth. So jetsink never drops a message because of its depth.
 #[must_use]
 pub fn depth(envelope: &Envelope) -> u32 {
     if author(envelope).is_none() {

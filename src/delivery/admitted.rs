@@ -150,7 +150,7 @@ pub async fn write(
     write_until(records, sink, turn, end, order).await
 }
 
-/// The same, until the future `end` says why the write must end.
+/// Writes the records until the future `end` gives a reason to stop.
 pub async fn write_until(
     records: Vec<Admitted>,
     sink: &dyn Sink,

@@ -29,7 +29,7 @@ impl<T> Seen<T> {
     }
 }
 
-/// Everything that jetsink has read from the server.
+/// The settings and states of server, streams and consumers that the preflight checks judge.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// The server.

@@ -245,7 +245,7 @@ impl Runner {
             hold.next_room = now + self.core.trial_delay();
             info!(
                 most = TRIAL,
-                "unsettled rejected messages fill max_ack_pending: jetsink publishes dead letters for the oldest, at most `most`, so that it can pull a few new ones"
+                "the rejected messages that the open breaker holds back fill max_ack_pending: jetsink dead-letters the oldest, at most `most`, so that it can try a few new messages"
             );
             self.core.parking.lock().released = TRIAL;
             self.core.rejected.notify_one();

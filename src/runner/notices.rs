@@ -91,7 +91,12 @@ impl Notices {
             let is_lost = reason == ReasonCode::MessageLost;
             let (stage, reason) = (stage.as_str(), reason.as_str());
             match event {
-                Event::Rejected => info!(stage, reason, count, "more messages were rejected for this reason"),
+                Event::Rejected => info!(
+                    stage,
+                    reason,
+                    count,
+                    "jetsink rejected `count` more messages for this reason, without a log line for each"
+                ),
                 Event::Warned => {
                     warn!(stage, reason, count, "the policy would reject more messages, but its mode is warn")
                 }

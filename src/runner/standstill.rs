@@ -27,7 +27,8 @@ pub(super) struct Position {
 pub(super) struct Standstill {
     /// When something last moved: deliveries came, or a round ended.
     moved: Instant,
-    /// The position of the durable (delivered, ack floor) at the last check, if messages waited and jetsink had none.
+    /// The position of the durable (delivered, ack floor) at the last check. Set only if the durable had pending messages then, and
+    /// jetsink had no message in memory.
     starved: Option<(u64, u64)>,
     /// The longest time that a round can take.
     longest_round: Duration,

@@ -49,7 +49,7 @@ pub(super) struct Letter {
     pub(super) summary: Summary,
 }
 
-/// A dead letter, and its stored message unless it has several parts.
+/// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead letter is split over several messages.
 pub(super) type Found = (Letter, Option<StreamMessage>);
 
 impl Letter {

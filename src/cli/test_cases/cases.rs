@@ -27,7 +27,7 @@ pub(super) struct Case {
     pub(super) metadata: BTreeMap<String, Value>,
 }
 
-/// The fields of the metadata that a case can name.
+/// The metadata fields that a test case can name.
 const FIELDS: [&str; 6] =
     ["message_id", "priority", "classification", "labels", "mission_metadata", "security_labels"];
 

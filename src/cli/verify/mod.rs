@@ -39,7 +39,7 @@ pub(super) struct Arguments {
     /// Verify the original in a dead letter: a file with its JSON record, `-` for standard input
     #[arg(long, value_name = "FILE")]
     dead_letter: Option<PathBuf>,
-    /// The same, with the dead letter read from this stream, on the connection of the configuration
+    /// Verify the original in a dead letter of this stream; jetsink connects as the configuration says
     #[arg(long, value_name = "STREAM", requires_all = ["config", "sequence"])]
     dead_letter_stream: Option<String>,
     /// The sequence of the message or dead letter in its stream; of a letter in parts any of them

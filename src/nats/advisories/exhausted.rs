@@ -60,7 +60,7 @@ impl AdvisoryReader {
                          the limits of the stream; {end}"
                     );
                 } else {
-                    info!(stream, "the work queue has no message left that exceeded max_deliver");
+                    info!(stream, "the work queue no longer keeps messages that exceeded max_deliver");
                 }
             }
             if self.settings.remove_exhausted && self.are_advisories_done().await {

@@ -146,7 +146,8 @@ impl Connection {
         self.settle_each(vec![(reply, payload)]).await
     }
 
-    /// The same for several reply subjects and payloads, in order and with one deadline for all.
+    /// Sends several settlements (reply subject, payload) in order, with one deadline for all. Returns false if the client did not take
+    /// all of them.
     pub(in crate::nats) async fn settle_each(&self, settlements: Vec<(Bytes, Bytes)>) -> bool {
         let send = async {
             for (reply, payload) in settlements {

@@ -92,7 +92,7 @@ impl Memory {
         self.sequences.optimize();
     }
 
-    /// Remembers records that are stored in a segment.
+    /// Notes which messages a segment file has, so that the sink does not write them again when the server redelivers them.
     pub(super) fn insert(&mut self, key: SegmentKey, identities: impl Iterator<Item = Identity>) {
         let Some(facts) = self.segments.get_mut(&key) else { return };
         let mut run: Option<(u64, u64)> = None;

@@ -18,7 +18,7 @@ use crate::envelope::Envelope;
 pub(super) const PING_EVERY: Duration = Duration::from_secs(10);
 /// The most messages without an answer. More make the sink hardly faster.
 const IN_FLIGHT: u16 = 100;
-/// The same for QoS 2 where the broker cannot tell its limit. mosquitto takes 20 and hangs up at the next one.
+/// The most QoS 2 messages without an answer, where the broker cannot tell its limit. mosquitto disconnects at the 21st.
 const IN_FLIGHT_QOS_2: u16 = 20;
 /// The most pings while jetsink waits for the answer to one message. More pings do not make a slow broker faster.
 const QUIET: u32 = 20;

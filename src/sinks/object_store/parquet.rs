@@ -34,7 +34,7 @@ const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; 
 /// Subjects, ids and headers share blocks of this size, which saves an allocation for each.
 const BLOCK_BYTES: usize = 16 << 10;
 
-/// A column for one value of the messages.
+/// A column that holds one field of each message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Column {

@@ -33,7 +33,7 @@ pub(super) enum Way {
     Direct,
     /// Through a temporary table. Rows that are there already change nothing, and with `key` only newer messages replace rows.
     Staged,
-    /// The same without the last step: nothing changes.
+    /// Only into the temporary table: the real table does not change.
     Trial,
 }
 

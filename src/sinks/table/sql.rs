@@ -49,7 +49,7 @@ pub(in crate::sinks) struct Missing {
 }
 
 impl Missing {
-    /// The same as a finding. `run`: where to run the SQL.
+    /// The finding that names what is missing. `run`: where to run the SQL.
     pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
         let remedy = if self.sql.is_empty() { String::new() } else { format!("{run}: {}", self.sql) };
         Finding::warning(Code::SinkTable, self.what, remedy)
@@ -155,7 +155,8 @@ impl Dialect<'_> {
         })
     }
 
-    /// The SQL that creates the table. The columns of the operator get their types from an `old` table, or else that of a text.
+    /// The SQL that creates the table. A configured column gets the type that it has in the existing table `old`, or else the
+    /// text type.
     pub(in crate::sinks) fn create(&self, name: &str, layout: &Layout, old: Option<&Table>) -> String {
         let needed: Vec<_> = layout.unique().into_iter().chain(layout.version()).collect();
         let columns = layout.columns.iter().map(|own| {

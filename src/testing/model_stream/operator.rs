@@ -71,7 +71,7 @@ impl ModelServer {
         self.look(|state, _| state.stream.iter().flat_map(Stream::identities).collect())
     }
 
-    /// Unsettled deliveries that are with this daemon as far as the server knows.
+    /// How many unsettled messages the server has last delivered on this connection.
     #[must_use]
     pub fn held_by(&self, id: ConnectionId) -> usize {
         self.look(|state, _| state.durable.as_ref().map_or(0, |durable| durable.held_by(id)))
