@@ -16,15 +16,22 @@ use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, ov
 /// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the server delivers none of them
 /// again.
 async fn wait_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: Duration) {
+    stay_unsettled(rig, daemon, waiting, duration).await;
+    let info = rig.client.consumer_info("SRC", "w").await;
+    assert_eq!(info["num_redelivered"], 0, "no rejected message is delivered again: {info}");
+}
+
+/// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the daemon is not ready.
+async fn stay_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: Duration) {
     let mut wait = async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let seen = daemon.readiness().await?;
-        let fits = info["num_ack_pending"] == waiting && info["num_redelivered"] == 0 && !seen.ready;
+        let fits = info["num_ack_pending"] == waiting && !seen.ready;
         if fits { Ok(()) } else { Err(format!("{info} {seen:?}")) }
     };
     // The daemon acknowledges good messages shortly after they are in the sink.
     eventually(SOON, "only rejected messages are unsettled", &mut wait).await;
-    stays(duration, "rejected messages stay unsettled, and none is delivered again", wait).await;
+    stays(duration, "rejected messages stay unsettled", wait).await;
 }
 
 async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(kind: ServerKind) {
@@ -274,7 +281,9 @@ async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
         if !seen.ready && said { Ok(()) } else { Err(format!("{seen:?}")) }
     })
     .await;
-    wait_unsettled(&rig, &mut daemon, 2, Duration::from_secs(3)).await;
+    // A message can come twice. The client can send a pull of the old connection on the new one. And server 2.9 gives the durable
+    // another `created` at its restart, so the daemon sends no in-progress for the messages of this pull.
+    stay_unsettled(&rig, &mut daemon, 2, Duration::from_secs(3)).await;
     change.mend(&plan, &rig).await;
     rig.drained(SOON).await;
     daemon.ready().await;

@@ -90,7 +90,8 @@ async fn survives_twelve_kills(format: &str) {
                 rig.server.kill();
                 rig.server.restart().await;
             }
-            9 => drop(rig.client.api("CONSUMER.RESET.SRC.w", &json!({ "seq": 1 })).await),
+            // After a reset to sequence 1 the server can report the old position (docs/internals/nats.md).
+            9 => drop(rig.client.api("CONSUMER.RESET.SRC.w", &json!({ "seq": 2 })).await),
             _ => {}
         }
         daemons[number % 3] = start(number);
