@@ -57,6 +57,8 @@ closed_set! {
         DurableNamesake = "durable_namesake",
         /// The durable differs from the file, or jetsink cannot use it.
         DurableDiffers = "durable_differs",
+        /// With this server, stream or durable, `ack_policy = "all"` could lose messages.
+        AckAllRefused = "ack_all_refused",
         /// A stream of the MQTT gateway.
         MqttStream = "mqtt_stream",
         /// The stream is a mirror.

@@ -4,6 +4,7 @@
 //! start. docs/reference/findings.md explains every code; a test compares it with [`Code::ALL`].
 
 mod account;
+mod ack_all;
 mod consumer;
 mod creation;
 mod dead_letters;
@@ -23,6 +24,7 @@ mod versions;
 mod tests;
 
 pub use account::{NO_JETSTREAM_REMEDY, answered_once};
+pub use ack_all::{ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
 pub use dead_letters::{
     LettersStream, captured_elsewhere, judge as judge_dead_letter_stream, limits as limits_in_words,
@@ -62,6 +64,7 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     stream::limits(plan, facts, &mut findings);
     creation::look(plan, facts, &mut findings);
     consumer::look(plan, facts, &mut findings);
+    ack_all::look(plan, facts, &mut findings);
     sink::look(plan, facts, &mut findings);
     creation::directory(plan, facts, &mut findings);
     versions::look(facts, &mut findings);

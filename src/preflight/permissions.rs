@@ -61,11 +61,7 @@ const DAEMON: &[Row] = &[
     (Required, "$JS.ACK.{durable}.>", "settlements are sent"),
     (Required, "$JS.ACK.*.*.{durable}.>", "settlements are sent to servers that use the longer form"),
     (Required, "{api}.CONSUMER.DURABLE.CREATE.{created}", "the durable is created or changed"),
-    (
-        Required,
-        "{api}.CONSUMER.RESET.{reset}",
-        "the durable begins again after the last acknowledged message",
-    ),
+    (Required, "{api}.CONSUMER.RESET.{reset}", "ack_policy all resets the durable at each bind"),
     (TellsMore, "{api}.STREAM.INFO.{stream}", "the stream is read, at the start and later"),
     (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "malformed messages are found and dead-lettered"),
     (TellsMore, "{api}.CONSUMER.LIST.{stream}", "other consumers of the stream are read"),
@@ -223,12 +219,14 @@ fn is_there(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     }
 }
 
-/// Whether a missing answer is normal: without JetStream, and from servers below 2.10 for a consumer that does not exist yet.
-/// They still report a denial.
+/// Whether a missing answer is normal: without JetStream, and for a consumer that does not exist yet.
+/// The server still reports a denial.
 fn is_silent_by_nature(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     let own = format!("{}.{}", plan.stream, plan.durable);
     let is_own = subject.trim_end_matches(".>").ends_with(&own);
-    let concerns_one = subject.contains(".CONSUMER.MSG.NEXT.") || subject.starts_with("$JS.ACK.");
+    let concerns_one = subject.contains(".CONSUMER.MSG.NEXT.")
+        || subject.contains(".CONSUMER.RESET.")
+        || subject.starts_with("$JS.ACK.");
     // The durable of the advisory stream may not exist yet. The daemon creates it.
     facts.without_jetstream.is_some() || concerns_one && (!is_own || facts.durable == Seen::Missing)
 }

@@ -205,6 +205,22 @@ async fn servers_and_streams_that_cannot_do_it_are_refused() {
     }
 }
 
+#[tokio::test]
+async fn a_running_daemon_pulls_nothing_while_its_stream_removes_single_messages() {
+    let (rig, mut settings) = rig().await;
+    settings.set("delivery.watch_interval", "1s");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.client.update_stream(&RigPlan::default().source("max_msgs_per_subject", 100).source).await;
+    daemon.not_ready_because("removes single messages", SOON).await;
+    rig.client.publish_many("src.a", small(5)).await;
+    let info = rig.client.consumer_info("SRC", "w").await;
+    assert!(info["num_pending"] == 5 && info["num_waiting"] == 0, "{info}");
+    rig.client.update_stream(&RigPlan::default().source).await;
+    rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+    daemon.stop().await;
+}
+
 /// While the daemon sleeps, an operator resets the durable, and a stranger takes just as many messages as the daemon had got before. So the
 /// next consumer sequence is the one that the daemon expects.
 #[tokio::test]

@@ -18,7 +18,7 @@ use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::settings::{BindMode, ConsumerSettings};
-use crate::preflight::{IMPOSED_REMEDY, imposed_threshold, vanished_durable};
+use crate::preflight::{IMPOSED_REMEDY, ack_all_refused, imposed_threshold, judge_ack_all, vanished_durable};
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
 #[derive(Clone, Debug)]
@@ -154,40 +154,17 @@ async fn begin_anew(
     info: ConsumerInfo,
 ) -> Result<ConsumerInfo, NatsError> {
     let (name, durable) = (&settings.stream, &settings.durable);
-    let server = connection.server_version();
-    let refused = |why: &str| {
-        let text = format!(
-            "consumer.ack_policy = \"all\": {why}; with ack_policy = \"explicit\" create another durable"
-        );
-        Err(NatsError::Settings(text))
-    };
-    if version(&server).is_some_and(|version| version < (2, 14, 0)) {
-        return refused(&format!("nats-server {server} cannot reset a durable, which needs 2.14"));
-    }
-    let Some(stream) = stream.map(|stream| &stream.config) else {
-        return refused(&format!("stream {name} cannot be read, and must not remove single messages"));
-    };
-    if stream.retention == "workqueue" {
-        return refused(&format!(
-            "stream {name} is a work queue, which needs an acknowledgement for each message"
-        ));
-    }
-    // The server takes a removed message for a settled one, and with it all before it.
-    if stream.max_msgs_per_subject > 0 || stream.allow_rollup_hdrs || stream.allow_msg_ttl {
-        return refused(&format!(
-            "stream {name} removes single messages (max_msgs_per_subject, allow_rollup_hdrs or allow_msg_ttl), and the server then \
-             settles those before them, which jetsink may not have stored yet"
-        ));
-    }
-    if connection.api.of_this_server().is_some() {
-        return refused(
+    let refusal = match stream {
+        None => Some(ack_all_refused(&format!(
+            "stream {name} cannot be read, and must not remove single messages"
+        ))),
+        Some(_) if connection.api.of_this_server().is_some() => Some(ack_all_refused(
             "it needs the JetStream of the account itself, without nats.domain and nats.api_prefix",
-        );
-    }
-    if info.config.max_ack_pending <= 0 {
-        return refused(&format!(
-            "durable {durable} allows any number of unsettled messages; set its max_ack_pending"
-        ));
+        )),
+        Some(stream) => judge_ack_all(&connection.server_version(), &stream.config, &info.config),
+    };
+    if let Some(refusal) = refusal {
+        return Err(NatsError::Settings(refusal.text()));
     }
     let info = refuse_other_client(connection, settings, info).await?;
     if info.num_ack_pending == 0 {

@@ -16,6 +16,7 @@ use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::durable::guard::Lost;
 use crate::nats::error::ApiError;
 use crate::nats::streams::stored::StreamReader;
+use crate::preflight::judge_ack_all;
 
 /// Deadline for reading messages of the stream.
 const ANSWERS: Duration = Duration::from_secs(5);
@@ -48,6 +49,15 @@ impl BoundConsumer {
         Ok(Look { stream, durable, delivered_before, deleted, reset_to, account, at })
     }
 
+    /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without an answer the next check decides.
+    async fn check_stream_for_ack_all(&self) -> Result<(), SourceError> {
+        let Ok(stream) = self.connection.api.stream(&self.names.stream).await else { return Ok(()) };
+        match judge_ack_all(&self.connection.server_version(), &stream.config, &self.info.config) {
+            Some(refusal) => Err(SourceError::Changed { detail: refusal.text() }),
+            None => Ok(()),
+        }
+    }
+
     /// What the account uses of its limits. jetsink can do without it, so it waits only shortly, and does not ask again after a denial.
     async fn account(&self) -> Option<AccountInfo> {
         let Connection { api, denied, .. } = &self.connection;
@@ -72,6 +82,9 @@ impl ConsumerWatch for BoundConsumer {
                 Err(error) => return Err(SourceError::Again { detail: error.to_string() }),
             };
             self.guard.check_configuration(&info.config)?;
+            if info.config.settles_together() {
+                self.check_stream_for_ack_all().await?;
+            }
             Ok(ConsumerFacts {
                 incarnation: self.guard.incarnation(),
                 waiting_pulls: in_memory(info.num_waiting),

@@ -206,8 +206,8 @@ impl PullSource {
             return Ok(());
         }
         self.pulls.forget();
-        let detail = "a delivery was lost or repeated, so jetsink resets the durable to the last acknowledged message \
-                      (ack_policy = \"all\"); if this repeats, read docs/guides/consumers.md#a-malformed-message-stops-the-pipeline";
+        let detail = "the connection is new, or a delivery was lost or repeated, so jetsink resets the durable to the last acknowledged \
+                      message (ack_policy = \"all\"); if this repeats, read docs/guides/consumers.md#a-malformed-message-stops-the-pipeline";
         Err(SourceError::Changed { detail: detail.into() })
     }
 

@@ -22,6 +22,22 @@ async fn what_the_server_would_refuse_is_refused_before() {
     on_both(refused_before).await;
 }
 
+#[tokio::test]
+async fn ack_policy_all_is_checked_before_the_durable_is_created() {
+    let bench = Bench::start(ServerKind::New).await;
+    bench.stream("R", json!({ "allow_rollup_hdrs": true })).await;
+    let mut settings = creating(&bench, "R");
+    settings.set("consumer.ack_policy", "all");
+    bench.both_say(&settings, "ack_all_refused", "refusal", &["removes single messages"]).await;
+    assert_eq!(consumers(&bench, "R").await, json!([]));
+
+    bench.stream("P", json!({})).await;
+    settings.set("consumer.stream", "P");
+    let checked = bench.check(&settings).await;
+    checked.is_silent_about("ack_all_refused");
+    checked.is_silent_about("not_seen");
+}
+
 async fn refused_before(kind: ServerKind) {
     let bench = Bench::start(kind).await;
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
