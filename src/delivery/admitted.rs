@@ -127,8 +127,7 @@ impl CommitProof {
 pub struct WriteOutcome {
     /// The deliveries whose records are stored.
     pub committed: Vec<Committed>,
-    /// The records that failed, each with the fault that the sink reported. A record without an answer has a transient
-    /// fault.
+    /// The records that failed, each with its fault. A record without an answer has a transient fault.
     pub failed: Vec<(Admitted, Fault)>,
 }
 

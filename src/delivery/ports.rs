@@ -41,9 +41,11 @@ pub trait Source: Send {
     fn open_pulls(&self) -> usize;
 
     /// Ends the open pulls, if the source can, at the next call of [`pull`](Self::pull). Otherwise they would take
-    /// messages that other daemons could write. A message that is already on its way is delivered again after the ack
-    /// wait.
+    /// messages that other daemons could write. A message on its way comes again after the ack wait.
     fn withdraw(&mut self) {}
+
+    /// The orderly stop calls this when no pull is open: no more deliveries come, so no settlement may wait for one.
+    fn finish(&mut self) {}
 
     /// For a pinned durable: whether this daemon stays the pinned one while it pulls nothing. It stays while it
     /// works, but not during a hold, since another daemon can perhaps write.

@@ -58,8 +58,7 @@ impl Received {
         self.handle.lease()
     }
 
-    /// The reason, if it is already known that the message can only be dead-lettered; `None` for an ordinary
-    /// delivery.
+    /// Why the message can only be dead-lettered; `None` for an ordinary delivery.
     #[must_use]
     pub fn verdict(&self) -> Option<&Rejection> {
         self.verdict.as_deref()

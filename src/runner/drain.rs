@@ -58,6 +58,9 @@ impl Runner {
     async fn drain(&mut self, deadline: Instant, rejections: Rejections) -> Result<bool, RunError> {
         let drained = timeout_at(deadline, async {
             loop {
+                if self.source.open_pulls() == 0 {
+                    self.source.finish();
+                }
                 self.give_back_what_cannot_be_written();
                 self.dispatch();
                 if self.has_drained(rejections) {

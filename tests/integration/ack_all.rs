@@ -7,8 +7,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, eventually, oversized, sequences, small,
-    whole_records,
+    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, Trace, eventually, oversized, sequences,
+    small, whole_records,
 };
 
 async fn rig() -> (Rig, Settings) {
@@ -73,6 +73,33 @@ async fn a_dead_letter_that_waits_holds_the_acknowledgements_and_not_the_flow() 
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), good);
     assert_eq!(rig.client.messages("DLQ").await.len(), 2);
+}
+
+/// After a reset jetsink acknowledges a stored message when the server has delivered it again. Here the durable is paused, so the
+/// server has not done that when the stop begins.
+#[tokio::test]
+async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
+    let (mut rig, settings) = rig().await;
+    let slow_disk = Trace::injecting("fdatasync:delay_exit=1000000");
+    let mut daemon = Daemon::start_under(slow_disk.launcher(), &settings, &[]);
+    daemon.ready().await;
+    rig.client.publish_many("src.a", small(1)).await;
+    rig.sink_holds(&[1], SOON).await;
+    rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({ "pause_until": "2100-01-01T00:00:00Z" })).await;
+    rig.server.kill();
+    rig.server.restart().await;
+    eventually(SOON, "the daemon has reset the durable and pulls again", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        if info["num_ack_pending"] == 0 && info["num_waiting"] != 0 { Ok(()) } else { Err(info.to_string()) }
+    })
+    .await;
+    daemon.stop().await;
+
+    rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({})).await;
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    daemon.stop().await;
+    assert_eq!(sequences(&rig.sink()), [1]);
 }
 
 #[tokio::test]

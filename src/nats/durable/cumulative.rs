@@ -42,6 +42,8 @@ struct State {
     settled_before: HashSet<Identity>,
     /// A message was given back. No message after it can be acknowledged.
     given_back: bool,
+    /// jetsink stops and pulls no more, so the messages in `settled_before` do not come again.
+    finished: bool,
     ended: bool,
 }
 
@@ -71,7 +73,8 @@ pub(in crate::nats) enum Next {
     Acknowledge(Position),
     /// Wait for a change: an earlier message is not settled.
     Wait,
-    /// The messages are acknowledged, or will never be since an earlier one was given back.
+    /// The messages are acknowledged, or this process cannot acknowledge them: an earlier one was given back, or jetsink stops
+    /// before the server has delivered them again.
     Done,
     /// The binding has ended.
     Ended,
@@ -148,7 +151,7 @@ impl Cumulative {
         let settled = state.open.iter().take_while(|delivery| delivery.is_settled).count();
         match settled.checked_sub(1).and_then(|last| state.position(last)) {
             Some(last) => Next::Acknowledge(last),
-            None if state.given_back => Next::Done,
+            None if state.given_back || (state.finished && state.open.is_empty()) => Next::Done,
             None => Next::Wait,
         }
     }
@@ -168,6 +171,12 @@ impl Cumulative {
     /// The server has confirmed the acknowledgement of this delivery.
     pub(in crate::nats) fn acknowledged(&self, position: Position) {
         self.state.lock().settle_up_to(position);
+        self.changed();
+    }
+
+    /// Notes that no more deliveries come. Those that have arrived are still acknowledged.
+    pub(in crate::nats) fn finish(&self) {
+        self.state.lock().finished = true;
         self.changed();
     }
 
@@ -315,6 +324,17 @@ mod tests {
         settle(&cumulative, 5);
         cumulative.arrived(facts(2, 5, 1));
         assert_eq!(settle(&cumulative, 2), acknowledge(5, 2));
+    }
+
+    #[test]
+    fn a_stop_acknowledges_what_has_come_again_and_waits_for_nothing_else() {
+        let cumulative = delivered(&[2]);
+        settle(&cumulative, 5);
+        cumulative.finish();
+        assert_eq!(cumulative.next(5), Next::Wait, "the sink still writes message 2");
+        assert_eq!(settle(&cumulative, 2), acknowledge(2, 1));
+        cumulative.acknowledged(at(2, 1));
+        assert_eq!(cumulative.next(5), Next::Done);
     }
 
     #[test]

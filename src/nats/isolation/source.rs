@@ -346,6 +346,10 @@ impl Source for IsolatingSource {
         self.source.withdraw();
     }
 
+    fn finish(&mut self) {
+        self.source.finish();
+    }
+
     fn stay_pinned(&mut self, stays: bool) {
         self.source.stay_pinned(stays);
     }

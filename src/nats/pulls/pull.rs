@@ -364,6 +364,12 @@ impl Source for PullSource {
         self.withdraws = self.pulls.count() > 0;
     }
 
+    fn finish(&mut self) {
+        if let Some(cumulative) = &self.bound.guard.cumulative {
+            cumulative.finish();
+        }
+    }
+
     fn stay_pinned(&mut self, stays: bool) {
         if let Some(pin) = &mut self.pin {
             pin.keep(stays);
