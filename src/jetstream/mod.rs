@@ -15,6 +15,9 @@ pub use stream::{
     ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
 
+/// The prefix of the account's own API. That of a domain or of another account has another one.
+pub const OWN_API: &str = "$JS.API";
+
 /// Nanoseconds since 1970 of a time that the server wrote; 0 when the text is not a time.
 #[must_use]
 pub fn nanoseconds(time: &str) -> i64 {

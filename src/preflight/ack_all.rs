@@ -4,10 +4,14 @@
 use super::facts::Facts;
 use super::finding::{Code, Finding};
 use super::plan::Plan;
-use crate::jetstream::{ConsumerConfig, StreamConfig, version};
+use crate::jetstream::{ConsumerConfig, OWN_API, StreamConfig, version};
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    if let (true, Some(stream), Some(durable)) = (plan.resets, facts.stream.found(), facts.configuration()) {
+    if plan.resets && plan.api != OWN_API {
+        findings.push(ack_all_needs_own_api());
+    } else if let (true, Some(stream), Some(durable)) =
+        (plan.resets, facts.stream.found(), facts.configuration())
+    {
         findings.extend(judge_ack_all(&facts.server.version, &stream.config, durable));
     }
 }
@@ -32,6 +36,12 @@ pub fn judge_ack_all(server: &str, stream: &StreamConfig, durable: &ConsumerConf
         return None;
     };
     Some(ack_all_refused(&why))
+}
+
+/// Refuses `ack_policy = "all"` for the JetStream of another domain or account.
+#[must_use]
+pub fn ack_all_needs_own_api() -> Finding {
+    ack_all_refused("it needs the JetStream of the account itself, without nats.domain and nats.api_prefix")
 }
 
 /// Refuses `ack_policy = "all"` for this reason.

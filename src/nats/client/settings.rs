@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
+use crate::jetstream::OWN_API;
 use crate::secret::SecretSource;
 use crate::secret::server_url::{self, UserInfo};
 use crate::setting::secret::secret_setting;
@@ -232,7 +233,7 @@ impl JetStreamApi {
     #[must_use]
     pub fn prefix(&self) -> String {
         match self {
-            Self::Own => "$JS.API".into(),
+            Self::Own => OWN_API.into(),
             Self::Domain(domain) => format!("$JS.{domain}.API"),
             Self::Imported(prefix) => prefix.clone(),
         }

@@ -18,7 +18,10 @@ use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::settings::{BindMode, ConsumerSettings};
-use crate::preflight::{IMPOSED_REMEDY, ack_all_refused, imposed_threshold, judge_ack_all, vanished_durable};
+use crate::preflight::{
+    IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
+    vanished_durable,
+};
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
 #[derive(Clone, Debug)]
@@ -158,9 +161,7 @@ async fn begin_anew(
         None => Some(ack_all_refused(&format!(
             "stream {name} cannot be read, and must not remove single messages"
         ))),
-        Some(_) if connection.api.of_this_server().is_some() => Some(ack_all_refused(
-            "it needs the JetStream of the account itself, without nats.domain and nats.api_prefix",
-        )),
+        Some(_) if connection.api.of_this_server().is_some() => Some(ack_all_needs_own_api()),
         Some(stream) => judge_ack_all(&connection.server_version(), &stream.config, &info.config),
     };
     if let Some(refusal) = refusal {

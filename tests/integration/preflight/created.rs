@@ -1,11 +1,14 @@
 //! The durable does not exist yet. jetsink must report what the server would refuse, and what would be lost, before it creates
 //! it.
 
+use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 
 use super::bench::Bench;
 use super::granted::restricted;
-use crate::harness::{Daemon, SOON, ServerKind, Settings, eventually, on_both, sequences, small};
+use crate::harness::{
+    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences, small,
+};
 
 fn creating(bench: &Bench, stream: &str) -> Settings {
     let mut settings = bench.settings(stream);
@@ -36,6 +39,20 @@ async fn ack_policy_all_is_checked_before_the_durable_is_created() {
     let checked = bench.check(&settings).await;
     checked.is_silent_about("ack_all_refused");
     checked.is_silent_about("not_seen");
+}
+
+#[tokio::test]
+async fn ack_policy_all_is_refused_for_a_domain() {
+    let store = tempfile::tempdir().unwrap();
+    let extra = format!("max_payload: 65536\njetstream {{ store_dir: {:?}, domain: hub }}", store.path());
+    let server = Server::start(&ServerPlan { kind: ServerKind::New, extra }).await;
+    let client = Client::connect(&server, ConnectOptions::new()).await;
+    let bench = Bench::on(server, client);
+    bench.stream("P", json!({})).await;
+    let mut settings = creating(&bench, "P");
+    settings.set("consumer.ack_policy", "all").set("nats.domain", "hub");
+    bench.both_say(&settings, "ack_all_refused", "refusal", &["nats.domain"]).await;
+    assert_eq!(consumers(&bench, "P").await, json!([]));
 }
 
 async fn refused_before(kind: ServerKind) {
