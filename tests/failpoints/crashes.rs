@@ -58,7 +58,7 @@ async fn crash_at(settings: &Settings, point: &str) {
 async fn crash_again_and_again(settings: &Settings, stop: &CancellationToken) {
     for crash in 0..number("JETSINK_CRASHES", CRASHES) {
         let point = BOUNDARIES[crash % BOUNDARIES.len()];
-        // A daemon gets to the rename only at the end of a segment, and to the other crash points with every batch.
+        // A daemon gets to the rename only at the end of a segment, and to the other crash points more often.
         let pass = if point == "file.before_rename" { 1 } else { 2 + crash % 3 };
         crash_at(settings, &format!("{point}:{pass}")).await;
     }

@@ -40,6 +40,37 @@ async fn a_record_is_written_then_synced_then_acknowledged() {
     assert!(index.iter().any(|call| call.contains("sync")), "the index is synced before the ack: {index:?}");
 }
 
+/// What jetsink does to the index while it stores three batches and stops: `w` is a write, `s` a sync. `a` is an acknowledgement.
+async fn calls_to_the_index(record: &str) -> String {
+    let rig = Rig::start().await;
+    let mut settings = rig.settings();
+    settings.set("sink.file.record", record);
+    let trace = Trace::of("write,writev,pwrite64,fdatasync,sendto,sendmsg");
+    let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
+    daemon.ready().await;
+    for _ in 0..3 {
+        rig.client.publish("src.a", "{}").await;
+        rig.drained(SOON).await;
+    }
+    daemon.stop().await;
+    let letter = |call: &String| match call.contains(".index>") {
+        true if call.contains("fdatasync(") => Some('s'),
+        true => Some('w'),
+        false => (call.contains("$JS.ACK.SRC.w.1.") && call.contains("+ACK")).then_some('a'),
+    };
+    trace.calls().iter().filter_map(letter).collect()
+}
+
+#[tokio::test]
+async fn the_index_of_payloads_is_synced_before_each_acknowledgement() {
+    assert_eq!(calls_to_the_index("payload").await, ["wsa", "wsa", "wsa", "ws"].concat());
+}
+
+#[tokio::test]
+async fn the_index_of_full_records_is_synced_after_its_header_and_around_its_close_frame() {
+    assert_eq!(calls_to_the_index("full").await, ["wsa", "wa", "wa", "sws"].concat());
+}
+
 #[tokio::test]
 async fn a_failed_sync_is_never_counted_as_delivered() {
     let rig = RigPlan::default().durable("ack_wait", 10_000_000_000_u64).start().await;

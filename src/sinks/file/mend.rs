@@ -1,7 +1,8 @@
 //! Repairs a segment that was not closed properly: jetsink died while it wrote, or the index is damaged.
 //!
-//! - A batch is proven if its frame in the index and its data are both complete. After a crash only the last batch can be
-//!   incomplete, since each batch is synced before the next one is written.
+//! - A batch is proven if its frame in the index and its data are both complete. After a crash only the data of the
+//!   last batch can be incomplete, since each batch is synced before the next one is written. After a power cut the index can
+//!   lack the frames of many batches of full records.
 //! - Full records after the last proven batch are kept. Each record names its message, so jetsink neither loses nor doubles a
 //!   record, whatever happened to the index. Payloads do not name their message: an incomplete batch of them is cut off, and
 //!   the server sends it again.

@@ -1,7 +1,8 @@
 //! The file sink: NDJSON segments, with an index that remembers which messages they hold.
 //!
 //! # Invariants
-//! - A record is reported only when its data, its frame in the index and the names of both files are synced.
+//! - A record is reported only when its data, the header of the index and the names of both files are synced. For a payload
+//!   its frame in the index is synced too, since a payload does not name its message.
 //! - After a failed write or sync a file is cut to the last proven record and never written again. Nothing of that batch is
 //!   remembered.
 

@@ -1,4 +1,4 @@
-//! One open segment: its two files, the end of their synced part, and the jobs that write a batch.
+//! One open segment: its two files, the end of their stored part, and the jobs that write a batch.
 
 use std::fs::File;
 use std::io;
@@ -15,6 +15,7 @@ use super::indexed::Ends;
 use super::memory::{SegmentKey, index_name};
 use crate::clock::Timestamp;
 use crate::envelope::Identity;
+use crate::record::Record;
 use crate::sinks::disk::{FileFailure, Folder, Job, Part};
 
 /// The name of a segment that can still grow.
@@ -55,8 +56,10 @@ pub(super) struct Segment {
     pub(super) created_at: Timestamp,
     /// When jetsink closes the segment because of its age.
     pub(super) due_at: Instant,
-    /// The end of the synced part of both files.
+    /// The end of the last stored batch in both files.
     pub(super) ends: Ends,
+    /// The index has frames that are written but not synced.
+    pub(super) index_lags: bool,
     /// `None` while the files are closed because too many are open.
     pub(super) files: Option<SegmentFiles>,
     /// The header, until it is written and the names of both files are synced.
@@ -92,7 +95,7 @@ impl SegmentFiles {
         Ok(Self { data, index })
     }
 
-    /// Cuts both files after their synced part.
+    /// Cuts both files after the last stored batch.
     pub(super) fn cut(&self, ends: Ends, path: &Path) -> Result<(), FileFailure> {
         cut(&self.data, ends.data)
             .and_then(|()| self.cut_index(ends))
@@ -124,14 +127,18 @@ impl Segment {
             && is_as_left(&files.index, self.ends.index, state, &index_name(&self.stem))?)
     }
 
-    /// The two jobs that write and sync the records of `part`, and the new ends of the files. The frame is written first, so a
-    /// crash never leaves data without a frame.
+    /// The jobs that write and sync the records of `part`, and the new ends of the files. The frame is written first, so a kill
+    /// never leaves data without a frame.
+    ///
+    /// The frames of full records need no sync: after a power cut the repair makes them again from the records (adr/0022). It
+    /// needs the header for that, so the first batch syncs the index.
     pub(super) fn write_jobs(
-        &self,
+        &mut self,
         part: &Part,
+        record: Record,
         folder: &Arc<Folder>,
         state: &Arc<Folder>,
-    ) -> Option<([Job; 2], Ends)> {
+    ) -> Option<(Vec<Job>, Ends)> {
         let files = self.files.clone()?;
         let data = Arc::clone(&part.data);
         let identities: Vec<Identity> = part.lines.iter().map(|line| line.identity).collect();
@@ -146,10 +153,17 @@ impl Segment {
             Ends { data: ends.data + data_length, index: ends.index + u64::try_from(frame.len()).ok()? };
         let data_target = Target { folder: Arc::clone(folder), name: open_name(&self.stem) };
         let index_target = Target { folder: Arc::clone(state), name: index_name(&self.stem) };
-        let data_job: Job = Box::new(move || data_target.write_data(&files.data, &data, ends.data));
+        let write_data = move || data_target.write_data(&files.data, &data, ends.data);
         let written = index_target.write(&files.index, &frame, ends.index);
-        let index_job: Job = Box::new(move || written.and_then(|()| index_target.sync_index(&files.index)));
-        Some(([data_job, index_job], new_ends))
+        self.index_lags = record == Record::Full && self.unwritten.is_none();
+        let jobs: Vec<Job> = if self.index_lags {
+            let check_index = move || index_target.check_is_in_place(&files.index);
+            vec![Box::new(move || written.and_then(|()| write_data()).and_then(|()| check_index()))]
+        } else {
+            let sync_index = move || written.and_then(|()| index_target.sync_index(&files.index));
+            vec![Box::new(write_data), Box::new(sync_index)]
+        };
+        Some((jobs, new_ends))
     }
 
     /// Writes and syncs the frame that ends an index. jetsink does not touch an index that somebody changed.
@@ -165,6 +179,10 @@ impl Segment {
         let mut frame = Vec::new();
         index::encode_close(&mut frame);
         let target = Target { folder: Arc::clone(state), name };
+        if self.index_lags {
+            // A start does not repair a closed index, so the close frame must not reach the disk before the others.
+            target.sync_index(&index)?;
+        }
         target.write(&index, &frame, self.ends.index)?;
         target.sync_index(&index)
     }

@@ -61,6 +61,8 @@ pub(super) struct SegmentStore {
 struct Writing {
     part: Part,
     growth: Growth,
+    /// How many jobs write it.
+    jobs: usize,
 }
 
 /// How a segment grows by a batch.
@@ -129,6 +131,7 @@ impl SegmentStore {
             created_at: found.created_at,
             due_at: Instant::now() + self.settings.rotate_age.0.saturating_sub(age),
             ends: found.ends,
+            index_lags: false,
             files: None,
             unwritten: None,
             used: 0,
@@ -185,9 +188,9 @@ impl SegmentStore {
         let mut has_written = false;
         for part in parts {
             match self.prepare(&part, &group) {
-                Ok((pair, growth)) => {
-                    jobs.extend(pair);
-                    writing.push(Writing { part, growth });
+                Ok((own, growth)) => {
+                    writing.push(Writing { part, growth, jobs: own.len() });
+                    jobs.extend(own);
                 }
                 Err(fault) => {
                     failed |= !matches!(fault, Fault::Refused(_));
@@ -195,15 +198,13 @@ impl SegmentStore {
                 }
             }
         }
-        let pairs = jobs.len() / 2;
+        let writes = jobs.len();
         jobs.extend(self.name_jobs(&writing));
         let mut results = self.crew.run(jobs);
-        let names = results.split_off(pairs * 2).into_iter().find_map(Result::err);
-        let mut results = results.into_iter();
-        for Writing { part, growth } in writing {
-            let data = results.next().and_then(Result::err);
-            let index = results.next().and_then(Result::err);
-            let failure = data.or(index);
+        let names = results.split_off(writes).into_iter().find_map(Result::err);
+        let mut results = VecDeque::from(results);
+        for Writing { part, growth, jobs } in writing {
+            let failure = results.drain(..jobs).find_map(Result::err);
             let failure = failure.as_ref().or(if growth.is_new { names.as_ref() } else { None });
             let records = part.lines.iter().map(|line| line.record);
             match failure {
@@ -229,7 +230,7 @@ impl SegmentStore {
     }
 
     /// Finds or creates the segment of a part. Returns the jobs that write it.
-    fn prepare(&mut self, part: &Part, group: &[Arc<str>]) -> Result<([Job; 2], Growth), Fault> {
+    fn prepare(&mut self, part: &Part, group: &[Arc<str>]) -> Result<(Vec<Job>, Growth), Fault> {
         let (settings, partition) = (Arc::clone(&self.settings), &part.partition);
         let by = &settings.partition;
         if self.damaged.iter().any(|damaged| damaged.segment.partition == *partition) {
@@ -253,7 +254,8 @@ impl SegmentStore {
         let segment = self.segments.get_mut(&part.partition).ok_or_else(missing)?;
         segment.used = self.uses;
         let is_new = segment.unwritten.is_some();
-        let (jobs, ends) = segment.write_jobs(part, &folder, &self.state).ok_or_else(missing)?;
+        let (jobs, ends) =
+            segment.write_jobs(part, settings.record, &folder, &self.state).ok_or_else(missing)?;
         Ok((jobs, Growth { is_new, ends }))
     }
 
@@ -282,6 +284,7 @@ impl SegmentStore {
             created_at,
             due_at: Instant::now() + self.settings.rotate_age.0,
             ends: Ends::default(),
+            index_lags: false,
             files: Some(files),
             unwritten: Some(header),
             used: 0,
@@ -331,7 +334,7 @@ impl SegmentStore {
         for partition in idle.take(too_many).cloned().collect::<Vec<_>>() {
             match self.segments.get_mut(&partition) {
                 Some(segment) if segment.is_removed(&self.base) => self.leave(&partition),
-                // Everything in these files is synced, so closing them loses nothing.
+                // The records are synced, so closing the files loses nothing.
                 Some(segment) => segment.files = None,
                 None => {}
             }
@@ -375,6 +378,11 @@ impl SegmentStore {
             self.memory.remove_segment(segment.key);
         }
         if let Some(files) = segment.files {
+            if segment.index_lags {
+                // The segment gets its final name, and can be compressed or moved. Then only the index knows its messages. If this
+                // sync fails too, a power cut can make jetsink store them twice.
+                let _synced = files.index.sync_data();
+            }
             self.damaged.push(Damaged { key: segment.key, segment: closed, files, ends: segment.ends });
         }
         self.cuts.push(cut);

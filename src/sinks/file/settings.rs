@@ -14,7 +14,7 @@ use crate::envelope::{Envelope, SourceNames};
 use crate::record::{PayloadMode, Record};
 use crate::setting::{ByteSize, Checks, Span, is_not_set};
 use crate::sinks::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
@@ -101,6 +101,11 @@ impl SinkSettings for FileSettings {
         if self.record == Record::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn batch_defaults(&self) -> BatchDefaults {
+        // Fewer syncs, and enough messages in memory that the server never waits for a pull (docs/internals/performance.md).
+        BatchDefaults { batch_size: Some(750), ..BatchDefaults::default() }
     }
 
     fn destination(&self) -> String {

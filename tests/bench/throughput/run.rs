@@ -28,8 +28,8 @@ pub(crate) enum Contestant {
     Payload,
     /// The whole record, which is the default.
     Full,
-    /// Whole records, in batches of twice the default size.
-    LargeBatches,
+    /// Whole records, in batches of 500, as the bare loops have.
+    SmallBatches,
     /// Whole records, and each acknowledgement is confirmed.
     Confirmed,
     /// Whole records of messages that must fit a JSON Schema.
@@ -48,7 +48,7 @@ impl Contestant {
         Self::Bare(Loop::Signed),
         Self::Payload,
         Self::Full,
-        Self::LargeBatches,
+        Self::SmallBatches,
         Self::Confirmed,
         Self::Schema,
         Self::Signed,
@@ -63,7 +63,7 @@ impl Contestant {
             Self::Bare(Loop::Signed) => "bare-signed",
             Self::Payload => "payload",
             Self::Full => "full",
-            Self::LargeBatches => "large-batches",
+            Self::SmallBatches => "small-batches",
             Self::Confirmed => "confirmed",
             Self::Schema => "schema",
             Self::Signed => "signed",
@@ -223,12 +223,8 @@ impl Track {
             std::fs::write(&path, text).unwrap();
             path.to_str().unwrap().to_owned()
         };
-        if contestant == Contestant::Cumulative {
-            // As docs/guides/consumers.md recommends.
-            settings.set("delivery.batch_size", 700);
-        }
-        if contestant == Contestant::LargeBatches {
-            settings.set("delivery.batch_size", 1000);
+        if contestant == Contestant::SmallBatches {
+            settings.set("delivery.batch_size", 500);
         }
         let checks = match contestant {
             Contestant::Schema => format!(
@@ -243,7 +239,7 @@ impl Track {
             Contestant::Bare(_)
             | Contestant::Payload
             | Contestant::Full
-            | Contestant::LargeBatches
+            | Contestant::SmallBatches
             | Contestant::Confirmed
             | Contestant::Cumulative => String::new(),
         };

@@ -133,14 +133,14 @@ fn a_torn_tail_is_cut_whatever_it_is() {
 proptest! {
     #![proptest_config(Config { cases: 60, ..Config::default() })]
     /// A power cut loses the page cache in the middle of the last batch. Any unsynced bytes can be zero, and the files may
-    /// have any size up to the new size.
+    /// have any size up to the new size. The index is synced only up to the first batch.
     #[test]
     fn a_lost_page_cache_takes_the_unsynced_batch_only(
         sizes in (0u64..=1000, 0u64..=1000), holes in proptest::collection::vec((any::<bool>(), 0u64..1000, 1usize..64), 0..4),
         lost in proptest::sample::select(vec![0usize, 1, 2]).prop_flat_map(Just),
     ) {
         let scene = scene();
-        let [.., (data_synced, index_synced, before), (data_end, index_end, _)] = scene.ends[..] else { unreachable!() };
+        let [_, (_, index_synced, _), (data_synced, _, before), (data_end, index_end, _)] = scene.ends[..] else { unreachable!() };
         let share = |from: u64, to: u64, thousandth: u64| from + (to - from) * thousandth / 1000;
         let size = match lost {
             0 => (data_end, index_end),
