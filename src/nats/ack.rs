@@ -177,9 +177,11 @@ impl NatsAcker {
     }
 
     async fn request_every(&self, settlements: Vec<Settlement>) -> Settled {
-        let requests: Vec<_> =
-            settlements.iter().map(|own| self.request(own.reply(), self.payload(own))).collect();
-        let answers: Vec<Answer> = stream::iter(requests).buffered(PIPELINE).collect().await;
+        // A request needs much memory, so jetsink makes it only when it can send it.
+        let bodies: Vec<_> = settlements.iter().map(|own| (own.reply().clone(), self.payload(own))).collect();
+        let requests =
+            stream::iter(bodies).map(|(reply, payload)| async move { self.request(&reply, payload).await });
+        let answers: Vec<Answer> = requests.buffered(PIPELINE).collect().await;
         if answers.iter().any(|answer| matches!(answer, Answer::NobodyListens)) && self.is_over().await {
             return Settled::Gone(settlements);
         }
