@@ -5,8 +5,8 @@
 //! search for copies (a message that arrives again). One lock covers the search for a copy and its entry. Otherwise
 //! two copies could both be written. Each lock is short and never held across an await.
 
-use std::collections::hash_map::Entry as MapEntry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as MapEntry;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,8 +78,7 @@ pub(super) enum Arrival {
 
 #[derive(Debug, Default)]
 struct Contents {
-    /// Nobody else chooses the sequences, so a fast hash is enough.
-    entries: HashMap<Identity, Entry, foldhash::fast::RandomState>,
+    entries: BTreeMap<Identity, Entry>,
     usage: Load,
     places: BTreeMap<Arc<str>, Place>,
     bounds: Load,
@@ -190,9 +189,7 @@ impl InHand {
     pub(super) fn not_stored(&self) -> Vec<Identity> {
         let contents = self.lock();
         let open = contents.entries.iter().filter(|(_, entry)| !entry.stored);
-        let mut identities: Vec<_> = open.map(|(identity, _)| *identity).collect();
-        identities.sort_unstable();
-        identities
+        open.map(|(identity, _)| *identity).collect()
     }
 
     /// Whether a message with this stream sequence is in memory, whatever its stored time is. Searches all entries.

@@ -26,7 +26,7 @@ fn batches_and_retries() {
     all_refused(&[
         (&[("delivery.batch_size", "0")], "delivery.batch_size", "1 or more"),
         (&[("delivery.batch_size", "100001")], "delivery.batch_size", "max_batch_messages"),
-        (&[("size_policy.max_batch_messages", "499")], "size_policy.max_batch_messages", "750"),
+        (&[("size_policy.max_batch_messages", "499")], "size_policy.max_batch_messages", "1250"),
         (&[("delivery.batch_bytes", "0 B")], "delivery.batch_bytes", "out of range"),
         (&[("delivery.parked_bytes", "0 B")], "delivery.parked_bytes", "out of range"),
         (&[("delivery.max_parked", "0")], "delivery.max_parked", "out of range"),

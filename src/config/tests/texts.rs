@@ -18,7 +18,7 @@ use crate::telemetry::{AdminSettings, LoggingSettings};
 #[test]
 fn what_is_not_written_has_the_defaults_of_the_components() {
     let settings = with(&[]).unwrap().settings;
-    assert_eq!(settings.delivery, DeliverySettings { batch_size: 750, ..DeliverySettings::default() });
+    assert_eq!(settings.delivery, DeliverySettings { batch_size: 1250, ..DeliverySettings::default() });
     assert_eq!(settings.gate, GateSettings::default());
     assert_eq!(settings.logging, LoggingSettings::default());
     assert_eq!(settings.admin, AdminSettings { listen: None });
@@ -180,7 +180,7 @@ fn variables_of_others_are_left_alone_and_near_misses_are_told() {
         ("OTHER__X", "1"),
     ]);
     let settings = load_text(MINIMAL, &environment).unwrap().settings;
-    assert_eq!(settings.delivery.batch_size, 750);
+    assert_eq!(settings.delivery.batch_size, 1250);
     let told: Vec<_> = settings.warnings.iter().filter(|text| text.contains("JETSINK_")).collect();
     assert_eq!(
         told,
