@@ -85,7 +85,8 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
 /// The main thread serves signals and the admin listener, so both answer when the loop hangs. The workers move the messages. The loop
 /// runs there with the NATS client, because waking another thread for each message is expensive.
 ///
-/// One core gets no worker: the threads that write files or run slow checks need it too (docs/internals/performance.md#threads-and-batches).
+/// There is one worker fewer than cores, but at least one: the threads that write files or run slow checks need a core too
+/// (docs/internals/performance.md#threads-and-batches).
 fn runtimes() -> std::io::Result<(Runtime, Runtime)> {
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
     Ok((

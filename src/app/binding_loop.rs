@@ -132,6 +132,14 @@ impl App {
                 info!(unfinished = ended.unfinished, "jetsink has stopped normally");
                 Some(ExitCode::SUCCESS)
             }
+            BindingEnd::Stopped(ended) if ended.unfinished == 0 => {
+                error!(
+                    unfinished = ended.unfinished,
+                    "delivery.shutdown_timeout is over, and the server has not confirmed all acknowledgements or ended all pulls. jetsink \
+                     has no message that it has not stored. The server can deliver stored messages again"
+                );
+                Some(ExitCode::from(EXIT_UNFINISHED))
+            }
             BindingEnd::Stopped(ended) => {
                 error!(
                     unfinished = ended.unfinished,

@@ -170,7 +170,7 @@ fn pending(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
     if limit < needed.saturating_add(parked) {
         let seen = format!(
             "max_ack_pending is {limit}, and {batches} batches of {batch_size} need {needed}, rejections that wait for the \
-             dead-letter stream {parked} beside them: batches are shrunk, and limit ÷ hold time bounds the throughput"
+             dead-letter stream {parked} beside them: jetsink uses fewer or smaller batches, and limit ÷ hold time bounds the throughput"
         );
         let enough = needed.saturating_add(count(plan.max_parked));
         let remedy = format!("raise max_ack_pending to {enough} or lower delivery.batch_size");

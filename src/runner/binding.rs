@@ -195,7 +195,7 @@ fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, L
             max_ack_pending = limit,
             batch_size,
             needed = wanted.saturating_add(settings.max_parked.unwrap_or(wanted / 4).max(1)),
-            "the durable allows fewer unsettled messages than the batches need, so jetsink uses smaller batches; for full \
+            "the durable allows fewer unsettled messages than the batches need, so jetsink uses fewer or smaller batches; for full \
              batches set max_ack_pending of the durable to the number in `needed`"
         );
     }

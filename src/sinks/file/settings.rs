@@ -104,7 +104,7 @@ impl SinkSettings for FileSettings {
     }
 
     fn batch_defaults(&self) -> BatchDefaults {
-        // Fewer syncs, and enough messages in memory that the server never waits for a pull (docs/internals/performance.md).
+        // Fewer syncs, and enough messages in memory that the server seldom waits for a pull (docs/internals/performance.md).
         BatchDefaults { batch_size: Some(1250), ..BatchDefaults::default() }
     }
 
