@@ -125,7 +125,7 @@ async fn an_error_names_the_missing_key_or_the_address() {
         // Where the AWS client asks for the identity of the machine.
         let mut daemon = Daemon::start(settings, &[("AWS_METADATA_ENDPOINT", &url), ("K", "secret")]);
         daemon.not_ready_because("sink_down", SOON).await;
-        assert!(daemon.log().contains(text), "{}", daemon.log());
+        daemon.logs(text).await;
     };
     says(&settings, "set access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID").await;
     settings.set("sink.object_store.access_key_id", "a").set("sink.object_store.secret_access_key_env", "K");

@@ -303,8 +303,8 @@ async fn held_back_where_it_cannot_be_read(block: &'static [u8], max_deliver: i6
     })
     .await;
     daemon.not_ready_because("undeliverable_message", SOON).await;
-    let log = daemon.log();
-    assert!(log.contains("$JS.API.STREAM.MSG.GET.SRC") && log.contains("stream_sequence=2"), "{log}");
+    daemon.logs("$JS.API.STREAM.MSG.GET.SRC").await;
+    daemon.logs("stream_sequence=2").await;
     let connects = async |daemon: &Daemon| {
         daemon.metrics().await.map(|metrics| metrics.sum("jetsink_connects_total", &[]))
     };

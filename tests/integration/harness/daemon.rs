@@ -165,6 +165,15 @@ impl Daemon {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
+    /// Waits until its log has this text. `/readyz` shows a reason a moment before the log does.
+    pub(crate) async fn logs(&self, text: &str) {
+        eventually(SOON, &format!("the log has {text:?}"), async || {
+            let log = self.log();
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
+    }
+
     /// Processor time it has used, user and system.
     pub(crate) fn processor_time(&self) -> Duration {
         processor_time(self.id())
