@@ -44,7 +44,7 @@ pub trait Source: Send {
     /// messages that other daemons could write. A message on its way comes again after the ack wait.
     fn withdraw(&mut self) {}
 
-    /// The orderly stop calls this when no pull is open: no more deliveries come, so no settlement may wait for one.
+    /// Tells the source that jetsink stops and its last pull has ended. Then acks no longer wait for redeliveries.
     fn finish(&mut self) {}
 
     /// For a pinned durable: whether this daemon stays the pinned one while it pulls nothing. It stays while it

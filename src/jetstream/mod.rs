@@ -15,7 +15,7 @@ pub use stream::{
     ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
 
-/// The prefix of the account's own API. That of a domain or of another account has another one.
+/// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";
 
 /// Nanoseconds since 1970 of a time that the server wrote; 0 when the text is not a time.

@@ -42,7 +42,7 @@ struct State {
     settled_before: HashSet<Identity>,
     /// A message was given back. No message after it can be acknowledged.
     given_back: bool,
-    /// jetsink stops and pulls no more, so the messages in `settled_before` do not come again.
+    /// jetsink stops, and its last pull has ended. The server will not redeliver the messages in `settled_before` to this process.
     finished: bool,
     ended: bool,
 }
@@ -174,7 +174,7 @@ impl Cumulative {
         self.changed();
     }
 
-    /// Notes that no more deliveries come. Those that have arrived are still acknowledged.
+    /// Notes that jetsink stops and its last pull has ended. jetsink still acknowledges the messages that it has received.
     pub(in crate::nats) fn finish(&self) {
         self.state.lock().finished = true;
         self.changed();
