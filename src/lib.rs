@@ -18,6 +18,7 @@
 //! - All queues on the data path are bounded. `Drop` never sends. There is no global mutable state.
 
 pub mod app;
+mod backpressure;
 pub mod checks;
 pub mod cli;
 pub mod clock;

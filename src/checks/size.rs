@@ -139,6 +139,7 @@ fn within(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Result<(
         reason,
         error_type: ErrorType::SizePolicyViolation,
         detail: format!("{before}{size}{after}, the limit is {limit}"),
+        quote: None,
     }))
 }
 

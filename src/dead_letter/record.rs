@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::{Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, common_headers, text};
+use crate::delivery::Rejection;
 use crate::envelope::{Body, Headers};
 
 /// Why a piece of the original is missing: it does not fit.
@@ -121,7 +122,7 @@ impl<'a> Record<'a> {
             consumer: &envelope.source.consumer,
             consumer_sequence: (envelope.consumer_sequence > 0).then_some(envelope.consumer_sequence),
             delivery_count: envelope.delivery_count,
-            error: settings.include_error.then(|| text::clean(&rejection.detail, text::MAX_ERROR)),
+            error: settings.include_error.then(|| error(rejection, payload_base64.is_some())),
             error_type: settings.include_error.then_some(rejection.error_type.as_str()),
             failed_at: letter.failed_at.rfc3339(),
             headers: headers.filter(|_| headers_base64.is_none()),
@@ -164,6 +165,7 @@ impl<'a> Record<'a> {
     pub(super) fn without_body(mut self) -> Self {
         if self.payload_base64.take().is_some() {
             self.payload_unavailable_reason = Some(TOO_LARGE);
+            self.error = self.error.map(|_| error(self.letter.rejection, false));
         }
         self
     }
@@ -177,6 +179,14 @@ impl<'a> Record<'a> {
             headers_unavailable_reason: self.headers_unavailable_reason.or(Some(TOO_LARGE)),
             ..self
         }
+    }
+}
+
+/// The reason in words. The words of the destination can quote the body, so they go only where the body goes.
+fn error(rejection: &Rejection, has_body: bool) -> String {
+    match rejection.quote.as_ref().filter(|_| has_body) {
+        Some(quote) => text::clean(&format!("{}: {}", rejection.detail, quote.expose()), text::MAX_ERROR),
+        None => text::clean(&rejection.detail, text::MAX_ERROR),
     }
 }
 

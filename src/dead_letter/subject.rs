@@ -85,6 +85,7 @@ mod tests {
             reason: ReasonCode::PayloadTooLarge,
             error_type: ErrorType::SizePolicyViolation,
             detail: String::new(),
+            quote: None,
         };
         assert_eq!(subject.of(&rejection), "dlq.payload_too_large.a%3E%C3%BC%25.size.OR%2ED%2A");
         let pattern = subject.pattern().unwrap();

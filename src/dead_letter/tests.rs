@@ -49,6 +49,7 @@ fn rejection(detail: &str) -> Rejection {
         reason: ReasonCode::PayloadTooLarge,
         error_type: ErrorType::SizePolicyViolation,
         detail: detail.into(),
+        quote: None,
     }
 }
 

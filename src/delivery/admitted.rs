@@ -1,16 +1,18 @@
 //! A delivery that passed the gate, and the proof that its record is stored.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::timeout;
 
-use super::batch::{BatchOrder, Slot, WriteBatch, WriteReport};
+use super::batch::{BatchOrder, Circumstances, Slot, WriteBatch, WriteReport};
 use super::ports::Sink;
 use super::received::Received;
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Settlement, SettlementKind};
 use super::turn::Turn;
-use crate::disposition::{Fault, Refusal};
+use crate::backpressure::Pacing;
+use crate::disposition::{Destination, Fault, Refusal};
 use crate::envelope::{Envelope, Identity};
 
 /// A delivery that passed the gate and can be written.
@@ -20,6 +22,8 @@ pub struct Admitted {
     envelope: Box<Envelope>,
     handle: Handle,
     warning: Option<Box<Rejection>>,
+    /// Boxed, since most records never fail.
+    last_failure: Option<Box<(Destination, Circumstances)>>,
 }
 
 impl Admitted {
@@ -28,7 +32,7 @@ impl Admitted {
         handle: Handle,
         warning: Option<Box<Rejection>>,
     ) -> Self {
-        Self { envelope, handle, warning }
+        Self { envelope, handle, warning, last_failure: None }
     }
 
     /// The reason why the policy would reject the message, if it did not only warn.
@@ -49,8 +53,28 @@ impl Admitted {
         self.handle.identity
     }
 
+    /// Where the last failed write sent the record.
+    pub(crate) fn destination(&self) -> Destination {
+        self.last_failure.as_ref().map(|failure| failure.0).unwrap_or_default()
+    }
+
+    /// Whether no other record had a part in the last failure.
+    pub(crate) fn failed_individually(&self) -> bool {
+        self.last_failure.as_ref().is_some_and(|failure| failure.1.is_individual)
+    }
+
+    /// Asks the sink whether it has the record although its writes failed: the response to one of them can have been lost.
+    pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> Recollection {
+        match timeout(deadline, sink.remembers(self.handle.identity)).await {
+            Ok(Some(true)) => Recollection::Stored(Committed::remembered(self.handle)),
+            Ok(Some(false)) => Recollection::Absent(self),
+            Ok(None) | Err(_) => Recollection::NoResponse(self),
+        }
+    }
+
     /// Rejects the record: the sink refused it, or its attempts are used up.
-    pub fn reject(self, rejection: Rejection) -> Rejected {
+    pub fn reject(self, mut rejection: Rejection) -> Rejected {
+        rejection.quote = rejection.quote.or(self.last_failure.and_then(|failure| failure.1.quote));
         Rejected::new(self.envelope, self.handle, rejection)
     }
 
@@ -65,17 +89,31 @@ impl Admitted {
     }
 }
 
+/// What the sink says about a record whose writes failed.
+#[derive(Debug)]
+pub(crate) enum Recollection {
+    Stored(Committed),
+    Absent(Admitted),
+    NoResponse(Admitted),
+}
+
 /// A delivery whose record the sink has stored.
 #[derive(Debug)]
 #[must_use = "an unacknowledged delivery comes back after the ack wait"]
 pub struct Committed {
     handle: Handle,
+    destination: Destination,
 }
 
 impl Committed {
-    /// Only [`Received::recall`] calls this, right after the sink has answered that it has the record.
-    pub(super) const fn remembered(handle: Handle) -> Self {
-        Self { handle }
+    /// Only the two `recall` methods call this, right after the sink has answered that it has the record.
+    pub(super) fn remembered(handle: Handle) -> Self {
+        Self { handle, destination: Destination::default() }
+    }
+
+    /// Where the write stored the record.
+    pub(crate) const fn destination(&self) -> Destination {
+        self.destination
     }
 
     /// Acknowledges the message.
@@ -109,7 +147,7 @@ impl CommitProof {
     /// Returns `other`, if it is a delivery of another message.
     pub fn share(&self, other: Received) -> Result<Committed, Box<Received>> {
         if other.identity() == self.identity {
-            Ok(Committed { handle: other.into_handle() })
+            Ok(Committed { handle: other.into_handle(), destination: Destination::default() })
         } else {
             Err(Box::new(other))
         }
@@ -134,7 +172,8 @@ pub struct WriteOutcome {
 /// Writes the deliveries as one batch, and matches the report of the sink to them by index.
 ///
 /// The sink awaits `turn` before it stores anything. So it can encode a batch while an earlier one is synced.
-/// If `deadline` passes first, the result is unknown, and every record is written again.
+/// `deadline` is for each request of the sink, or for the whole write if the sink sets no deadlines itself. If it passes, the
+/// result is unknown, and the records are written again.
 pub async fn write(
     records: Vec<Admitted>,
     sink: &dyn Sink,
@@ -142,11 +181,8 @@ pub async fn write(
     deadline: Duration,
     order: BatchOrder,
 ) -> WriteOutcome {
-    let end = async {
-        sleep(deadline).await;
-        format!("the write did not end within {deadline:?}")
-    };
-    write_until(records, sink, turn, end, order).await
+    let pacing = Arc::new(Pacing::standalone(deadline));
+    write_paced(records, sink, turn, pacing.write_deadline(deadline), order, Arc::clone(&pacing)).await
 }
 
 /// Writes the records until the future `end` gives a reason to stop.
@@ -157,7 +193,20 @@ pub async fn write_until(
     end: impl Future<Output = String> + Send,
     order: BatchOrder,
 ) -> WriteOutcome {
-    let batch = WriteBatch::new(records, order);
+    const A_YEAR: Duration = Duration::from_secs(365 * 86_400);
+    write_paced(records, sink, turn, end, order, Arc::new(Pacing::standalone(A_YEAR))).await
+}
+
+/// Writes the records under the limits of `pacing`, until the future `end` gives a reason to stop.
+pub(crate) async fn write_paced(
+    records: Vec<Admitted>,
+    sink: &dyn Sink,
+    turn: Turn,
+    end: impl Future<Output = String> + Send,
+    order: BatchOrder,
+    pacing: Arc<Pacing>,
+) -> WriteOutcome {
+    let batch = WriteBatch::new(records, order, pacing);
     let report = tokio::select! {
         biased;
         report = sink.write(&batch, turn) => report,
@@ -165,10 +214,14 @@ pub async fn write_until(
     };
     let slots = report.into_slots(batch.len());
     let mut outcome = WriteOutcome { committed: Vec::with_capacity(batch.len()), failed: Vec::new() };
-    for (record, slot) in batch.into_records().into_iter().zip(slots) {
+    for (mut record, (slot, destination)) in batch.into_records().into_iter().zip(slots) {
         match slot {
-            Slot::Committed => outcome.committed.push(Committed { handle: record.handle }),
-            Slot::Failed(fault) => outcome.failed.push((record, fault)),
+            Slot::Committed => outcome.committed.push(Committed { handle: record.handle, destination }),
+            Slot::Failed(Fault::Deferred, _) => outcome.failed.push((record, Fault::Deferred)),
+            Slot::Failed(fault, circumstances) => {
+                record.last_failure = Some(Box::new((destination, circumstances)));
+                outcome.failed.push((record, fault));
+            }
         }
     }
     outcome

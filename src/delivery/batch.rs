@@ -1,7 +1,10 @@
 //! The batch that a sink gets, and the report that the sink returns.
 
+use std::sync::Arc;
+
 use super::admitted::Admitted;
-use crate::disposition::{Fault, Refusal};
+use crate::backpressure::Pacing;
+use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::envelope::Envelope;
 
 /// The records of one write. A sink sees only the envelopes. It cannot settle the messages.
@@ -9,6 +12,7 @@ use crate::envelope::Envelope;
 pub struct WriteBatch {
     records: Vec<Admitted>,
     order: BatchOrder,
+    pacing: Arc<Pacing>,
 }
 
 /// How a sink must store the records of one batch.
@@ -23,8 +27,13 @@ pub enum BatchOrder {
 }
 
 impl WriteBatch {
-    pub(super) const fn new(records: Vec<Admitted>, order: BatchOrder) -> Self {
-        Self { records, order }
+    pub(super) const fn new(records: Vec<Admitted>, order: BatchOrder, pacing: Arc<Pacing>) -> Self {
+        Self { records, order, pacing }
+    }
+
+    /// The conditions for the requests of this write.
+    pub(crate) fn pacing(&self) -> &Pacing {
+        &self.pacing
     }
 
     /// Whether the sink must store the records in their order.
@@ -72,7 +81,15 @@ impl WriteBatch {
 #[derive(Clone, Debug)]
 pub(super) enum Slot {
     Committed,
-    Failed(Fault),
+    Failed(Fault, Circumstances),
+}
+
+/// What a sink knows about a failure besides its fault.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Circumstances {
+    /// The failure is of this record alone, and not one that it shares with others of its batch.
+    pub(crate) is_individual: bool,
+    pub(crate) quote: Option<Quote>,
 }
 
 /// What a sink reports about each record of a batch. Each record begins as *transient*. So jetsink writes a record
@@ -81,17 +98,20 @@ pub(super) enum Slot {
 #[must_use]
 pub struct WriteReport {
     slots: Vec<Option<Slot>>,
+    /// Empty if the sink has a single destination.
+    destinations: Vec<Destination>,
 }
 
 impl WriteReport {
     /// A report in which no record is stored yet.
     pub fn new(batch: &WriteBatch) -> Self {
-        Self { slots: vec![None; batch.len()] }
+        Self { slots: vec![None; batch.len()], destinations: Vec::new() }
     }
 
     /// All records failed with the same fault.
     pub fn all(batch: &WriteBatch, fault: &Fault) -> Self {
-        Self { slots: vec![Some(Slot::Failed(fault.clone())); batch.len()] }
+        let slot = Slot::Failed(fault.clone(), Circumstances::default());
+        Self { slots: vec![Some(slot); batch.len()], destinations: Vec::new() }
     }
 
     /// Reports record `index` as stored: a power cut now would not lose it.
@@ -101,12 +121,28 @@ impl WriteReport {
 
     /// The sink will never accept record `index`.
     pub fn refuse(&mut self, index: usize, refusal: Refusal) {
-        self.set(index, Slot::Failed(Fault::Refused(refusal)));
+        self.fail(index, Fault::Refused(refusal));
     }
 
-    /// Record `index` failed.
+    /// Record `index` failed, perhaps because of another record. jetsink writes it in smaller batches to find out.
     pub fn fail(&mut self, index: usize, fault: Fault) {
-        self.set(index, Slot::Failed(fault));
+        self.set(index, Slot::Failed(fault, Circumstances::default()));
+    }
+
+    /// Record `index` failed, and the other records of the batch had no part in that: it had its own request or its own
+    /// result. `quote`: how the destination explains it.
+    pub fn fail_individually(&mut self, index: usize, fault: Fault, quote: Option<Quote>) {
+        self.set(index, Slot::Failed(fault, Circumstances { is_individual: true, quote }));
+    }
+
+    /// Says where record `index` goes, if the sink has several destinations that can fail separately.
+    pub fn set_destination(&mut self, index: usize, destination: Destination) {
+        if destination != Destination::default() {
+            self.destinations.resize(self.slots.len(), Destination::default());
+        }
+        if let Some(entry) = self.destinations.get_mut(index) {
+            *entry = destination;
+        }
     }
 
     fn set(&mut self, index: usize, slot: Slot) {
@@ -115,13 +151,16 @@ impl WriteReport {
         }
     }
 
-    /// The results of exactly `length` records.
-    pub(super) fn into_slots(self, length: usize) -> impl Iterator<Item = Slot> {
-        let missing = || Slot::Failed(Fault::transient("the sink gave no answer for this record"));
-        self.slots
-            .into_iter()
-            .chain(std::iter::repeat(None))
-            .take(length)
-            .map(move |slot| slot.unwrap_or_else(missing))
+    /// The results and destinations of exactly `length` records.
+    pub(super) fn into_slots(self, length: usize) -> impl Iterator<Item = (Slot, Destination)> {
+        let missing = || {
+            Slot::Failed(
+                Fault::transient("the sink gave no answer for this record"),
+                Circumstances::default(),
+            )
+        };
+        let slots = self.slots.into_iter().chain(std::iter::repeat(None)).take(length);
+        let destinations = self.destinations.into_iter().chain(std::iter::repeat(Destination::default()));
+        slots.map(move |slot| slot.unwrap_or_else(missing)).zip(destinations)
     }
 }

@@ -216,8 +216,8 @@ pub trait Sink: Send + Sync {
     /// writes the records again. With [`Guarantee::OnceWithOneWriter`] it only does so when another daemon can get the messages.
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport>;
 
-    /// Checks whether the sink works again after its last failure. It stores no new record. A sink that recognizes messages can store
-    /// the records that failed.
+    /// Checks whether the destination can be reached. A probe sends no message, and is never evidence against one. If it cannot
+    /// tell, it must pass: jetsink writes nothing while probes fail, and tests the destination with real messages when they pass.
     ///
     /// # Errors
     /// The sink still fails.
@@ -226,6 +226,13 @@ pub trait Sink: Send + Sync {
     /// Whether the sink would still store a message that it has stored before. It changes nothing at the destination. `None`: it cannot
     /// find out. jetsink asks when the sink refuses nearly everything, to learn whether the sink or the messages are wrong.
     fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// Takes a record that the sink has stored before through every step of a new record, and undoes that. `Some(true)` counts
+    /// like another stored message when jetsink decides whether a message is to blame for its failures. `None`: the sink cannot
+    /// do this, or the result proves nothing.
+    fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
         Box::pin(std::future::ready(None))
     }
 

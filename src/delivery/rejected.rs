@@ -4,7 +4,7 @@ use super::ports::{DeadLetterError, DeadLetterPublisher, PublishReceipt};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
 use crate::clock::Timestamp;
-use crate::disposition::Refusal;
+use crate::disposition::{Quote, Refusal};
 use crate::envelope::{Envelope, Identity};
 use crate::reason::{ErrorType, ReasonCode, Stage};
 
@@ -19,6 +19,8 @@ pub struct Rejection {
     pub error_type: ErrorType,
     /// Why, in words; no payload value, no header value, no secret. Cut to 512 bytes in the dead letter.
     pub detail: String,
+    /// How the destination explains it. Only a dead letter that carries the body shows this.
+    pub quote: Option<Quote>,
 }
 
 impl From<Refusal> for Rejection {
@@ -29,7 +31,7 @@ impl From<Refusal> for Rejection {
         } else {
             ErrorType::PermanentSink
         };
-        Self { stage: Stage::Sink, reason, error_type, detail }
+        Self { stage: Stage::Sink, reason, error_type, detail, quote: None }
     }
 }
 

@@ -59,14 +59,16 @@ const FAILURES_BEFORE_HOLD: u32 = 3;
 pub fn decide(failure: &Failure, max_attempts: u32) -> Disposition {
     match &failure.fault {
         Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => Disposition::Refuse(refusal.clone()),
-        Fault::Transient { .. } => match failure.witness {
+        Fault::Transient { .. } | Fault::MissingReference { .. } => match failure.witness {
             Witness::AnotherCommitted | Witness::ProbePassed => {
                 count(failure.attempts, max_attempts, failure.witness == Witness::ProbePassed)
             }
             Witness::None if failure.uncounted_failures >= FAILURES_BEFORE_HOLD => Disposition::Hold,
             Witness::None => Disposition::Retry { counted: false, alone: false },
         },
-        Fault::PlaceDown { .. } => Disposition::Retry { counted: false, alone: false },
+        Fault::PlaceDown { .. } | Fault::Throttled { .. } | Fault::Deferred => {
+            Disposition::Retry { counted: false, alone: false }
+        }
         Fault::SinkDown { .. } => {
             if failure.false_alarms >= 1 && failure.witness != Witness::None {
                 count(failure.attempts, max_attempts, true)

@@ -1,25 +1,42 @@
 //! What can go wrong with a record. The reaction follows from the variant, never from a text.
 
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
 use crate::reason::ReasonCode;
 
-/// Why one record was not committed.
+/// Why one record was not committed. A sink reports only what it knows: an error that it cannot classify is
+/// [`Transient`](Self::Transient), and jetsink finds out whether the record or the destination is to blame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The sink will never accept this record: a data error, a record that cannot be encoded, or a name that is too
-    /// long.
+    /// The destination names the data of this record as the cause, or the record cannot be encoded.
     Refused(Refusal),
     /// The sink refuses a record of the batch and cannot say which one. jetsink splits the batch in halves to find
     /// it.
     RefusedSomewhere(Refusal),
-    /// The next try can succeed: a timeout, a throttled destination, a lost connection, or an unknown driver error.
+    /// The cause is unclear: a timeout, a lost connection, or an error code that is on no list.
     Transient {
         /// What happened, for the log; no payload, no header value, no secret.
         detail: String,
-        /// The delay that the destination asked for, if any.
+        /// The delay that the destination asked for. With one, the fault means the same as [`Throttled`](Self::Throttled).
         retry_after: Option<Duration>,
     },
+    /// The destination is busy: a rate limit, a full queue, a lock wait. This never counts against the record.
+    Throttled {
+        /// What happened, for the log.
+        detail: String,
+        /// The pause that the destination asked for, if any.
+        retry_after: Option<Duration>,
+    },
+    /// The record refers to something that the destination lacks, such as a parent row. Like [`Transient`](Self::Transient),
+    /// but the record waits at least `delivery.retry.max` for it.
+    MissingReference {
+        /// What is missing, for the log; no payload value.
+        detail: String,
+    },
+    /// The record was not sent, since the write ended early. This is no failure.
+    Deferred,
     /// The place of this record cannot be written, but others can, such as the folder of one partition. The record
     /// waits for it.
     PlaceDown {
@@ -42,6 +59,12 @@ impl Fault {
         Self::Transient { detail: detail.into(), retry_after: None }
     }
 
+    /// A busy destination that asked for no particular pause.
+    #[must_use]
+    pub fn throttled(detail: impl Into<String>) -> Self {
+        Self::Throttled { detail: detail.into(), retry_after: None }
+    }
+
     /// A sink that fails for all records.
     #[must_use]
     pub fn sink_down(detail: impl Into<String>) -> Self {
@@ -53,10 +76,32 @@ impl Fault {
     pub fn detail(&self) -> &str {
         match self {
             Self::Refused(refusal) | Self::RefusedSomewhere(refusal) => &refusal.detail,
-            Self::Transient { detail, .. } | Self::PlaceDown { detail, .. } | Self::SinkDown { detail } => {
-                detail
-            }
+            Self::Transient { detail, .. }
+            | Self::Throttled { detail, .. }
+            | Self::MissingReference { detail }
+            | Self::PlaceDown { detail, .. }
+            | Self::SinkDown { detail } => detail,
+            Self::Deferred => "the write ended before this record was sent",
         }
+    }
+
+    /// The pause that the destination asked for.
+    pub(crate) const fn retry_after(&self) -> Option<Duration> {
+        if let Self::Transient { retry_after, .. } | Self::Throttled { retry_after, .. } = self {
+            *retry_after
+        } else {
+            None
+        }
+    }
+
+    /// Whether the destination asks jetsink to slow down.
+    pub(crate) const fn is_throttling(&self) -> bool {
+        matches!(self, Self::Throttled { .. } | Self::Transient { retry_after: Some(_), .. })
+    }
+
+    /// Whether only an experiment can show who is to blame.
+    pub(crate) const fn is_unclear(&self) -> bool {
+        matches!(self, Self::Transient { retry_after: None, .. } | Self::MissingReference { .. })
     }
 }
 
@@ -67,4 +112,51 @@ pub struct Refusal {
     pub reason: ReasonCode,
     /// What was wrong, for the dead letter; no payload value.
     pub detail: String,
+}
+
+/// Where in a sink a message goes: its URL, topic or partition. Only messages for the same destination show whether it works.
+/// The default stands for a sink with a single destination.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct Destination(u64);
+
+impl Destination {
+    /// The destination of this name. Only a hash is kept, since the name can contain values of the message.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        Self(hasher.finish().max(1))
+    }
+}
+
+/// The start of a destination's own explanation of a failure. It can quote the payload, so it goes only into dead letters
+/// that carry the body, and never into the log.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Quote(Box<str>);
+
+impl Quote {
+    /// The most bytes that are kept.
+    const LONGEST: usize = 300;
+
+    /// The start of this text, on one line. `None` if it is blank.
+    #[must_use]
+    pub fn new(text: &[u8]) -> Option<Self> {
+        let start = String::from_utf8_lossy(text.get(..Self::LONGEST).unwrap_or(text));
+        let line = start.split_whitespace().collect::<Vec<_>>().join(" ");
+        (!line.is_empty()).then(|| Self(line.into()))
+    }
+
+    /// The text, for a dead letter that carries the body.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Quote {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Quote(..)")
+    }
 }

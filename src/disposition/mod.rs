@@ -7,6 +7,6 @@ mod left_behind;
 mod retry;
 
 pub use decide::{Disposition, Failure, Witness, decide};
-pub use fault::{Fault, Refusal};
+pub use fault::{Destination, Fault, Quote, Refusal};
 pub use left_behind::{Death, LeftBehind};
 pub use retry::{Backoff, Rng};

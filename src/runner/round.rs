@@ -207,7 +207,12 @@ async fn write(core: &Core, records: Vec<Admitted>, turn: Turn, ahead: u32) -> (
             match fault {
                 Fault::Refused(refusal) => failed.extend(refuse(core, record, refusal, messages_are_wrong)),
                 Fault::RefusedSomewhere(refusal) => undecided.push((record, refusal)),
-                Fault::Transient { .. } | Fault::PlaceDown { .. } | Fault::SinkDown { .. } => {
+                Fault::Transient { .. }
+                | Fault::Throttled { .. }
+                | Fault::MissingReference { .. }
+                | Fault::Deferred
+                | Fault::PlaceDown { .. }
+                | Fault::SinkDown { .. } => {
                     failed.push((record, fault));
                 }
             }
@@ -381,5 +386,6 @@ fn exhaust(record: Admitted, attempts: u32, fault: &Fault) -> Rejected {
             "{attempts} attempts failed while the sink worked for others; the last: {}",
             fault.detail()
         ),
+        quote: None,
     })
 }

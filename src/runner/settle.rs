@@ -89,6 +89,7 @@ pub(super) async fn end_unread(core: &Core, received: Received) -> Result<(), Bo
                 reason: ReasonCode::SuspectedCrash,
                 error_type: ErrorType::UndeliverableMessage,
                 detail: format!("delivered {deliveries} times and never settled; dead-lettered unread"),
+                quote: None,
             }));
         }
     }

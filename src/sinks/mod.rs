@@ -6,6 +6,7 @@
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
 mod disk;
+mod driver;
 /// The sink that docs/guides/writing-a-sink.md builds.
 #[cfg(test)]
 #[path = "../../tests/example_sink.rs"]

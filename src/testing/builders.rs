@@ -134,6 +134,7 @@ pub fn too_large() -> Rejection {
         reason: ReasonCode::PayloadTooLarge,
         error_type: ErrorType::SizePolicyViolation,
         detail: "the payload is above the limit".into(),
+        quote: None,
     }
 }
 

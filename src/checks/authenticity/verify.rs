@@ -225,5 +225,6 @@ fn reject(reason: ReasonCode, detail: impl Into<String>) -> Box<Rejection> {
         reason,
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
+        quote: None,
     })
 }

@@ -170,6 +170,7 @@ fn rejection(error: &MetadataError) -> Box<Rejection> {
         reason,
         error_type: ErrorType::Validation,
         detail: error.to_string(),
+        quote: None,
     })
 }
 

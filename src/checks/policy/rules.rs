@@ -201,5 +201,6 @@ fn violation(reason: ReasonCode, detail: impl Into<String>) -> Box<Rejection> {
         reason,
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
+        quote: None,
     })
 }

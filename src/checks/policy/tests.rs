@@ -64,6 +64,7 @@ fn assert_violates(
         reason,
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
+        quote: None,
     };
     assert_eq!(rules.judge(envelope, metadata).map_err(|violation| *violation), Err(expected));
 }
@@ -402,6 +403,7 @@ fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
             reason: ReasonCode::PriorityRequired,
             error_type: ErrorType::PolicyViolation,
             detail: "a rule for the subject requires a priority".into(),
+            quote: None,
         };
         let verdict = gate.judge(&body("CANARY")).verdict;
         if only_warns {

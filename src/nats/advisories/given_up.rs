@@ -31,7 +31,7 @@ pub(super) fn given_up(
         envelope,
         reply,
         incarnation,
-        Rejection { stage: Stage::Delivery, reason, error_type, detail },
+        Rejection { stage: Stage::Delivery, reason, error_type, detail, quote: None },
     )
 }
 
@@ -59,6 +59,7 @@ pub(super) fn lost(
         reason: ReasonCode::MessageLost,
         error_type: ErrorType::UndeliverableMessage,
         detail: format!("the body is gone from the stream; {}", advisory.detail()),
+        quote: None,
     };
     Received::doomed(envelope, reply, incarnation, verdict)
 }

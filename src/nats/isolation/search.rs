@@ -140,5 +140,6 @@ fn undeliverable(detail: String) -> Rejection {
         reason: ReasonCode::UndeliverableMessage,
         error_type: ErrorType::UndeliverableMessage,
         detail,
+        quote: None,
     }
 }

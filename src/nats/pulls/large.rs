@@ -41,6 +41,7 @@ impl PullSource {
             detail: format!(
                 "the message has {length} bytes with its subjects and headers, and a pull may bring {limit} ({whose})"
             ),
+            quote: None,
         })
     }
 }

@@ -73,7 +73,11 @@ impl Pending {
         let goes_on = match fault {
             Fault::Refused(_) => true,
             Fault::RefusedSomewhere(_) | Fault::PlaceDown { .. } => !self.is_strict,
-            Fault::Transient { .. } | Fault::SinkDown { .. } => false,
+            Fault::Transient { .. }
+            | Fault::Throttled { .. }
+            | Fault::MissingReference { .. }
+            | Fault::Deferred
+            | Fault::SinkDown { .. } => false,
         };
         let rest = if goes_on { Vec::new() } else { std::mem::take(&mut self.ranges) };
         self.failed.extend(failed.chain(rest.into_iter().flatten()).map(|line| (line, fault.clone())));

@@ -96,8 +96,13 @@ pub(crate) fn letter(
     format: Format,
     max_payload: usize,
 ) -> Vec<Part> {
-    let rejection =
-        Rejection { stage, reason, error_type: ErrorType::PolicyViolation, detail: "made by a test".into() };
+    let rejection = Rejection {
+        stage,
+        reason,
+        error_type: ErrorType::PolicyViolation,
+        detail: "made by a test".into(),
+        quote: None,
+    };
     let failed_at = REJECTED.plus(Duration::from_secs(60) * u32::try_from(envelope.stream_sequence).unwrap());
     let letter = Letter { envelope, rejection: &rejection, failed_at, sink: None };
     let settings = RecordSettings { format, ..RecordSettings::default() };

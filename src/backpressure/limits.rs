@@ -1,0 +1,243 @@
+//! Finds the rate and the concurrency that a destination accepts. Both fall when it throttles a request, and grow with each
+//! accepted one. Pure: the caller passes the time.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Requests per second below which jetsink does not go by itself. Slower destinations send `Retry-After`, or the backoff of
+/// the failed messages applies.
+const LOWEST_RATE: f64 = 1.0;
+/// The longest pause that a destination can ask for.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// The factor for the limits after an occasional throttled request.
+const SMALL_DECREASE: f64 = 0.85;
+/// The factor for the limits while more than [`FAR_ABOVE`] of the requests are throttled.
+const LARGE_DECREASE: f64 = 0.5;
+const FAR_ABOVE: f64 = 1.0 / 3.0;
+/// The share of throttled requests is an average over about this many responses.
+const RESPONSES: f64 = 32.0;
+/// Growth of the rate for each accepted request. With [`SMALL_DECREASE`] about 3 % of the requests are throttled.
+const GROWTH_PER_REQUEST: f64 = 0.005;
+/// Growth of the rate in a second, at most. Responses come late, so faster growth would overshoot.
+const GROWTH_PER_SECOND: f64 = 0.25;
+/// After this time without throttling the rate grows twice as fast, and ever faster from then on.
+const ACCELERATION: Duration = Duration::from_secs(3);
+/// After this time without throttling, a limit far above the actual rate is forgotten.
+const MEMORY: Duration = Duration::from_secs(30);
+/// A pipelined write sends the messages of this time span together.
+const BURST: Duration = Duration::from_millis(20);
+/// Timers are late by about this much. Without catching up, rates above 1,000/s could not be reached.
+const TIMER_SLACK: Duration = Duration::from_millis(2);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// How the destination responded to the requests of one call.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Feedback {
+    pub(crate) accepted: usize,
+    pub(crate) throttled: usize,
+    /// The pause that the destination asked for.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+/// Whether a call can begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// It can, with this many requests.
+    Now { requests: usize, epoch: u64 },
+    /// Not before this time.
+    At(Instant),
+    /// Not before another call has ended.
+    WhenFree,
+}
+
+/// The limits of one sink.
+#[derive(Debug)]
+pub(super) struct Limits {
+    /// `delivery.rate_limit`.
+    ceiling: Option<f64>,
+    /// `None` while the destination does not throttle.
+    adapted: Option<Adapted>,
+    in_flight: usize,
+    next_request: Instant,
+    paused_until: Instant,
+    /// Counts the decreases. Requests that were sent before a decrease must not cause another one.
+    epoch: u64,
+    sent: Meter,
+    throttled_share: f64,
+}
+
+/// Limits that follow the responses of the destination.
+#[derive(Clone, Copy, Debug)]
+struct Adapted {
+    rate: f64,
+    concurrency: f64,
+    /// When requests continued after the last decrease.
+    since: Instant,
+    /// Whether a request was accepted since then. If not, the destination is down and says nothing about its rate.
+    has_accepted: bool,
+    /// The last throttled request cost a pause, so probing for a higher rate is expensive.
+    is_costly: bool,
+    /// The rate before the present series of small decreases.
+    peak: f64,
+}
+
+impl Limits {
+    pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
+        Self {
+            ceiling,
+            adapted: None,
+            in_flight: 0,
+            next_request: now,
+            paused_until: now,
+            epoch: 0,
+            sent: Meter { began: now, current: 0.0, previous: 0.0 },
+            throttled_share: 0.0,
+        }
+    }
+
+    /// The requests per second that jetsink sends at most.
+    pub(super) fn rate(&self) -> Option<f64> {
+        self.adapted.map(|adapted| adapted.rate).into_iter().chain(self.ceiling).reduce(f64::min)
+    }
+
+    pub(super) const fn paused_until(&self) -> Instant {
+        self.paused_until
+    }
+
+    /// Begins a call of at most `wanted` requests, if the limits allow it. `concurrency` is the limit of the sink itself.
+    pub(super) fn admit(&mut self, wanted: usize, concurrency: usize, now: Instant) -> Admission {
+        self.forget_unused_limits(now);
+        let earliest = self.next_request.max(self.paused_until);
+        if earliest > now {
+            return Admission::At(earliest);
+        }
+        let adapted = self.adapted.map_or(usize::MAX, |adapted| to_count(adapted.concurrency));
+        if self.in_flight >= concurrency.min(adapted).max(1) {
+            return Admission::WhenFree;
+        }
+        let mut requests = wanted;
+        if let Some(rate) = self.rate() {
+            requests = to_count(rate * BURST.as_secs_f64()).clamp(1, wanted.max(1));
+            let slot = earliest.max(now.checked_sub(TIMER_SLACK).unwrap_or(now));
+            self.next_request = slot + Duration::from_secs_f64(to_float(requests) / rate);
+        }
+        self.in_flight += 1;
+        self.sent.add(to_float(requests), now);
+        Admission::Now { requests, epoch: self.epoch }
+    }
+
+    /// A call has ended, with or without a response.
+    pub(super) const fn release(&mut self) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+    }
+
+    /// Adapts the limits to the responses of a call that began in `epoch`.
+    pub(super) fn adapt(&mut self, feedback: Feedback, epoch: u64, now: Instant) {
+        let responses = to_float(feedback.accepted + feedback.throttled);
+        if responses > 0.0 {
+            let share = to_float(feedback.throttled) / responses;
+            self.throttled_share += (share - self.throttled_share) * (responses / RESPONSES).min(1.0);
+        }
+        if let Some(pause) = feedback.retry_after {
+            self.paused_until = self.paused_until.max(now + pause.min(LONGEST_PAUSE));
+        }
+        if epoch != self.epoch {
+            return;
+        }
+        if let Some(adapted) = self.adapted.as_mut().filter(|_| feedback.accepted > 0) {
+            adapted.increase(to_float(feedback.accepted), now);
+            adapted.rate = adapted.rate.min(self.ceiling.unwrap_or(f64::MAX));
+        }
+        if feedback.throttled > 0 && self.adapted.is_none_or(|adapted| adapted.has_accepted) {
+            self.decrease(feedback.retry_after.is_some(), now);
+        }
+    }
+
+    fn decrease(&mut self, is_costly: bool, now: Instant) {
+        let is_far_above = self.throttled_share > FAR_ABOVE;
+        let factor = if is_far_above { LARGE_DECREASE } else { SMALL_DECREASE };
+        let refused_rate = self.adapted.map_or_else(|| self.sent.per_second(now), |adapted| adapted.rate);
+        let earlier_peak = self.adapted.filter(|_| !is_far_above && !is_costly).map(|adapted| adapted.peak);
+        let peak = earlier_peak.unwrap_or_default().max(refused_rate);
+        let mut rate = refused_rate * factor;
+        let mut concurrency = to_float(self.in_flight) * factor;
+        if rate < peak / 4.0 {
+            // A quarter of the rate gets as few refusals as the whole rate, so the rate is not their cause. Perhaps one
+            // server behind a load balancer fails.
+            rate = peak;
+            concurrency = f64::INFINITY;
+        }
+        self.epoch += 1;
+        self.adapted = Some(Adapted {
+            rate: rate.max(LOWEST_RATE),
+            concurrency: concurrency.max(1.0),
+            since: self.paused_until.max(now),
+            has_accepted: false,
+            is_costly,
+            peak,
+        });
+    }
+
+    fn forget_unused_limits(&mut self, now: Instant) {
+        let sent = &mut self.sent;
+        self.adapted.take_if(|adapted| {
+            now.duration_since(adapted.since) > MEMORY
+                && adapted.has_accepted
+                && adapted.rate > 4.0 * sent.per_second(now)
+        });
+    }
+}
+
+impl Adapted {
+    fn increase(&mut self, accepted: f64, now: Instant) {
+        let calm = now.duration_since(self.since).div_duration_f64(ACCELERATION);
+        let caution = if self.is_costly { 0.25 } else { 1.0 };
+        let growth = GROWTH_PER_REQUEST.min(GROWTH_PER_SECOND / self.rate) * caution * (1.0 + calm * calm);
+        self.rate *= 1.0 + (growth * accepted).min(1.0);
+        self.concurrency += 1.0 / (4.0 * self.concurrency);
+        self.has_accepted = true;
+    }
+}
+
+/// Counts events in the last second.
+#[derive(Debug)]
+struct Meter {
+    /// When the current second began.
+    began: Instant,
+    current: f64,
+    previous: f64,
+}
+
+impl Meter {
+    fn add(&mut self, events: f64, now: Instant) {
+        self.advance(now);
+        self.current += events;
+    }
+
+    fn per_second(&mut self, now: Instant) -> f64 {
+        self.advance(now);
+        self.current + self.previous * (1.0 - now.duration_since(self.began).as_secs_f64())
+    }
+
+    fn advance(&mut self, now: Instant) {
+        let elapsed = now.duration_since(self.began);
+        if elapsed >= 2 * SECOND {
+            *self = Self { began: now, current: 0.0, previous: 0.0 };
+        } else if elapsed >= SECOND {
+            *self = Self { began: self.began + SECOND, current: 0.0, previous: self.current };
+        }
+    }
+}
+
+fn to_float(count: usize) -> f64 {
+    f64::from(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates, as wanted")]
+const fn to_count(number: f64) -> usize {
+    number as usize
+}
+
+#[cfg(test)]
+mod tests;

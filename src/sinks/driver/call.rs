@@ -1,0 +1,72 @@
+//! One call of [`Writer::store`](super::Writer::store): the messages that it must store, and their results.
+
+use std::ops::Range;
+
+use parking_lot::Mutex;
+
+use crate::disposition::{Fault, Quote};
+use crate::envelope::Envelope;
+
+/// The sink notes here what it learns about single messages. These results count even if the call runs into its deadline.
+#[derive(Debug)]
+pub(in crate::sinks) struct Call<'a> {
+    positions: Range<usize>,
+    messages: &'a [&'a Envelope],
+    results: Mutex<Results>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Results {
+    /// The results of single messages, each with its position.
+    pub(super) individual: Vec<(usize, Result<(), Fault>)>,
+    pub(super) culprit: Option<usize>,
+    pub(super) quote: Option<Quote>,
+}
+
+#[cfg_attr(not(all(feature = "http", feature = "postgres")), allow(dead_code, reason = "sinks are optional"))]
+impl<'a> Call<'a> {
+    /// `messages`: all messages of the request.
+    pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Envelope]) -> Self {
+        let messages = messages.get(positions.clone()).unwrap_or_default();
+        Self { positions, messages, results: Mutex::default() }
+    }
+
+    /// The positions in the request of the messages to store. Never empty.
+    pub(in crate::sinks) fn positions(&self) -> Range<usize> {
+        self.positions.clone()
+    }
+
+    /// The messages at these positions.
+    pub(in crate::sinks) const fn messages(&self) -> &'a [&'a Envelope] {
+        self.messages
+    }
+
+    /// Notes the result of one message. Each result restarts the deadline of the call.
+    ///
+    /// A fault here must be about this message alone, since it can count against the message. A fault that several messages
+    /// share, such as a lost connection, is the result of the call.
+    pub(in crate::sinks) fn report(&self, position: usize, result: Result<(), Fault>) {
+        if self.positions.contains(&position) {
+            self.results.lock().individual.push((position, result));
+        }
+    }
+
+    /// Notes that the message at this position caused the fault which the call returns, and that the call stored nothing. The driver
+    /// sends the other messages again.
+    pub(in crate::sinks) fn aborted_by(&self, position: usize) {
+        self.results.lock().culprit = Some(position).filter(|position| self.positions.contains(position));
+    }
+
+    /// Notes how the destination explains a failure in its own words.
+    pub(in crate::sinks) fn quote(&self, quote: Quote) {
+        self.results.lock().quote = Some(quote);
+    }
+
+    pub(super) fn reported(&self) -> usize {
+        self.results.lock().individual.len()
+    }
+
+    pub(super) fn into_results(self) -> Results {
+        self.results.into_inner()
+    }
+}

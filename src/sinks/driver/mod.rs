@@ -1,0 +1,80 @@
+//! The write loop of all sinks. A sink implements [`Writer`]: it encodes messages, stores them and classifies errors. The driver
+//! does the rest: it forms requests, waits for the turn, keeps `delivery.strict`, paces the requests and gives each its deadline.
+
+mod call;
+mod request;
+mod sending;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+pub(in crate::sinks) use call::Call;
+
+use self::request::encode;
+use self::sending::Sending;
+use crate::delivery::{BoxFuture, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::Envelope;
+
+/// The limits of one write that suit most sinks.
+pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits { max_records: 10_000, max_bytes: 256 << 20 };
+
+/// Which messages of a batch share a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(all(feature = "http", feature = "object_store")),
+    allow(dead_code, reason = "sinks are optional")
+)]
+pub(in crate::sinks) enum Grouping {
+    /// Each message is a request.
+    Message,
+    /// The batch is one request, such as a transaction. It must not store a message behind one that fails without being refused.
+    Batch,
+    /// The batch is sent on one connection without waiting, and each message gets its own response. Each message counts as a
+    /// request for the rate.
+    Pipeline,
+    /// The messages of each [partition](Writer::partition) are one request.
+    Partition,
+}
+
+/// What a sink does itself.
+pub(in crate::sinks) trait Writer: Send + Sync {
+    /// Encoded messages.
+    type Request: Send;
+
+    fn grouping(&self) -> Grouping;
+
+    /// The most calls of [`store`](Self::store) at once, over all batches.
+    fn concurrency(&self) -> usize {
+        1
+    }
+
+    /// The partition of a message, for [`Grouping::Partition`].
+    fn partition(&self, _envelope: &Envelope) -> Result<Arc<str>, Refusal> {
+        Ok(Arc::default())
+    }
+
+    /// Begins an empty request for these messages.
+    fn begin(&self, messages: &[&Envelope]) -> Self::Request;
+
+    /// Appends a message to the request, at the next position. A refused message gets no position, and must leave the request as it was.
+    fn encode(&self, request: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal>;
+
+    /// Stores the messages at the positions of `call`. These are all positions of the request, except in a pipeline and after
+    /// [`Call::aborted_by`]. The result applies to each message for which the call got no result of its own.
+    fn store<'a>(
+        &'a self,
+        request: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>>;
+}
+
+/// Implements [`Sink::write`](crate::delivery::Sink::write).
+pub(in crate::sinks) async fn write(writer: &impl Writer, batch: &WriteBatch, turn: Turn) -> WriteReport {
+    batch.pacing().use_request_deadlines();
+    let mut report = WriteReport::new(batch);
+    let requests = encode(writer, batch, &mut report).await;
+    turn.wait().await;
+    Sending::new(writer, batch, report).send(requests).await
+}
