@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -49,7 +50,8 @@ const CLOSE: Duration = Duration::from_secs(2);
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
     let Loaded { settings, effective } = loaded;
-    let started = Started { file, effective };
+    let dead_letter_sequences = watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
+    let started = Started { file, effective, dead_letter_sequences };
     // jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs more memory.
     let _in_small_pages = rustix::thread::disable_transparent_huge_pages(true);
     raise_limit_on_open_files();
@@ -142,9 +144,20 @@ async fn start(
         Ok(gate) => {
             let gate = Arc::new(gate);
             say_what_is_checked(&gate);
+            let dead_letter_sequences = started.dead_letter_sequences.subscribe();
             let reloading =
                 signals::reload_on_hangup(Arc::clone(&gate), Arc::clone(&metrics), health.clone(), started);
-            let app = App { settings, gate, metrics, health, stop, quarantine, advisories, spans };
+            let app = App {
+                settings,
+                gate,
+                metrics,
+                health,
+                stop,
+                quarantine,
+                advisories,
+                spans,
+                dead_letter_sequences,
+            };
             tokio::select! {
                 biased;
                 () = reloading => ExitCode::from(EXIT_SOFTWARE),
@@ -203,6 +216,7 @@ struct App {
     advisories: Arc<AdvisoryMemory>,
     /// `None` without a collector of traces.
     spans: Option<Spans>,
+    dead_letter_sequences: watch::Receiver<Vec<u64>>,
 }
 
 /// Reports to the watchdog in the same task as the loop: if the loop hangs, the watchdog gets no report either.

@@ -113,8 +113,10 @@ closed_set! {
         NameTooLong = "name_too_long",
         /// The sink refused this record.
         SinkRefused = "sink_refused",
-        /// The record failed `delivery.max_attempts` times while the sink worked.
+        /// The record failed at least `delivery.max_attempts` times while other messages were stored.
         AttemptsExhausted = "attempts_exhausted",
+        /// The record failed, and the operator listed it in `delivery.dead_letter_sequences`.
+        Abandoned = "abandoned",
         /// The message was delivered `delivery.crash_limit` times and never settled.
         SuspectedCrash = "suspected_crash",
         /// No client can receive the message: its header block or subject ends the connection.

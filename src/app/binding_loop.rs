@@ -81,6 +81,7 @@ impl App {
         let telemetry = (Arc::clone(&self.metrics), self.health.clone());
         let seed = Rng::random().next_u64();
         let mut runner = Runner::new(ports, self.settings.delivery.clone(), telemetry, seed);
+        runner.follow_dead_letter_sequences(self.dead_letter_sequences.clone());
         let mut last = Last { sink: Arc::clone(sink), connection: None, bound: None };
         let code = self.binding_loop(&mut runner, &mut last).await;
         last.close().await;

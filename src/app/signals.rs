@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -17,15 +18,23 @@ use crate::config::{self, Effective, Environment};
 use crate::nats::chain;
 use crate::telemetry::{Health, Metrics, Reload};
 
-/// The sections that a reload can replace.
-const CHECKS: [&str; 5] =
-    ["message_authenticity", "message_metadata", "pre_sink_policy", "security_labels", "size_policy"];
+/// The sections and keys that a reload can replace.
+const RELOADED: [&str; 6] = [
+    "message_authenticity",
+    "message_metadata",
+    "pre_sink_policy",
+    "security_labels",
+    "size_policy",
+    "delivery.dead_letter_sequences",
+];
 
 /// The configuration with which the daemon has started.
 #[derive(Debug)]
 pub(super) struct Started {
     pub(super) file: PathBuf,
     pub(super) effective: Effective,
+    /// Tells the loop `delivery.dead_letter_sequences`.
+    pub(super) dead_letter_sequences: watch::Sender<Vec<u64>>,
 }
 
 /// Begins the orderly stop at the first SIGTERM or SIGINT, and returns at the second. jetsink tells the service manager how long
@@ -42,7 +51,8 @@ pub(super) async fn second_signal(stop: CancellationToken, may_take: Duration) {
     first_of(&mut terminate, &mut interrupt).await;
 }
 
-/// Reads the configuration again at every SIGHUP. The checks change at once, with their keys and JSON Schemas. Never ends.
+/// Reads the configuration again at every SIGHUP. The checks change at once, with their keys and JSON Schemas, and so does
+/// `delivery.dead_letter_sequences`. Never ends.
 pub(super) async fn reload_on_hangup(
     gate: Arc<Gate>,
     metrics: Arc<Metrics>,
@@ -83,8 +93,9 @@ impl Started {
     fn reload(&self, gate: &Gate) -> Result<String, String> {
         let loaded = config::load(&self.file, &Environment::of_process()).map_err(|error| chain(&error))?;
         gate.replace(loaded.settings.gate).map_err(|error| chain(&error))?;
+        self.dead_letter_sequences.send_replace(loaded.settings.delivery.dead_letter_sequences);
         let mut changed = self.effective.changed(&loaded.effective);
-        changed.retain(|path| !CHECKS.iter().any(|section| path.starts_with(section)));
+        changed.retain(|path| !RELOADED.iter().any(|section| path.starts_with(section)));
         let done = format!("SIGHUP: the checks are replaced; keys in use: {:?}", gate.key_ids());
         if changed.is_empty() {
             return Ok(done);

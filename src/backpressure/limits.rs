@@ -235,7 +235,7 @@ fn to_float(count: usize) -> f64 {
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates, as wanted")]
-const fn to_count(number: f64) -> usize {
+pub(super) const fn to_count(number: f64) -> usize {
     number as usize
 }
 

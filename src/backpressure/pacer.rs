@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::limits::{Admission, Feedback, Limits};
+use super::limits::{Admission, Feedback, Limits, to_count};
 
 /// Shared by all writes of one sink.
 #[derive(Debug)]
@@ -57,6 +57,11 @@ impl Pacer {
     /// The requests per second that jetsink sends at most; `None` without a limit.
     pub(crate) fn rate(&self) -> Option<f64> {
         self.limits.lock().rate()
+    }
+
+    /// The same, rounded up for a metric; 0 without a limit.
+    pub(crate) fn whole_rate(&self) -> usize {
+        self.rate().map_or(0, |rate| to_count(rate.ceil()))
     }
 
     /// Notes that the destination has accepted a request.

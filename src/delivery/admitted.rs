@@ -102,18 +102,20 @@ pub(crate) enum Recollection {
 #[must_use = "an unacknowledged delivery comes back after the ack wait"]
 pub struct Committed {
     handle: Handle,
-    destination: Destination,
+    /// Where the write stored the record. `None` for a message that the sink may have had before, since such a write can be a
+    /// replay that proves nothing about the destination.
+    stored_anew_at: Option<Destination>,
 }
 
 impl Committed {
     /// Only the two `recall` methods call this, right after the sink has answered that it has the record.
-    pub(super) fn remembered(handle: Handle) -> Self {
-        Self { handle, destination: Destination::default() }
+    pub(super) const fn remembered(handle: Handle) -> Self {
+        Self { handle, stored_anew_at: None }
     }
 
-    /// Where the write stored the record.
-    pub(crate) const fn destination(&self) -> Destination {
-        self.destination
+    /// Where the write stored the record, unless the message was delivered before.
+    pub(crate) const fn stored_anew_at(&self) -> Option<Destination> {
+        self.stored_anew_at
     }
 
     /// Acknowledges the message.
@@ -147,7 +149,7 @@ impl CommitProof {
     /// Returns `other`, if it is a delivery of another message.
     pub fn share(&self, other: Received) -> Result<Committed, Box<Received>> {
         if other.identity() == self.identity {
-            Ok(Committed { handle: other.into_handle(), destination: Destination::default() })
+            Ok(Committed { handle: other.into_handle(), stored_anew_at: None })
         } else {
             Err(Box::new(other))
         }
@@ -216,7 +218,10 @@ pub(crate) async fn write_paced(
     let mut outcome = WriteOutcome { committed: Vec::with_capacity(batch.len()), failed: Vec::new() };
     for (mut record, (slot, destination)) in batch.into_records().into_iter().zip(slots) {
         match slot {
-            Slot::Committed => outcome.committed.push(Committed { handle: record.handle, destination }),
+            Slot::Committed => {
+                let stored_anew_at = (record.envelope.delivery_count <= 1).then_some(destination);
+                outcome.committed.push(Committed { handle: record.handle, stored_anew_at });
+            }
             Slot::Failed(Fault::Deferred, _) => outcome.failed.push((record, Fault::Deferred)),
             Slot::Failed(fault, circumstances) => {
                 record.last_failure = Some(Box::new((destination, circumstances)));

@@ -1,36 +1,40 @@
-//! The one decision about a failed record (docs/internals/guarantees.md#faults).
+//! The one decision about a failed record (docs/internals/guarantees.md#blame).
 //!
-//! Three rules keep an outage from moving the whole stream into the dead-letter stream:
-//! - A failure counts as an attempt only if something shows that the sink works for other records.
-//! - A sink that fails for all records is *down*, and this counts as an attempt for none of them.
-//! - A record is blamed for a sink that is down only if the probe passes and the record fails in the same way again.
+//! Only two things make a dead letter: the destination names the record, or the record keeps failing with an unclear error while
+//! others are stored. A destination that is down or busy never does.
 
 use super::fault::{Fault, Refusal};
 
-/// What shows that the sink works although this record failed.
+/// What is known about the destination when a record fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Witness {
-    /// Another record was committed in the same round.
+    /// Another record was stored there since the previous try of this one.
     AnotherCommitted,
-    /// The record was written alone, and the probe passed right after.
+    /// The destination can be reached. That is no evidence against the record.
     ProbePassed,
     /// Nothing. The sink perhaps fails for all records.
     None,
 }
 
-/// One failure of one record, with what is known about the round.
+/// One failure of one record.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The fault the sink reported.
     pub fault: Fault,
-    /// Attempts of this record counted before this round.
+    /// Attempts of this record counted before this one.
     pub attempts: u32,
-    /// The witness of this round.
+    /// What is known about the destination.
     pub witness: Witness,
-    /// Failures of this record in a row, including this one, that did not count as attempts.
+    /// Has no effect: failures without a witness decide nothing, however many there are.
     pub uncounted_failures: u32,
-    /// How many holds before this round began with a failure of this record and ended with a passed probe.
+    /// Has no effect: a passed probe is no evidence against a record.
     pub false_alarms: u32,
+}
+
+impl Failure {
+    pub(crate) const fn new(fault: Fault, attempts: u32, witness: Witness) -> Self {
+        Self { fault, attempts, witness, uncounted_failures: 0, false_alarms: 0 }
+    }
 }
 
 /// The decision.
@@ -40,95 +44,79 @@ pub enum Disposition {
     Refuse(Refusal),
     /// Dead-letter it: every attempt was used up.
     Exhausted,
-    /// Try again after the backoff.
+    /// The record waits for its next try.
     Retry {
-        /// Whether this round counted as an attempt.
+        /// Whether this try counted as an attempt.
         counted: bool,
-        /// Whether it must be written alone from now on.
+        /// Whether the record can be the cause, so that it must be separated from the others of its batch.
         alone: bool,
     },
     /// The sink is down: stop pulling, probe, resume.
     Hold,
 }
 
-/// After this many uncounted failures in a row jetsink treats a transient fault as a sink that is down.
-const FAILURES_BEFORE_HOLD: u32 = 3;
-
-/// Decides what happens to the record. `max_attempts` is `delivery.max_attempts`, at least 1.
+/// Decides what happens to the record. `max_attempts` is the number of counted attempts that make a dead letter, at least 1.
 #[must_use]
 pub fn decide(failure: &Failure, max_attempts: u32) -> Disposition {
+    let has_witness = failure.witness == Witness::AnotherCommitted;
     match &failure.fault {
         Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => Disposition::Refuse(refusal.clone()),
-        Fault::Transient { .. } | Fault::MissingReference { .. } => match failure.witness {
-            Witness::AnotherCommitted | Witness::ProbePassed => {
-                count(failure.attempts, max_attempts, failure.witness == Witness::ProbePassed)
-            }
-            Witness::None if failure.uncounted_failures >= FAILURES_BEFORE_HOLD => Disposition::Hold,
-            Witness::None => Disposition::Retry { counted: false, alone: false },
-        },
-        Fault::PlaceDown { .. } | Fault::Throttled { .. } | Fault::Deferred => {
-            Disposition::Retry { counted: false, alone: false }
-        }
-        Fault::SinkDown { .. } => {
-            if failure.false_alarms >= 1 && failure.witness != Witness::None {
-                count(failure.attempts, max_attempts, true)
+        Fault::SinkDown { .. } if failure.witness == Witness::None => Disposition::Hold,
+        // The destination can be reached, so it perhaps answers like this only to some messages.
+        Fault::SinkDown { .. } => Disposition::Retry { counted: false, alone: true },
+        Fault::Transient { retry_after: None, .. } | Fault::MissingReference { .. } => {
+            if has_witness && failure.attempts.saturating_add(1) >= max_attempts {
+                Disposition::Exhausted
             } else {
-                Disposition::Hold
+                Disposition::Retry { counted: has_witness, alone: true }
             }
         }
-    }
-}
-
-const fn count(attempts: u32, max_attempts: u32, alone: bool) -> Disposition {
-    if attempts.saturating_add(1) >= max_attempts {
-        Disposition::Exhausted
-    } else {
-        Disposition::Retry { counted: true, alone }
+        // Smaller batches mean more requests, which a busy destination needs least.
+        Fault::Transient { retry_after: Some(_), .. } | Fault::Throttled { .. } => {
+            Disposition::Retry { counted: false, alone: has_witness }
+        }
+        Fault::PlaceDown { .. } | Fault::Deferred => Disposition::Retry { counted: false, alone: false },
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::reason::ReasonCode;
 
-    fn failure(fault: Fault, witness: Witness) -> Failure {
-        Failure { fault, attempts: 0, witness, uncounted_failures: 1, false_alarms: 0 }
-    }
+    const WITNESSES: [Witness; 3] = [Witness::AnotherCommitted, Witness::ProbePassed, Witness::None];
 
     #[test]
     fn a_refused_record_is_dead_lettered_at_once() {
         let refusal = Refusal { reason: ReasonCode::SinkRefused, detail: "22003".into() };
-        let decision = decide(&failure(Fault::Refused(refusal.clone()), Witness::None), 5);
+        let decision = decide(&Failure::new(Fault::Refused(refusal.clone()), 0, Witness::None), 5);
         assert_eq!(decision, Disposition::Refuse(refusal));
     }
 
     #[test]
-    fn without_a_witness_nothing_is_ever_counted() {
-        for uncounted_failures in 1..50 {
-            for attempts in [0, 4, 1_000] {
-                let failure = Failure {
-                    attempts,
-                    uncounted_failures,
-                    ..failure(Fault::transient("timeout"), Witness::None)
-                };
-                let expected = if uncounted_failures < 3 {
-                    Disposition::Retry { counted: false, alone: false }
-                } else {
-                    Disposition::Hold
-                };
-                assert_eq!(decide(&failure, 5), expected);
-            }
+    fn a_probe_is_no_evidence_against_a_record() {
+        for witness in [Witness::ProbePassed, Witness::None] {
+            let failure = Failure::new(Fault::transient("timeout"), 1_000, witness);
+            assert_eq!(decide(&failure, 5), Disposition::Retry { counted: false, alone: true });
         }
     }
 
     #[test]
-    fn a_record_waits_for_its_place_however_long_and_stops_nobody() {
-        let fault = Fault::PlaceDown { place: "a".into(), detail: "read-only".into() };
-        for witness in [Witness::AnotherCommitted, Witness::ProbePassed, Witness::None] {
-            let failure =
-                Failure { attempts: 100, uncounted_failures: 100, ..failure(fault.clone(), witness) };
-            assert_eq!(decide(&failure, 5), Disposition::Retry { counted: false, alone: false });
+    fn a_destination_that_is_down_or_busy_never_counts() {
+        let faults = [
+            Fault::sink_down("disk full"),
+            Fault::PlaceDown { place: "a".into(), detail: "read-only".into() },
+            Fault::throttled("429"),
+            Fault::Transient { detail: "500".into(), retry_after: Some(Duration::from_secs(1)) },
+        ];
+        for (fault, witness) in faults.iter().flat_map(|fault| WITNESSES.map(|witness| (fault, witness))) {
+            let decision = decide(&Failure::new(fault.clone(), 1_000, witness), 1);
+            assert!(
+                matches!(decision, Disposition::Hold | Disposition::Retry { counted: false, .. }),
+                "{fault:?}"
+            );
         }
     }
 
@@ -136,26 +124,21 @@ mod tests {
     fn with_a_witness_attempts_run_out() {
         for (attempts, max_attempts, exhausted) in [(0, 5, false), (3, 5, false), (4, 5, true), (0, 1, true)]
         {
-            let failure =
-                Failure { attempts, ..failure(Fault::transient("timeout"), Witness::AnotherCommitted) };
+            let failure = Failure::new(Fault::transient("timeout"), attempts, Witness::AnotherCommitted);
             let expected = if exhausted {
                 Disposition::Exhausted
             } else {
-                Disposition::Retry { counted: true, alone: false }
+                Disposition::Retry { counted: true, alone: true }
             };
             assert_eq!(decide(&failure, max_attempts), expected);
         }
     }
 
     #[test]
-    fn a_sink_that_is_down_is_held_until_the_record_is_proved_to_be_the_cause() {
-        let down = failure(Fault::sink_down("disk full"), Witness::None);
-        assert_eq!(decide(&down, 5), Disposition::Hold);
-        let others_pass = Failure { witness: Witness::AnotherCommitted, ..down.clone() };
-        assert_eq!(decide(&others_pass, 5), Disposition::Hold);
-        let down_again = Failure { false_alarms: 1, witness: Witness::ProbePassed, ..down.clone() };
-        assert_eq!(decide(&down_again, 5), Disposition::Retry { counted: true, alone: true });
-        let probe_fails_now = Failure { false_alarms: 1, ..down };
-        assert_eq!(decide(&probe_fails_now, 5), Disposition::Hold);
+    fn only_a_sink_that_cannot_be_reached_is_held() {
+        let holds = WITNESSES.map(|witness| {
+            decide(&Failure::new(Fault::sink_down("401"), 0, witness), 5) == Disposition::Hold
+        });
+        assert_eq!(holds, [false, false, true]);
     }
 }

@@ -107,6 +107,33 @@ impl Template {
         Ok(())
     }
 
+    /// As [`write`](Self::write), but `escape` appends each value of the message. It returns false if the value cannot be used.
+    ///
+    /// # Errors
+    /// A value is missing or cannot be used.
+    #[expect(dead_code, reason = "the http sink is about to use it")]
+    pub(crate) fn write_escaped(
+        &self,
+        envelope: &Envelope,
+        out: &mut String,
+        escape: impl Fn(&str, &mut String) -> bool,
+    ) -> Result<(), Missing<'_>> {
+        let mut value = String::new();
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => out.push_str(text),
+                Part::Value(path) => {
+                    value.clear();
+                    if !(path.write(envelope, &mut value) && escape(&value, out)) {
+                        return Err(Missing(path));
+                    }
+                }
+                Part::Time(format) => out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default()),
+            }
+        }
+        Ok(())
+    }
+
     /// The text for a time, if it needs nothing else.
     #[must_use]
     pub fn at(&self, stored_at: Timestamp) -> Option<String> {

@@ -98,7 +98,7 @@ impl Admission {
     fn take(&mut self, core: &Core, judged: Judged) {
         match judged {
             Judged::Again(tried) => {
-                core.metrics.retries.increment();
+                core.metrics.retries.add(usize::from(tried.history.failures > 0));
                 self.histories.insert(tried.record.identity(), tried.history);
                 self.records.push(tried.record);
             }

@@ -1,39 +1,76 @@
-//! Remembers how often records have failed, while they are back at the server
-//! (docs/internals/guarantees.md#attempts).
+//! How often a record has failed, also while it is back at the server (docs/internals/guarantees.md#blame).
 
 use std::collections::{HashMap, VecDeque};
 
+use tokio::time::Instant;
+
+use crate::disposition::Case;
 use crate::envelope::Identity;
 
 /// How often one record has failed, and how.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct History {
-    /// Failures since the last outage that count as attempts.
-    pub(super) attempts: u32,
-    /// How many probes of the sink had failed when this record last failed.
-    pub(super) outages: u64,
-    /// Failures in a row that did not count as attempts.
-    pub(super) uncounted_failures: u32,
-    /// How many holds began with a failure of this record and ended with a passed probe.
-    pub(super) false_alarms: u32,
+    pub(super) failures: u32,
+    /// Failures after which something else had been stored since the previous try.
+    pub(super) failures_among_successes: u32,
+    /// Which delay of `delivery.retry` comes next.
+    pub(super) backoff_step: u32,
+    /// `None` before the first failure.
+    pub(super) last: Option<LastFailure>,
+    pub(super) case: Case,
+    /// The record has failed without another record having a part in that.
+    pub(super) is_isolated: bool,
     /// The largest batch in which the record can be written.
     pub(super) largest_batch: usize,
 }
 
+/// The latest failure of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LastFailure {
+    pub(super) cause: Cause,
+    pub(super) at: Instant,
+    /// When the record failed for the first time.
+    pub(super) waiting_since: Instant,
+    /// How many writes of the sink had succeeded by then.
+    pub(super) successes: u64,
+}
+
+/// The kinds of faults after which a record waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Unclear,
+    Throttled,
+    SinkDown,
+    PartitionDown,
+}
+
 impl Default for History {
     fn default() -> Self {
-        Self { attempts: 0, outages: 0, uncounted_failures: 0, false_alarms: 0, largest_batch: usize::MAX }
+        Self {
+            failures: 0,
+            failures_among_successes: 0,
+            backoff_step: 0,
+            last: None,
+            case: Case::default(),
+            is_isolated: false,
+            largest_batch: usize::MAX,
+        }
     }
 }
 
 impl History {
-    /// Forgets the attempts before an outage. During an unstable outage a probe can pass now and then, and each time
-    /// a failure can count as an attempt. Such attempts say nothing about the record.
-    pub(super) const fn reset_after_outage(&mut self, outages: u64) {
-        if self.outages != outages {
-            self.outages = outages;
-            self.attempts = 0;
-        }
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.last.map(|last| last.cause)
+    }
+
+    /// Whether the sink has stored something since the last failure. `successes`: its successful writes so far.
+    pub(super) fn has_seen_success(&self, successes: u64) -> bool {
+        self.last.is_some_and(|last| successes > last.successes)
+    }
+
+    /// Whether the record keeps being throttled while others pass, as at a locked row. That says nothing about the rate.
+    pub(super) fn is_throttled_alone(&self) -> bool {
+        self.cause() == Some(Cause::Throttled) && self.failures_among_successes >= 2
     }
 }
 
@@ -83,10 +120,10 @@ mod tests {
     fn the_ledger_is_bounded_and_forgets_the_oldest() {
         let mut ledger = Ledger::default();
         for sequence in 0..=BOUND as u64 {
-            ledger.keep(identity(sequence), History { attempts: 2, ..History::default() });
+            ledger.keep(identity(sequence), History { failures: 2, ..History::default() });
         }
         assert_eq!(ledger.take(&identity(0)), None);
-        assert_eq!(ledger.take(&identity(1)).unwrap().attempts, 2);
+        assert_eq!(ledger.take(&identity(1)).unwrap().failures, 2);
         assert_eq!(ledger.take(&identity(1)), None);
         assert_eq!(ledger.order.len(), BOUND - 1);
     }

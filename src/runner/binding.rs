@@ -128,7 +128,7 @@ impl Runner {
         let crash_limit = crash_limit(self.core.settings.crash_limit, durable.max_deliver);
         let (batch_size, bounds) = fit(&self.core.settings, durable.max_ack_pending);
         self.core.crash_limit.store(crash_limit, Ordering::Release);
-        self.core.in_hand.set_bounds(bounds, durable.settles_together);
+        self.core.in_hand.set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
         self.lanes.set_batch_size(batch_size);
         self.permits = bounds.batches.messages;
         self.suspicion = Suspicion::new(self.permits, crash_limit);
@@ -141,6 +141,7 @@ impl Runner {
         self.core.parking.lock().troubles.clear();
         self.source = source;
         self.next_watch = Some(now);
+        self.next_release.get_or_insert(now + durable.ack_wait);
         let bound = Arc::new(Bound { publisher, acker, watch, durable });
         *self.core.last_bound.write() = Some(Arc::clone(&bound));
         self.core.bound.send_replace(Some(bound));

@@ -1,8 +1,8 @@
 //! What the loop and its tasks share.
 
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::Ports;
 use super::attempts::Ledger;
 use super::binding::Bound;
+use super::blame::TrackRecord;
 use super::breaker::Breaker;
 use super::in_hand::InHand;
 use super::notices::Notices;
@@ -20,6 +21,7 @@ use super::parking::Parking;
 use super::refusals::Refusals;
 use super::settings::DeliverySettings;
 use super::writes::Writes;
+use crate::backpressure::Pacer;
 use crate::delivery::Confirm;
 use crate::disposition::Rng;
 use crate::telemetry::{Health, Metrics};
@@ -56,8 +58,11 @@ pub(super) struct Core {
     pub(super) unconfirmed: AtomicUsize,
     /// The orderly stop has begun.
     pub(super) draining: AtomicBool,
-    /// How many probes of the sink have failed.
-    pub(super) outages: AtomicU64,
+    /// When the orderly stop gives up sending the messages of a slow destination.
+    pub(super) sending_ends: OnceLock<Instant>,
+    pub(super) pacer: Arc<Pacer>,
+    /// What the sink has stored and failed lately.
+    pub(super) track_record: Mutex<TrackRecord>,
     /// The last known ack floor: everything up to this stream sequence is settled.
     pub(super) ack_floor: watch::Sender<u64>,
     /// How often the records that jetsink gave back have failed.
@@ -80,6 +85,7 @@ impl Core {
             breaker: Breaker::new(settings.breaker),
             refusals: Refusals::new(settings.breaker.is_some()),
             crash_limit: AtomicU64::new(settings.crash_limit),
+            pacer: Arc::new(Pacer::new(settings.rate_limit)),
             settings,
             bound: watch::Sender::new(None),
             last_bound: RwLock::default(),
@@ -93,7 +99,8 @@ impl Core {
             changed: Notify::new(),
             unconfirmed: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
-            outages: AtomicU64::new(0),
+            sending_ends: OnceLock::new(),
+            track_record: Mutex::default(),
             ack_floor: watch::Sender::new(0),
             ledger: Mutex::default(),
             rng: Mutex::new(Rng::seeded(seed)),
@@ -121,6 +128,11 @@ impl Core {
     /// How batches of settlements are confirmed.
     pub(super) const fn confirm(&self) -> Confirm {
         if self.settings.ack_confirmation.enabled { Confirm::Every } else { Confirm::Last }
+    }
+
+    /// Whether the orderly stop has no more time for a destination that needs several writes for a batch.
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.sending_ends.get().is_some_and(|end| *end <= Instant::now())
     }
 
     /// Whether the orderly stop has begun.

@@ -27,6 +27,7 @@ impl Runner {
         let shutdown_timeout = self.core.settings.shutdown_timeout;
         let question = QUESTION.min(shutdown_timeout / 4);
         let deadline = Instant::now() + shutdown_timeout - question;
+        self.core.sending_ends.get_or_init(|| Instant::now() + shutdown_timeout / 3);
         self.core.draining.store(true, Ordering::Release);
         // Wakes the settlements that wait for the next binding, so that they end: there is no next binding.
         self.core.bound.send_modify(|_| {});
@@ -75,8 +76,8 @@ impl Runner {
         drained.await.unwrap_or(Ok(false))
     }
 
-    /// Gives back the messages that cannot be written. During a hold, with an open breaker, or behind a failed record
-    /// of a strict lane, no message can be written. Otherwise only messages that have failed before are given back.
+    /// Gives back the messages that cannot be written. During a hold, with an open breaker, behind a failed record
+    /// of a strict lane, or when the destination is too slow for the stop, no message can be written. Otherwise only messages that have failed before are given back.
     ///
     /// Does nothing while jetsink has an open pull: the messages would come back through it again and again, until
     /// good messages reach their crash limit.
@@ -84,7 +85,8 @@ impl Runner {
         if self.source.open_pulls() > 0 || self.core.bound().is_none() {
             return;
         }
-        if self.hold.is_some() || self.breaker_hold.is_some() || self.lanes.is_blocked() {
+        let is_down = self.hold.is_some() || self.is_narrowed();
+        if is_down || self.breaker_hold.is_some() || self.lanes.is_blocked() || self.is_cut_short {
             self.give_back_where(|core, identity| core.returnable(identity).is_some());
         } else {
             let core = &self.core;

@@ -1,6 +1,5 @@
 //! How messages flow through the loop: it takes deliveries in, and forms batches for the sink.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,9 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::breaker::TRIAL;
+use super::hold::probe;
 use super::in_hand::{Arrival, Load};
 use super::lanes::{FirstTry, Ready};
-use super::round::{self, Tried, Work};
+use super::round::{self, Purpose, Work};
 use super::settle::end_unread;
 use super::suspicion::Suspicion;
 use super::{Runner, TaskResult};
@@ -63,33 +63,30 @@ impl Runner {
 
     /// Starts every round that can start now.
     pub(super) fn dispatch(&mut self) {
-        if self.hold.is_some() || self.is_waiting_for_trial() {
+        if self.hold.is_some() {
+            return;
+        }
+        self.abandon_listed();
+        if self.is_waiting_for_trial() {
             return;
         }
         let now = Instant::now();
         for received in std::mem::take(&mut self.unanswered) {
             self.route(received, now);
         }
-        let (mut due, mut separate) = self.take_due(now);
+        self.start_retries(now);
         let most = if self.breaker_hold.is_some() { TRIAL } else { usize::MAX };
-        while self.may_start_round() {
-            let Some(ready) = self.lanes.next_batch(now, self.linger(), most, &mut due) else { break };
-            self.start(ready);
+        while self.may_start_round() && !self.is_narrowed() {
+            let Some(ready) = self.lanes.next_batch(now, self.linger(), most) else { break };
+            self.start(ready, Purpose::Store);
         }
         if self.running == 0
             && self.lanes.is_empty()
             && let Some(suspect) = self.suspects.pop_front()
         {
-            self.start_out_of_turn(vec![Work::New(suspect)]);
+            self.start_out_of_turn(vec![Work::New(suspect)], Purpose::Store);
         }
-        self.start_due(&mut due, usize::MAX);
-        while let Some(largest_batch) = separate.front().map(|tried| tried.history.largest_batch) {
-            if !self.start_due(&mut separate, largest_batch) {
-                break;
-            }
-        }
-        self.retries.extend(due);
-        self.retries.extend(separate);
+        self.start_trial(now);
     }
 
     /// How long a batch that is not full waits for more messages. `None`: it does not wait, since no more can come.
@@ -100,38 +97,17 @@ impl Runner {
     }
 
     /// Whether another round can run. The trial of an open breaker is one round, and a second must wait for its result.
-    fn may_start_round(&self) -> bool {
+    pub(super) fn may_start_round(&self) -> bool {
         let most = if self.breaker_hold.is_some() { 1 } else { self.core.settings.max_in_flight_batches };
         self.running < most
     }
 
-    /// Takes the records whose next try is due: first those that can join any batch, then those that need a small
-    /// batch.
-    fn take_due(&mut self, now: Instant) -> (VecDeque<Tried>, VecDeque<Tried>) {
-        if !self.suspects.is_empty() {
-            return (VecDeque::new(), VecDeque::new());
-        }
-        let due = self.retries.extract_if(.., |tried| tried.due <= now);
-        due.partition(|tried| tried.history.largest_batch == usize::MAX)
-    }
-
-    /// Starts a round of records that have failed before. Returns whether it could.
-    fn start_due(&mut self, due: &mut VecDeque<Tried>, largest_batch: usize) -> bool {
-        if due.is_empty() || !self.may_start_round() {
-            return false;
-        }
-        let size = due.len().min(largest_batch).min(self.lanes.batch_size()).max(1);
-        let work = due.drain(..size).map(Work::Again).collect();
-        self.start_out_of_turn(work);
-        true
-    }
-
-    fn start_out_of_turn(&mut self, work: Vec<Work>) {
+    pub(super) fn start_out_of_turn(&mut self, work: Vec<Work>, purpose: Purpose) {
         let limit = Some(BatchEnd::Recovery);
-        self.start(Ready { work, turn: Turn::now(), first_try: FirstTry::default(), limit });
+        self.start(Ready { work, turn: Turn::now(), first_try: FirstTry::default(), limit }, purpose);
     }
 
-    fn start(&mut self, ready: Ready) {
+    fn start(&mut self, ready: Ready, purpose: Purpose) {
         self.core.metrics.batches.increment(match ready.limit {
             Some(limit) => limit,
             None if self.core.is_draining() => BatchEnd::Stopping,
@@ -141,7 +117,7 @@ impl Runner {
         self.running += 1;
         let core = Arc::clone(&self.core);
         self.tasks.spawn(async move {
-            TaskResult::Round(round::run_round(core, ready.work, ready.turn, ready.first_try).await)
+            TaskResult::Round(round::run_round(core, ready.work, ready.turn, ready.first_try, purpose).await)
         });
     }
 
@@ -158,7 +134,7 @@ impl Runner {
             && hold.next_probe.take_if(|due| *due <= now).is_some()
         {
             let core = Arc::clone(&self.core);
-            self.questions.spawn(async move { TaskResult::Probed(round::probe(&core).await) });
+            self.questions.spawn(async move { TaskResult::Probed(probe(&core).await) });
         }
         self.ask_whether_others_pull(now);
         if self.next_watch.take_if(|due| *due <= now).is_some() {
@@ -184,6 +160,7 @@ impl Runner {
             (None, Some(hold)) if !hold.is_on_trial() => wakes.extend([hold.next_trial, self.next_release]),
             (None, Some(_) | None) => {
                 wakes.push(self.retries.iter().map(|tried| tried.due).filter(|due| *due > now).min());
+                wakes.extend(self.experiment.wakes());
                 wakes.push(self.lanes.next_wake(now, self.linger()));
             }
         }

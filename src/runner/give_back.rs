@@ -81,7 +81,9 @@ impl Runner {
                 Work::New(received) if Suspicion::is_suspect(received.envelope().delivery_count) => {
                     self.suspects.push_back(received);
                 }
-                Work::Again(tried) if !self.core.settings.strict => self.retries.push(tried),
+                Work::Again(tried) if !self.core.settings.strict && tried.history.failures > 0 => {
+                    self.retries.push(tried)
+                }
                 one @ (Work::New(_) | Work::Again(_)) => first.push(one),
             }
         }
@@ -103,7 +105,9 @@ pub(super) async fn return_to_server(core: &Core, work: Vec<Work>, how: Return) 
             continue;
         }
         let mut delay: Option<Duration> = None;
-        if let Work::Again(tried) = &one {
+        if let Work::Again(tried) = &one
+            && tried.history.failures > 0
+        {
             core.ledger.lock().keep(identity, tried.history);
             delay = (how == Return::WhenDue).then(|| tried.due.duration_since(Instant::now()));
         }

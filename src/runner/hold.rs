@@ -1,11 +1,11 @@
-//! The hold: the sink is down. jetsink pulls nothing, keeps its messages or gives them back, and probes the sink
+//! The hold: the sink cannot be reached. jetsink pulls nothing, keeps its messages or gives them back, and probes the sink
 //! until it works (docs/internals/guarantees.md#hold).
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::Runner;
-use super::round::{Tried, Work};
+use super::core::Core;
 use crate::delivery::ConsumerFacts;
 use crate::disposition::Fault;
 
@@ -18,6 +18,13 @@ pub(super) struct Hold {
     /// it pulls. Each useless pull raises the delivery counts, and during a long outage with many restarts the
     /// messages would reach their crash limit.
     is_routine_probe: bool,
+}
+
+/// Probes the sink, with the deadline of a write.
+pub(super) async fn probe(core: &Core) -> Result<(), Fault> {
+    let deadline = core.settings.write_timeout;
+    let probed = timeout(deadline, core.ports.sink.probe()).await;
+    probed.unwrap_or_else(|_| Err(Fault::transient(format!("the probe did not end within {deadline:?}"))))
 }
 
 impl Runner {
@@ -73,31 +80,12 @@ impl Runner {
         }
     }
 
-    /// Ends the hold after a passed probe. The records that began the hold are tried before all newer ones, so an
-    /// outage does not change the order. Records that begin a hold again and again are tried in smaller and smaller
-    /// batches, until the record to blame is alone.
+    /// Ends the hold after a passed probe. The records that failed are tried before all newer ones, so an outage does not change
+    /// the order.
     fn resume(&mut self, now: Instant) {
         info!(sink = self.core.ports.sink.name(), "the sink works again: pulling starts again");
-        let mut raised: Vec<Tried> = self.retries.extract_if(.., |tried| tried.raised_hold).collect();
-        // With `delivery.strict` the record that began the hold is still the first of its lane.
-        let at_heads = self.lanes.tried_mut().filter(|tried| tried.raised_hold);
-        let all: Vec<&mut Tried> = raised.iter_mut().chain(at_heads).collect();
-        let count = all.len();
-        for tried in all {
-            tried.raised_hold = false;
-            tried.due = now;
-            let history = &mut tried.history;
-            history.false_alarms = history.false_alarms.saturating_add(1);
-            if history.false_alarms > 1 {
-                history.largest_batch = history.largest_batch.min(count).div_ceil(2).max(1);
-            }
-        }
-        raised.sort_by_key(|tried| tried.record.envelope().consumer_sequence);
-        let (first, alone): (Vec<_>, Vec<_>) =
-            raised.into_iter().partition(|tried| tried.history.largest_batch == usize::MAX);
-        self.lanes.put_first(first.into_iter().map(Work::Again).collect(), now);
-        self.retries.extend(alone);
-        if count == 0 {
+        self.retry_after_hold(now);
+        if !self.has_failed_before() {
             self.end_sink_down();
         }
     }
@@ -116,9 +104,16 @@ impl Runner {
             Some("the sink is down")
         } else if self.breaker_hold.as_ref().is_some_and(|hold| !hold.is_on_trial()) {
             Some("too many messages are rejected")
+        } else if self.nothing_succeeds() {
+            Some("no write succeeds")
         } else {
             None
         }
+    }
+
+    /// Whether pulls must wait, because jetsink is about to ask whether other daemons pull.
+    pub(super) fn is_about_to_release(&self) -> bool {
+        self.nothing_succeeds() && self.next_release.is_none_or(|due| due <= Instant::now())
     }
 
     /// Asks whether other daemons pull. First the open pulls of jetsink must end, since they would get the returned
@@ -127,7 +122,9 @@ impl Runner {
         if self.why_messages_wait().is_none() || self.next_release.is_none_or(|due| due > now) {
             return;
         }
-        if self.source.open_pulls() > 0 {
+        if self.hold.is_none() && self.breaker_hold.is_none() && !self.may_release_any() {
+            self.next_release = Some(now + self.ack_wait);
+        } else if self.source.open_pulls() > 0 {
             self.source.withdraw();
         } else {
             self.next_release = None;
@@ -135,11 +132,16 @@ impl Runner {
         }
     }
 
+    fn may_release_any(&self) -> bool {
+        self.retries.iter().any(|tried| self.core.may_give_back(&tried.record.identity()))
+            || !self.lanes.is_empty()
+    }
+
     /// Gives the waiting messages back if other daemons pull on the durable, so that a full disk here does not delay
     /// them. If there are no other daemons, jetsink keeps the messages: naks would only raise their delivery counts.
     pub(super) fn release_if_others_pull(&mut self, facts: Option<&ConsumerFacts>) {
-        let Some(why) = self.why_messages_wait() else { return };
         self.next_release = Some(Instant::now() + self.ack_wait);
+        let Some(why) = self.why_messages_wait() else { return };
         if facts.is_some_and(|facts| facts.waiting_pulls > 0) && self.source.open_pulls() == 0 {
             let released = self.give_back_where(|core, identity| core.may_give_back(identity));
             if released > 0 {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::waiting::{Wait, Waiting};
 use crate::delivery::{Budget, Lease, Received};
 use crate::envelope::{Identity, Incarnation};
 use crate::reason::ReasonCode;
@@ -21,6 +22,9 @@ use crate::telemetry::{Span, SpanEnd, Spans};
 
 /// How many places of the sink readiness names after the first.
 const NAMED: usize = 5;
+/// Where one acknowledgement settles many messages, a waiting message keeps all later ones unsettled. So many of
+/// `max_ack_pending` stay free for the messages that show whether it is to blame.
+const WITNESSES: usize = 256;
 
 /// How much is in memory, or how much can be in memory at most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +43,8 @@ struct Entry {
     arrived: Instant,
     extended: Instant,
     weight: usize,
+    /// The binding of the newest delivery.
+    binding: u64,
     /// How often the message was delivered, its copies included.
     deliveries: u64,
     /// The message waits for its dead letter, parked or not.
@@ -85,6 +91,13 @@ struct Contents {
     /// Where one acknowledgement settles many messages, it can come much later than the write. So a stored message gives its permit back
     /// at once, and `max_ack_pending` limits how many there are. After a new binding they must be pulled again.
     frees_stored: bool,
+    /// `max_ack_pending`, if stored messages give their permits back.
+    most_unsettled: Option<usize>,
+    /// Counts the bindings.
+    binding: u64,
+    /// Messages that the present binding has delivered.
+    unsettled: usize,
+    waiting: Waiting,
 }
 
 #[derive(Debug, Default)]
@@ -100,8 +113,11 @@ impl InHand {
     }
 
     /// Sets the limits that the bound durable allows, and whether a stored message gives its permit back before it is acknowledged.
-    pub(super) fn set_bounds(&self, bounds: Load, frees_stored: bool) {
+    pub(super) fn set_bounds(&self, bounds: Load, frees_stored: bool, max_ack_pending: Option<usize>) {
         let mut contents = self.lock();
+        contents.most_unsettled = max_ack_pending.filter(|limit| frees_stored && *limit > 0);
+        contents.binding += 1;
+        contents.unsettled = 0;
         (contents.bounds, contents.frees_stored) = (bounds, frees_stored);
     }
 
@@ -109,7 +125,7 @@ impl InHand {
     pub(super) fn arrive(&self, received: Received, now: Instant) -> Arrival {
         let weight = received.envelope().weight();
         let mut contents = self.lock();
-        let Contents { entries, usage, .. } = &mut *contents;
+        let Contents { entries, usage, binding, unsettled, .. } = &mut *contents;
         match entries.entry(received.identity()) {
             MapEntry::Vacant(vacant) => {
                 vacant.insert(Entry {
@@ -118,6 +134,7 @@ impl InHand {
                     arrived: now,
                     extended: now,
                     weight,
+                    binding: *binding,
                     deliveries: received.envelope().delivery_count,
                     rejected: None,
                     parked: false,
@@ -128,12 +145,14 @@ impl InHand {
                     copy: None,
                     span: self.spans.as_ref().and_then(|spans| spans.begin(received.envelope())),
                 });
+                *unsettled += 1;
                 usage.batches.messages += 1;
                 usage.batches.bytes += weight;
                 Arrival::First(received)
             }
             MapEntry::Occupied(mut occupied) => {
                 let entry = occupied.get_mut();
+                *unsettled += usize::from(std::mem::replace(&mut entry.binding, *binding) != *binding);
                 // The server waits for the settlement of its newest delivery.
                 entry.lease = received.lease();
                 (entry.arrived, entry.extended) = (now, now);
@@ -170,11 +189,14 @@ impl InHand {
     /// Changes the entries of these messages. Returns their bytes.
     fn mark(&self, identities: impl IntoIterator<Item = Identity>, mark: impl Fn(&mut Entry)) -> usize {
         let mut contents = self.lock();
-        let Contents { entries, usage, frees_stored, .. } = &mut *contents;
+        let Contents { entries, usage, frees_stored, waiting, .. } = &mut *contents;
         let mut bytes = 0;
         for identity in identities {
             if let Some(entry) = entries.get_mut(&identity) {
                 mark(entry);
+                if entry.stored {
+                    waiting.remove(&identity);
+                }
                 if *frees_stored && entry.stored && !entry.is_free {
                     usage.release(entry);
                     entry.is_free = true;
@@ -204,6 +226,10 @@ impl InHand {
         for identity in identities {
             if let Some(entry) = contents.entries.remove(&identity) {
                 let end = entry.span_end();
+                contents.waiting.remove(&identity);
+                if entry.binding == contents.binding {
+                    contents.unsettled = contents.unsettled.saturating_sub(1);
+                }
                 if !entry.is_free {
                     contents.usage.release(&entry);
                 }
@@ -217,6 +243,16 @@ impl InHand {
             }
         }
         copies
+    }
+
+    /// Notes why a message waits for its next try.
+    pub(super) fn note_waiting(&self, identity: Identity, wait: Wait) {
+        self.lock().waiting.insert(identity, wait);
+    }
+
+    /// Works with the list of waiting messages.
+    pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut Waiting) -> T) -> T {
+        work(&mut self.lock().waiting)
     }
 
     /// Notes that a message waits until its place in the sink can be written.
@@ -254,7 +290,8 @@ impl InHand {
     /// reached.
     pub(super) fn park(&self, identity: Identity, reason: ReasonCode) -> bool {
         let mut contents = self.lock();
-        let Contents { entries, usage, bounds, .. } = &mut *contents;
+        let Contents { entries, usage, bounds, waiting, .. } = &mut *contents;
+        waiting.remove(&identity);
         let Some(entry) = entries.get_mut(&identity) else { return false };
         entry.rejected = Some(reason);
         let fits = usage.parked.messages < bounds.parked.messages
@@ -279,10 +316,23 @@ impl InHand {
     pub(super) fn free(&self) -> Budget {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage.batches, contents.bounds.batches);
+        let reserve = contents.bounds.parked.messages.min(WITNESSES);
+        let at_server = contents.most_unsettled.map_or(usize::MAX, |most| {
+            most.saturating_sub(reserve).max(1).saturating_sub(contents.unsettled)
+        });
         Budget {
-            messages: bounds.messages.saturating_sub(usage.messages),
+            messages: bounds.messages.saturating_sub(usage.messages).min(at_server),
             bytes: bounds.bytes.saturating_sub(usage.bytes),
         }
+    }
+
+    /// Whether one more message fits if it uses the room for parked ones.
+    pub(super) fn has_reserve(&self) -> bool {
+        let contents = self.lock();
+        let (usage, bounds) = (contents.usage, contents.bounds);
+        usage.batches.messages + usage.parked.messages < bounds.batches.messages + bounds.parked.messages
+            && usage.batches.bytes + usage.parked.bytes
+                < bounds.batches.bytes.saturating_add(bounds.parked.bytes)
     }
 
     /// How much is in memory.

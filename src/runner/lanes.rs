@@ -39,8 +39,17 @@ struct Lane {
     /// With `delivery.strict`: the time until which the lane waits for its first record, which has failed.
     blocked_until: Option<Instant>,
     oldest: Option<Instant>,
+    /// Records of an earlier batch are in the queue, so the next batch does not linger.
+    has_lingered: bool,
     /// When the last batch began.
     began: Option<Instant>,
+}
+
+/// An end of the queues.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum End {
+    Oldest,
+    Newest,
 }
 
 /// A batch that is ready for the sink.
@@ -99,33 +108,61 @@ impl Lanes {
 
     /// Puts work back before everything newer. With `strict` the lane then waits until its failed records are due.
     pub(super) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
+        if work.is_empty() {
+            return;
+        }
         let strict = self.strict;
         for one in work.into_iter().rev() {
             let Some(lane) = self.lane_of(&one.envelope().subject) else { continue };
-            if let Work::Again(tried) = &one {
-                lane.blocked_until = lane.blocked_until.max(strict.then_some(tried.due));
-            } else {
-                lane.oldest.get_or_insert(now);
+            match &one {
+                Work::Again(tried) if strict && tried.history.failures > 0 => {
+                    lane.blocked_until = lane.blocked_until.max(Some(tried.due));
+                }
+                Work::Again(_) => {}
+                Work::New(_) => drop(lane.oldest.get_or_insert(now)),
             }
+            // This work has waited for a batch once already.
+            lane.has_lingered |= matches!(one, Work::Again(_));
             lane.bytes += one.envelope().weight();
             lane.queue.push_front(one);
         }
+        // Rounds do not end in the order in which they began.
+        for lane in &mut self.lanes {
+            lane.queue.make_contiguous().sort_by_key(|work| work.envelope().stream_sequence);
+        }
     }
 
-    /// Takes the next batch that can be written now, with `most` records at the most. `retries` are failed records
-    /// that are due; they join the batch.
+    /// Takes the message that has waited longest, or the newest one.
+    pub(super) fn take_one(&mut self, end: End) -> Option<Work> {
+        let sequence = |work: Option<&Work>| work.map(|work| work.envelope().stream_sequence);
+        let lanes = self.lanes.iter_mut().filter(|lane| !lane.queue.is_empty());
+        let lane = match end {
+            End::Oldest => lanes.min_by_key(|lane| sequence(lane.queue.front())),
+            End::Newest => lanes.max_by_key(|lane| sequence(lane.queue.back())),
+        }?;
+        let work = match end {
+            End::Oldest => lane.queue.pop_front(),
+            End::Newest => lane.queue.pop_back(),
+        }?;
+        lane.bytes = lane.bytes.saturating_sub(work.envelope().weight());
+        if lane.queue.is_empty() {
+            lane.reset();
+        }
+        Some(work)
+    }
+
+    /// Takes the next batch that can be written now, with `most` records at the most.
     pub(super) fn next_batch(
         &mut self,
         now: Instant,
         linger: Option<Duration>,
         most: usize,
-        retries: &mut VecDeque<Tried>,
     ) -> Option<Ready> {
         let (order, strict) = (self.order, self.strict);
         let limits = Budget { messages: self.limits.messages.min(most), ..self.limits };
         let lane = self.lanes.iter_mut().find(|lane| lane.may_try(now, linger, order, strict, limits))?;
         let has_enough_bytes = lane.bytes >= limits.bytes;
-        let mut work = lane.take_batch(limits);
+        let work = lane.take_batch(limits);
         let limit = if work.len() >= self.limits.messages {
             Some(BatchEnd::Size)
         } else if has_enough_bytes {
@@ -134,11 +171,6 @@ impl Lanes {
             (!lane.queue.is_empty()).then_some(BatchEnd::Recovery)
         };
         (lane.blocked_until, lane.began) = (None, Some(now));
-        while work.len() < limits.messages
-            && let Some(tried) = retries.pop_front()
-        {
-            work.push(Work::Again(tried));
-        }
         let trying = lane.trying();
         let mut first_try = FirstTry { _trying: Some(Arc::clone(&lane.trying)), ..FirstTry::default() };
         let turn = match order {
@@ -153,17 +185,9 @@ impl Lanes {
         Some(Ready { work, turn, first_try, limit })
     }
 
-    /// The failed records that wait in a lane.
+    /// The records in the lanes that have been in a round before.
     pub(super) fn tried(&self) -> impl Iterator<Item = &Tried> {
         self.lanes.iter().flat_map(|lane| &lane.queue).filter_map(|work| match work {
-            Work::Again(tried) => Some(tried),
-            Work::New(_) => None,
-        })
-    }
-
-    /// The failed records that wait in a lane, to change them.
-    pub(super) fn tried_mut(&mut self) -> impl Iterator<Item = &mut Tried> {
-        self.lanes.iter_mut().flat_map(|lane| &mut lane.queue).filter_map(|work| match work {
             Work::Again(tried) => Some(tried),
             Work::New(_) => None,
         })
@@ -207,8 +231,10 @@ impl Lanes {
             lane.queue = rest;
             lane.bytes = lane.queue.iter().map(|work| work.envelope().weight()).sum();
             if lane.queue.is_empty() {
-                lane.oldest = None;
-                lane.blocked_until = None;
+                lane.reset();
+            } else if !matching.is_empty() {
+                lane.blocked_until =
+                    lane.blocked_until.filter(|_| lane.queue.front().is_some_and(has_failed));
             }
             taken.extend(matching);
         }
@@ -257,7 +283,7 @@ impl Lane {
 
     /// Until when a batch that is not full waits for more messages.
     fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
-        let linger = linger?;
+        let linger = linger.filter(|_| !self.has_lingered)?;
         if linger.is_zero() { Some(self.began? + PACE) } else { Some(self.oldest? + linger) }
     }
 
@@ -276,9 +302,21 @@ impl Lane {
             work.extend(self.queue.pop_front());
         }
         self.bytes = self.bytes.saturating_sub(bytes);
+        self.has_lingered = matches!(self.queue.front(), Some(Work::Again(_)));
         if self.queue.is_empty() {
-            self.oldest = None;
+            self.reset();
         }
         work
     }
+
+    /// Forgets what applied to the records of a queue that is empty now.
+    const fn reset(&mut self) {
+        self.oldest = None;
+        self.blocked_until = None;
+        self.has_lingered = false;
+    }
+}
+
+const fn has_failed(work: &Work) -> bool {
+    matches!(work, Work::Again(tried) if tried.history.failures > 0)
 }

@@ -7,13 +7,16 @@
 //! The loop lives as long as the process. When a connection or a durable ends, the messages in memory stay there and are written;
 //! the next binding settles them (`binding.rs`).
 
+mod abandon;
 mod ack_floor;
 mod admit;
 mod attempts;
 mod binding;
+mod blame;
 mod breaker;
 mod core;
 mod drain;
+mod experiment;
 mod flow;
 mod give_back;
 mod hold;
@@ -31,12 +34,14 @@ mod settings;
 mod settle;
 mod standstill;
 mod suspicion;
+mod waiting;
 mod writes;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -47,15 +52,18 @@ pub use settings::{
     AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings, TemporaryFailureAction,
 };
 
+use self::attempts::Cause;
 use self::binding::{Bound, Unbound};
 use self::breaker::BreakerHold;
 use self::core::Core;
+use self::experiment::Experiment;
 use self::hold::Hold;
 use self::lanes::Lanes;
 use self::pulling::is_outside;
 use self::round::{RoundOutcome, Tried, Work};
 use self::standstill::{Position, Standstill};
 use self::suspicion::Suspicion;
+use self::waiting::WaitReport;
 use crate::clock::Clock;
 use crate::delivery::{ConsumerFacts, Gate, Received, Sink, Source, SourceError};
 use crate::disposition::Fault;
@@ -108,6 +116,12 @@ pub struct Runner {
     lanes: Lanes,
     /// Records that failed and wait for their next try.
     retries: Vec<Tried>,
+    experiment: Experiment,
+    wait_report: WaitReport,
+    /// `delivery.dead_letter_sequences`, as of the last reload.
+    abandoned: watch::Receiver<Vec<u64>>,
+    /// The stop has no time to send all messages in memory.
+    is_cut_short: bool,
     /// Messages that were delivered so often that each is written alone.
     suspects: VecDeque<Received>,
     /// Messages for which the sink did not say in time whether it has them.
@@ -144,6 +158,8 @@ pub struct Runner {
     questions: JoinSet<TaskResult>,
     /// Rounds that are running.
     running: usize,
+    /// Those of them that retry waiting messages.
+    retry_rounds: usize,
     background_tasks: JoinSet<()>,
     next_watch: Option<Instant>,
     standstill: Standstill,
@@ -182,11 +198,16 @@ impl Runner {
         // A write, its retry after the longest delay, and the time until the next check.
         let longest_round = 2 * (settings.write_timeout + settings.retry.max) + settings.watch_interval;
         let suspicion = Suspicion::new(0, settings.crash_limit);
+        let abandoned = watch::channel(settings.dead_letter_sequences.clone()).1;
         Self {
             source: Box::new(Unbound),
             core: Arc::new(Core::new(ports, settings, telemetry, seed)),
             lanes,
             retries: Vec::new(),
+            experiment: Experiment::new(now),
+            wait_report: WaitReport::new(now),
+            abandoned,
+            is_cut_short: false,
             suspects: VecDeque::new(),
             unanswered: Vec::new(),
             ack_wait: Duration::ZERO,
@@ -206,6 +227,7 @@ impl Runner {
             tasks: JoinSet::new(),
             questions: JoinSet::new(),
             running: 0,
+            retry_rounds: 0,
             background_tasks: JoinSet::new(),
             next_watch: None,
             standstill: Standstill::new(longest_round, now),
@@ -231,7 +253,7 @@ impl Runner {
     async fn step(&mut self) -> Result<(), RunError> {
         let budget = self.look_around();
         let wake = self.next_wake();
-        self.source.stay_pinned(self.hold.is_none() || self.is_routine_probe());
+        self.source.stay_pinned(self.is_routine_probe() || (self.hold.is_none() && !self.is_narrowed()));
         let taken = tokio::select! {
             biased;
             Some(result) = self.tasks.join_next() => self.take_task_result(result),
@@ -336,6 +358,8 @@ impl Runner {
         if outcome.committed {
             self.holds_without_commit = 0;
         }
+        self.is_cut_short |= outcome.is_cut_short;
+        self.note_round(&outcome);
         if !outcome.unacknowledged.is_empty() {
             let core = Arc::clone(&self.core);
             self.tasks.spawn(async move {
@@ -345,16 +369,19 @@ impl Runner {
         }
         self.keep(outcome.retries);
         self.end_trial();
-        match outcome.sink_down {
+        match outcome.hold {
             Some(detail) => self.begin_hold(&detail),
-            None if outcome.has_witness || !self.has_failed_before() => self.end_sink_down(),
+            // If writes still fail, readiness now has their error.
+            None if outcome.committed || outcome.failed || !self.has_failed_before() => self.end_sink_down(),
             None => {}
         }
     }
 
     /// Whether a record in memory failed at the sink and can fail again.
     fn has_failed_before(&self) -> bool {
-        self.running > 0 || !self.retries.is_empty() || self.lanes.tried().next().is_some()
+        let has_failed =
+            |tried: &Tried| tried.history.cause().is_some_and(|cause| cause != Cause::PartitionDown);
+        self.running > 0 || self.retries.iter().chain(self.lanes.tried()).any(has_failed)
     }
 
     fn take_facts(
@@ -385,7 +412,10 @@ impl Runner {
                 self.make_room_for_trial(facts);
                 let at = Position {
                     in_hand: self.core.in_hand.usage().batches.messages,
-                    waits: self.is_held() || self.breaker_hold.is_some() || self.waits_for_dead_letter(),
+                    waits: self.is_held()
+                        || self.breaker_hold.is_some()
+                        || self.waits_for_dead_letter()
+                        || self.waits_for_destination(),
                     open_pulls: self.source.open_pulls(),
                 };
                 self.standstill.look(facts, at, now);
@@ -403,6 +433,16 @@ impl Runner {
     /// Whether a message without its dead letter holds the acknowledgements of those after it.
     fn waits_for_dead_letter(&self) -> bool {
         self.core.settles_together() && self.core.in_hand.usage().parked.messages > 0
+    }
+
+    /// Whether the loop is slow because of the destination, and not stuck: a long write makes progress, or the next try is not
+    /// due yet.
+    fn waits_for_destination(&self) -> bool {
+        let pacer = &self.core.pacer;
+        if self.running == 0 {
+            return !self.retries.is_empty() || self.lanes.is_blocked();
+        }
+        pacer.paused_until().is_some() || pacer.last_progress().elapsed() < self.core.settings.write_timeout
     }
 
     /// Whether pulling has stopped for a reason outside of the loop.
@@ -423,9 +463,10 @@ impl Runner {
         metrics.parked_bytes.set(usage.parked.bytes);
         metrics.suspicion_pull_cap.set(self.suspicion.cap());
         metrics.hold_active.set(i64::from(self.hold.is_some() && !self.is_routine_probe()));
+        self.report_waiting();
         self.keep_breaker();
         if !self.is_held() || self.is_routine_probe() {
-            self.core.writes.look(Instant::now());
+            self.core.writes.look(self.core.pacer.last_progress(), Instant::now());
         }
         self.core.notices.log_suppressed();
         self.ask_what_is_due();

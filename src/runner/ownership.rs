@@ -15,7 +15,7 @@ use super::settings::DeliverySettings;
 use crate::delivery::Guarantee;
 
 /// The longest write. Such a sink is asked for its answer as long as possible: without the answer nobody knows what it will store.
-const LONGEST_WRITE: Duration = Duration::from_secs(300);
+pub(super) const LONGEST_WRITE: Duration = Duration::from_secs(300);
 /// Time to read the deliveries that have waited in the socket.
 const SOCKET_DRAIN: Duration = Duration::from_secs(1);
 /// How often jetsink checks whether it can count on its messages again.
@@ -62,15 +62,11 @@ impl Ownership {
         Instant::now() < *self.until.borrow()
     }
 
-    /// Waits until a write must end. Returns the reason.
+    /// Waits until another daemon can get the messages, so that a write must end. Returns the reason.
     pub(super) async fn ended(&self) -> String {
-        let longest = Instant::now() + LONGEST_WRITE;
         loop {
             let until = *self.until.borrow();
-            sleep_until(until.min(longest)).await;
-            if Instant::now() >= longest {
-                return format!("the write did not end within {LONGEST_WRITE:?}");
-            }
+            sleep_until(until).await;
             if !self.is_certain() {
                 return "the server does not confirm in-progress, so another daemon can get the messages"
                     .into();

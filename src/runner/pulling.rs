@@ -46,14 +46,29 @@ impl Runner {
             return Budget::default();
         }
         let free = self.core.in_hand.free();
-        Budget { messages: free.messages.min(self.room(free.messages)), ..free }
+        if self.uses_reserve(free) {
+            return Budget {
+                messages: self.room(free.messages).min(1),
+                bytes: self.core.settings.batch_bytes,
+            };
+        }
+        let most = if self.is_narrowed() { 1 } else { usize::MAX };
+        Budget { messages: free.messages.min(self.room(free.messages)).min(most), ..free }
+    }
+
+    /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them up, and only another message can
+    /// show who is to blame.
+    fn uses_reserve(&self, free: Budget) -> bool {
+        let is_full = free.messages == 0 || free.bytes < self.core.settings.batch_bytes;
+        is_full && self.needs_witness() && self.core.in_hand.has_reserve()
     }
 
     /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
     fn find_pause(&self) -> Option<Pause> {
         let waits_for_trial = self.breaker_hold.is_some() && self.is_waiting_for_trial();
+        let free = self.core.in_hand.free();
         let causes = [
-            (self.hold.is_some(), Pause::ProbingSink),
+            (self.hold.is_some() || self.has_enough_for_trial(), Pause::ProbingSink),
             (self.stopping.is_some(), Pause::Stopping),
             (self.are_acks_unconfirmed(), Pause::AcksUnconfirmed),
             (self.core.parking.lock().unparked > 0, Pause::ParkingFull),
@@ -61,7 +76,7 @@ impl Runner {
             (waits_for_trial, Pause::TooManyRejections),
             (!self.suspects.is_empty(), Pause::Suspect),
             (self.lanes.subject_over_share(self.permits).is_some(), Pause::LaneFull),
-            (self.core.in_hand.free().messages == 0, Pause::InHandFull),
+            (free.messages == 0 && !self.uses_reserve(free), Pause::InHandFull),
         ];
         causes.into_iter().find_map(|(holds, pause)| holds.then_some(pause))
     }
@@ -71,7 +86,8 @@ impl Runner {
         let core = &self.core;
         let troubles = core.parking.lock().troubles.clone();
         let others = [
-            (NotReady::SinkDown, self.sink_down.clone()),
+            (NotReady::SinkDown, self.sink_down.clone().or_else(|| self.outage())),
+            (NotReady::MessagesWaiting, self.wait_report.text()),
             (NotReady::SinkPlaceDown, core.in_hand.places_in_words().map(Into::into)),
             (NotReady::TooManyRejections, self.breaker_hold.as_ref().map(|hold| Arc::clone(&hold.detail))),
             (NotReady::AcksUnconfirmed, self.are_acks_unconfirmed().then(|| ACKS_UNCONFIRMED.into())),
@@ -94,8 +110,9 @@ impl Runner {
             // Messages that the breaker withholds hold permits too. Only those of the trial count.
             return cap.min(TRIAL);
         }
-        let tried = if cap < self.permits { self.retries.len() + self.lanes.tried().count() } else { 0 };
-        self.suspicion.room(self.permits.saturating_sub(free), tried, Instant::now())
+        let is_tight = cap < self.permits || free == 0;
+        let tried = if is_tight { self.retries.len() + self.lanes.tried().count() } else { 0 };
+        self.suspicion.room(self.core.in_hand.usage().batches.messages, tried, Instant::now())
     }
 }
 
@@ -126,7 +143,7 @@ mod tests {
         let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
         let mut runner = Runner::new(ports, settings, telemetry, 1);
         runner.core.health.clear(NotReady::Starting);
-        runner.core.in_hand.set_bounds(Load { batches: FREE, parked: Budget::default() }, false);
+        runner.core.in_hand.set_bounds(Load { batches: FREE, parked: Budget::default() }, false, None);
         runner.permits = FREE.messages;
         runner.suspicion = Suspicion::new(FREE.messages, 10);
         (0..arrivals).for_each(|_| runner.suspicion.arrived(1, Instant::now()));

@@ -5,9 +5,16 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::blame::Failed;
+use super::core::Core;
+use crate::delivery::{Admitted, Committed};
+use crate::disposition::{Fault, Refusal};
 
 /// How many results count.
-pub(super) const LAST: usize = 20;
+const LAST: usize = 20;
 /// With this many refusals among the last results, the sink counts as misconfigured.
 const MOST: usize = 16;
 
@@ -26,12 +33,12 @@ impl Refusals {
     }
 
     /// Notes a message that the sink has stored.
-    pub(super) fn note_stored(&self) {
+    fn note_stored(&self) {
         self.note(false);
     }
 
     /// Whether the sink is to blame for a refusal. Otherwise the message is, and the refusal counts.
-    pub(super) fn blame_sink(&self) -> bool {
+    fn blame_sink(&self) -> bool {
         let is_misconfigured = self.is_misconfigured();
         if !is_misconfigured {
             self.note(true);
@@ -40,18 +47,18 @@ impl Refusals {
     }
 
     /// Whether the sink counts as misconfigured after `more` further refusals.
-    pub(super) fn would_blame_sink(&self, more: usize) -> bool {
+    fn would_blame_sink(&self, more: usize) -> bool {
         let refused = self.results.lock().iter().filter(|is_refused| **is_refused).count();
         !self.is_off && refused + more >= MOST
     }
 
     /// The sink is not to blame.
-    pub(super) fn forget(&self) {
+    fn forget(&self) {
         self.results.lock().clear();
     }
 
     /// Whether the sink has refused nearly everything.
-    pub(super) fn is_misconfigured(&self) -> bool {
+    fn is_misconfigured(&self) -> bool {
         self.would_blame_sink(0)
     }
 
@@ -65,6 +72,83 @@ impl Refusals {
         }
         results.push_back(is_refused);
     }
+}
+
+/// Rejects the records of one write that the sink has refused. Returns the other failures in the order of the write, and the
+/// records among which the sink refuses one without saying which.
+pub(super) async fn sort_out_refusals(
+    core: &Core,
+    committed: &[Committed],
+    failed: Failed,
+    messages_are_wrong: &mut bool,
+) -> (Failed, Vec<Admitted>) {
+    let refused = failed
+        .iter()
+        .filter(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)))
+        .count();
+    if !*messages_are_wrong && refused > 0 && core.refusals.would_blame_sink(refused) {
+        *messages_are_wrong = still_accepts(core).await;
+    }
+    if *messages_are_wrong {
+        core.refusals.forget();
+    }
+    let somewhere = failed.iter().filter(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_))).count();
+    let is_searched = somewhere > 1 && !core.refusals.is_misconfigured();
+    let (mut others, mut undecided) = (Vec::new(), Vec::new());
+    let mut stored = committed.iter().map(|record| record.identity().sequence).peekable();
+    for (record, fault) in failed {
+        while stored.next_if(|sequence| *sequence < record.identity().sequence).is_some() {
+            core.refusals.note_stored();
+        }
+        match fault {
+            Fault::RefusedSomewhere(_) if is_searched => undecided.push(record),
+            // Another write can end the suspicion at any moment, and these records must not all be rejected then.
+            Fault::RefusedSomewhere(refusal) if somewhere > 1 => {
+                others.push((record, misconfigured(&refusal)))
+            }
+            Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => {
+                if !*messages_are_wrong && core.refusals.blame_sink() {
+                    others.push((record, misconfigured(&refusal)));
+                } else {
+                    reject(core, record, refusal);
+                }
+            }
+            fault @ (Fault::Transient { .. }
+            | Fault::Throttled { .. }
+            | Fault::MissingReference { .. }
+            | Fault::Deferred
+            | Fault::PlaceDown { .. }
+            | Fault::SinkDown { .. }) => others.push((record, fault)),
+        }
+    }
+    stored.take(LAST).for_each(|_| core.refusals.note_stored());
+    (others, undecided)
+}
+
+/// Whether the sink still stores what it has stored before. Then it refuses the messages, and nothing else is wrong.
+async fn still_accepts(core: &Core) -> bool {
+    timeout(core.settings.write_timeout, core.ports.sink.still_accepts()).await == Ok(Some(true))
+}
+
+fn misconfigured(refusal: &Refusal) -> Fault {
+    Fault::sink_down(format!(
+        "the sink refuses nearly every message, so jetsink keeps the others and tries again; if the messages are wrong and not the sink, \
+         set dead_letter.breaker; the last refusal: {}",
+        refusal.detail
+    ))
+}
+
+/// Rejects a record that the sink refuses.
+pub(super) fn reject(core: &Core, record: Admitted, refusal: Refusal) {
+    warn!(
+        stream_sequence = record.identity().sequence,
+        subject = record.envelope().subject,
+        reason = %refusal.reason,
+        error = refusal.detail,
+        sink = core.ports.sink.name(),
+        "the sink refuses the message, so it needs a dead letter"
+    );
+    core.reject(record.refuse(refusal));
 }
 
 #[cfg(test)]

@@ -1,54 +1,50 @@
 //! One round of one batch: gate → write → settle.
 //!
-//! After a round each record is acknowledged, rejected, given back, or returned to the loop for another try. A batch
-//! never sleeps. Records that wait for their next try wait in the loop and join a later batch. If other records of
-//! that batch succeed, they show that the sink works.
+//! After a round each record is acknowledged, rejected, given back, or returned to the loop for another try. A batch never
+//! sleeps for a record that failed (adr/0009).
 
-use std::collections::BTreeMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::{debug, warn};
 
 use super::admit::{Admission, admit};
 use super::attempts::History;
+use super::blame::{Blame, Failed, Judged};
 use super::core::Core;
 use super::give_back::{Return, return_to_server};
 use super::lanes::FirstTry;
-use super::ownership::keep_owned;
-use super::refusals::LAST;
+use super::ownership::{LONGEST_WRITE, keep_owned};
+use super::refusals::sort_out_refusals;
 use super::settings::TemporaryFailureAction;
 use super::settle::acknowledge;
+use crate::backpressure::Pacing;
 use crate::delivery::{
-    self, Admitted, BatchOrder, Committed, Order, Received, Rejected, Rejection, Settlement, Turn,
+    self, Admitted, BatchOrder, Committed, Order, Received, Settlement, Turn, WriteOutcome,
 };
-use crate::disposition::{Disposition, Failure, Fault, Refusal, Witness, decide};
-use crate::envelope::Envelope;
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::disposition::Fault;
+use crate::envelope::{Envelope, Identity};
 
-/// The longest wait that a destination can ask for.
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
+/// A write begins no request after this time. What it has stored is acknowledged, and another write continues with the rest.
+const SLICE: Duration = Duration::from_secs(2);
 
 /// A record on its way to the sink.
 #[derive(Debug)]
 pub(super) enum Work {
     /// The checks have not seen this message yet.
     New(Received),
-    /// The message passed the checks, and a write of it has failed before.
+    /// The message passed the checks, and an earlier round did not store it.
     Again(Tried),
 }
 
-/// A record that failed and waits for its next try.
+/// A record that waits for its next try.
 #[derive(Debug)]
 pub(super) struct Tried {
     pub(super) record: Admitted,
     pub(super) history: History,
     /// The earliest time of the next try.
     pub(super) due: Instant,
-    /// The record was in the batch whose failure began the current hold.
-    pub(super) raised_hold: bool,
 }
 
 impl Work {
@@ -76,18 +72,46 @@ impl Work {
     }
 }
 
+/// Why a round runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Purpose {
+    #[default]
+    Store,
+    /// To try records again that have failed while others were stored.
+    Retry,
+    /// To find out whether the sink works: each record is written alone, and the round ends at the first success.
+    Trial,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct RoundOutcome {
+    pub(super) purpose: Purpose,
     /// Records for another round.
     pub(super) retries: Vec<Work>,
     /// Committed messages whose acknowledgement must wait for earlier ones. The next round does not wait for it.
     pub(super) unacknowledged: Vec<Committed>,
-    /// Why the sink is down, if it is.
-    pub(super) sink_down: Option<String>,
+    /// Why the sink cannot be reached, if it cannot.
+    pub(super) hold: Option<String>,
     /// Whether the sink committed anything.
     pub(super) committed: bool,
-    /// Whether something shows that the sink works.
-    pub(super) has_witness: bool,
+    /// Whether the last write failed in a way that can mean an outage.
+    pub(super) failed: bool,
+    /// Whether records were left unsent because jetsink stops.
+    pub(super) is_cut_short: bool,
+}
+
+/// A round between its checks and its settlements.
+struct Round<'a> {
+    core: &'a Core,
+    began: Instant,
+    histories: HashMap<Identity, History>,
+    /// The records of the next writes.
+    groups: VecDeque<Vec<Admitted>>,
+    committed: Vec<Committed>,
+    given_back: Vec<Work>,
+    /// The sink has shown that it still works, so its refusals are about the messages.
+    messages_are_wrong: bool,
+    outcome: RoundOutcome,
 }
 
 pub(super) async fn run_round(
@@ -95,297 +119,187 @@ pub(super) async fn run_round(
     work: Vec<Work>,
     turn: Turn,
     first_try: FirstTry,
+    purpose: Purpose,
 ) -> RoundOutcome {
     let Admission { records, histories } = admit(&core, keep_owned(&core, work).await).await;
-    let size = records.len();
-    let mut outcome = RoundOutcome::default();
-    if size == 0 {
+    let outcome = RoundOutcome { purpose, ..RoundOutcome::default() };
+    if records.is_empty() {
         turn.wait().await;
         return outcome;
     }
-    // Begins only here: a round without records to write says nothing about the sink, and must not hide that another
-    // round hangs.
-    core.writes.began(Instant::now());
-    let (committed, failed) = write(&core, records, turn, first_try.ahead).await;
+    let mut round = Round {
+        core: &core,
+        began: Instant::now(),
+        groups: groups(records, &histories, purpose),
+        histories,
+        committed: Vec::new(),
+        given_back: Vec::new(),
+        messages_are_wrong: false,
+        outcome,
+    };
+    let mut first = Some((turn, first_try.ahead));
+    while let Some(group) = round.groups.pop_front() {
+        let (turn, ahead) = first.take().unwrap_or((Turn::now(), 0));
+        round.store(group, turn, ahead).await;
+    }
     // With `delivery.strict` no later record is allowed to overtake one that failed. So the next batch waits until this round
     // ends.
-    let _until_the_end = if core.settings.strict {
-        Some(first_try)
-    } else {
-        drop(first_try);
-        None
-    };
-    outcome.committed = !committed.is_empty();
-    let witness = witness(&core, outcome.committed, size, &failed).await;
-    let is_of_place = |fault: &Fault| matches!(fault, Fault::PlaceDown { .. });
-    outcome.has_witness = witness != Witness::None || failed.iter().any(|(_, fault)| is_of_place(fault));
-    let mut given_back = Vec::new();
-    let mut head_judged = false;
-    let mut due_by_failures = BTreeMap::new();
-    for (record, fault) in failed {
-        let history = histories.get(&record.identity()).copied().unwrap_or_default();
-        let tried = Tried { record, history, due: Instant::now(), raised_hold: false };
-        if core.settings.strict && std::mem::replace(&mut head_judged, true) {
-            // This record comes after the one that failed, so the sink did not try it.
-            outcome.retries.push(Work::Again(tried));
-            continue;
-        }
-        let waits_for_place = is_of_place(&fault);
-        match judge(&core, tried, fault, witness) {
-            Next::Rejected => {}
-            Next::Retry(tried) if waits_for_place => {
-                // These records share their jitter. Otherwise one large batch would come back as many small ones.
-                let due = *due_by_failures.entry(tried.history.uncounted_failures).or_insert(tried.due);
-                outcome.retries.push(Work::Again(Tried { due, ..tried }));
-            }
-            Next::Retry(tried) => outcome.retries.push(Work::Again(tried)),
-            Next::GiveBack(tried) => given_back.push(Work::Again(tried)),
-            Next::Hold(tried, detail) => {
-                outcome.sink_down.get_or_insert(detail);
-                outcome.retries.push(Work::Again(tried));
-            }
-        }
-    }
-    core.end_write(!outcome.has_witness && outcome.sink_down.is_none() && !outcome.retries.is_empty());
-    if !given_back.is_empty() {
-        let is_silent = core.settings.temporary_failure_action == TemporaryFailureAction::LeaveUnacked;
-        let how = if is_silent { Return::Silently } else { Return::WhenDue };
-        outcome.retries.extend(return_to_server(&core, given_back, how).await);
-    }
-    if core.settles_together() {
-        outcome.unacknowledged = committed;
-    } else {
-        acknowledge(&core, committed).await;
-    }
-    outcome
+    let _until_the_end = core.settings.strict.then_some(first_try);
+    round.settle().await
 }
 
-type Failed = Vec<(Admitted, Fault)>;
+/// Divides the records into writes, so that none is in a larger batch than its history allows.
+fn groups(
+    records: Vec<Admitted>,
+    histories: &HashMap<Identity, History>,
+    purpose: Purpose,
+) -> VecDeque<Vec<Admitted>> {
+    if histories.is_empty() && purpose != Purpose::Trial {
+        return VecDeque::from([records]);
+    }
+    let mut groups: VecDeque<Vec<Admitted>> = VecDeque::new();
+    let mut limit = 0;
+    for record in records {
+        let largest_batch = match purpose {
+            Purpose::Store | Purpose::Retry => {
+                histories.get(&record.identity()).map_or(usize::MAX, |history| history.largest_batch)
+            }
+            Purpose::Trial => 1,
+        };
+        limit = limit.min(largest_batch);
+        match groups.back_mut().filter(|group| group.len() < limit) {
+            Some(group) => group.push(record),
+            None => {
+                limit = largest_batch;
+                groups.push_back(vec![record]);
+            }
+        }
+    }
+    groups
+}
 
-/// Writes the records. If the sink refuses a batch and cannot say which record is to blame, the batch is split in
-/// halves. Each write has its own deadline. The first write also gets the time of the `ahead` batches before it,
-/// since it waits for them.
-async fn write(core: &Core, records: Vec<Admitted>, turn: Turn, ahead: u32) -> (Vec<Committed>, Failed) {
-    let mut committed = Vec::new();
-    let mut failed = Vec::new();
-    let mut first = Some((turn, ahead));
-    let mut groups = vec![records];
-    let mut messages_are_wrong = false;
-    let strict = core.settings.strict;
-    let order = match core.settings.order {
-        _ if strict => BatchOrder::Strict,
-        Order::Any => BatchOrder::Any,
-        Order::Stream | Order::Subject => BatchOrder::Kept,
-    };
-    while let Some(group) = groups.pop() {
+impl Round<'_> {
+    /// Writes one group, and decides about each of its records.
+    async fn store(&mut self, group: Vec<Admitted>, turn: Turn, ahead: u32) {
+        let (core, size) = (self.core, group.len());
+        let WriteOutcome { mut committed, failed } = self.write(group, turn, ahead).await;
+        let (deferred, failed): (Failed, Failed) =
+            failed.into_iter().partition(|(_, fault)| *fault == Fault::Deferred);
+        let deferred: Vec<_> = deferred.into_iter().map(|(record, _)| record).collect();
+        let (mut failed, undecided) =
+            sort_out_refusals(core, &committed, failed, &mut self.messages_are_wrong).await;
+        if core.settings.strict && failed.len() > 1 {
+            // Only the first failure stops the lane, and the records behind it wait with it.
+            self.return_untried(failed.drain(1..).map(|(record, _)| record));
+        }
+        let blame = Blame { core, histories: &self.histories, size };
+        let judged = blame.judge_write(&committed, failed).await;
+        let has_stored = !committed.is_empty();
+        let has_failed = judged.has_failure;
+        self.outcome.committed |= has_stored;
+        self.outcome.failed = judged.may_be_outage && !has_stored;
+        self.committed.append(&mut committed);
+        self.take(judged);
+
+        let has_deferred = !deferred.is_empty();
+        for group in [deferred].into_iter().chain(halves(undecided).into_iter().rev()) {
+            if !group.is_empty() {
+                self.groups.push_front(group);
+            }
+        }
+        self.outcome.is_cut_short = has_deferred && core.is_out_of_time();
+        if self.must_end(has_failed, has_deferred) {
+            let rest = std::mem::take(&mut self.groups);
+            self.return_untried(rest.into_iter().flatten());
+        } else if has_deferred && !core.settles_together() {
+            acknowledge(core, std::mem::take(&mut self.committed)).await;
+        }
+    }
+
+    /// Whether the remaining records go back to the loop.
+    fn must_end(&self, has_failed: bool, has_deferred: bool) -> bool {
+        let outcome = &self.outcome;
+        let seems_down = outcome.failed && (has_deferred || self.began.elapsed() > SLICE);
+        let is_decided = match outcome.purpose {
+            Purpose::Store | Purpose::Retry => seems_down,
+            Purpose::Trial => outcome.committed,
+        };
+        is_decided
+            || outcome.is_cut_short
+            || outcome.hold.is_some()
+            || (has_failed && self.core.settings.strict)
+    }
+
+    /// Calls the sink. The first write of a batch also gets the time of the `ahead` batches before it, since it waits for them.
+    async fn write(&self, group: Vec<Admitted>, turn: Turn, ahead: u32) -> WriteOutcome {
+        let core = self.core;
+        let order = match core.settings.order {
+            _ if core.settings.strict => BatchOrder::Strict,
+            Order::Any => BatchOrder::Any,
+            Order::Stream | Order::Subject => BatchOrder::Kept,
+        };
+        let is_throttled_alone = |record: &Admitted| {
+            self.histories.get(&record.identity()).is_some_and(History::is_throttled_alone)
+        };
+        let adapts = !group.iter().all(is_throttled_alone);
+        let timeout = if core.ownership.is_some() { LONGEST_WRITE } else { core.settings.write_timeout };
+        let pacing = Arc::new(Pacing::new(Arc::clone(&core.pacer), timeout, Some(SLICE), adapts));
+        let end = async {
+            let deadline = pacing.write_deadline(timeout.saturating_mul(ahead.saturating_add(1)));
+            let Some(ownership) = &core.ownership else { return deadline.await };
+            tokio::select! {
+                biased;
+                why = ownership.ended() => why,
+                why = deadline => why,
+            }
+        };
         let began = Instant::now();
         core.metrics.batch_records.observe(group.len());
-        let (turn, ahead) = first.take().unwrap_or((Turn::now(), 0));
-        let deadline = core.settings.write_timeout.saturating_mul(ahead.saturating_add(1));
-        let sink = &*core.ports.sink;
-        let written = match &core.ownership {
-            Some(ownership) => delivery::write_until(group, sink, turn, ownership.ended(), order).await,
-            None => delivery::write(group, sink, turn, deadline, order).await,
-        };
+        core.writes.began(began);
+        let written =
+            delivery::write_paced(group, &*core.ports.sink, turn, end, order, Arc::clone(&pacing)).await;
         core.metrics.write_seconds.observe(began.elapsed());
-        let refused = written
-            .failed
-            .iter()
-            .filter(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)));
-        if !messages_are_wrong && core.refusals.would_blame_sink(refused.count()) {
-            messages_are_wrong = still_accepts(core).await;
-        }
-        if messages_are_wrong {
-            core.refusals.forget();
-        }
-        let mut undecided = Vec::new();
-        let mut stored = written.committed.iter().map(|record| record.identity().sequence).peekable();
-        for (record, fault) in written.failed {
-            while stored.next_if(|sequence| *sequence < record.identity().sequence).is_some() {
-                core.refusals.note_stored();
-            }
-            match fault {
-                Fault::Refused(refusal) => failed.extend(refuse(core, record, refusal, messages_are_wrong)),
-                Fault::RefusedSomewhere(refusal) => undecided.push((record, refusal)),
-                Fault::Transient { .. }
-                | Fault::Throttled { .. }
-                | Fault::MissingReference { .. }
-                | Fault::Deferred
-                | Fault::PlaceDown { .. }
-                | Fault::SinkDown { .. } => {
-                    failed.push((record, fault));
-                }
-            }
-        }
-        stored.take(LAST).for_each(|_| core.refusals.note_stored());
-        committed.extend(written.committed);
-        if undecided.len() > 1 && core.refusals.is_misconfigured() {
-            failed.extend(
-                undecided.into_iter().filter_map(|(record, refusal)| refuse(core, record, refusal, false)),
-            );
-        } else if undecided.len() > 1 {
-            let right = undecided.split_off(undecided.len() / 2);
-            groups.push(right.into_iter().map(|(record, _)| record).collect());
-            groups.push(undecided.into_iter().map(|(record, _)| record).collect());
-        } else if let Some((record, refusal)) = undecided.pop() {
-            failed.extend(refuse(core, record, refusal, messages_are_wrong));
-        }
-        while strict
-            && !failed.is_empty()
-            && let Some(behind) = groups.pop()
-        {
-            let fault = Fault::transient("a record before it failed, and delivery.strict keeps the order");
-            failed.extend(behind.into_iter().map(|record| (record, fault.clone())));
+        let has_timed_out = written.committed.is_empty()
+            && began.elapsed() >= timeout
+            && written.failed.iter().any(|(_, fault)| fault.is_unclear());
+        core.end_write(has_timed_out);
+        written
+    }
+
+    fn take(&mut self, mut judged: Judged) {
+        self.committed.append(&mut judged.remembered);
+        self.given_back.extend(judged.given_back.into_iter().map(Work::Again));
+        self.outcome.retries.extend(judged.waiting.into_iter().map(Work::Again));
+        self.outcome.hold = self.outcome.hold.take().or(judged.hold);
+    }
+
+    /// Returns records to the loop that this round has not tried.
+    fn return_untried(&mut self, records: impl Iterator<Item = Admitted>) {
+        let due = Instant::now();
+        for record in records {
+            let history = self.histories.get(&record.identity()).copied().unwrap_or_default();
+            self.outcome.retries.push(Work::Again(Tried { record, history, due }));
         }
     }
-    (committed, failed)
-}
 
-/// Whether the sink still stores what it has stored before. Then it refuses the messages, and nothing else is wrong.
-async fn still_accepts(core: &Core) -> bool {
-    let answer = tokio::time::timeout(core.settings.write_timeout, core.ports.sink.still_accepts()).await;
-    answer.is_ok_and(|answer| answer == Some(true))
-}
-
-/// Rejects a record that the sink refuses. If the sink refuses nearly everything and the messages are not known to be wrong, the sink is to
-/// blame: then the record comes back with this fault.
-fn refuse(
-    core: &Core,
-    record: Admitted,
-    refusal: Refusal,
-    messages_are_wrong: bool,
-) -> Option<(Admitted, Fault)> {
-    if !messages_are_wrong && core.refusals.blame_sink() {
-        let detail = format!(
-            "the sink refuses nearly every message, so jetsink keeps the others and tries again; if the messages are wrong and not the sink, \
-             set dead_letter.breaker; the last refusal: {}",
-            refusal.detail
-        );
-        return Some((record, Fault::sink_down(detail)));
-    }
-    warn!(
-        stream_sequence = record.identity().sequence,
-        subject = record.envelope().subject,
-        reason = %refusal.reason,
-        error = refusal.detail,
-        sink = core.ports.sink.name(),
-        "the sink refuses the message, so it needs a dead letter"
-    );
-    core.reject(record.refuse(refusal));
-    None
-}
-
-/// What shows that the sink works: another record of this round, or a probe right after a record that was written
-/// alone.
-async fn witness(core: &Core, committed: bool, size: usize, failed: &Failed) -> Witness {
-    if committed {
-        return Witness::AnotherCommitted;
-    }
-    // A sink can refuse everything and pass every probe.
-    if size == 1 && failed.len() == 1 && !core.refusals.is_misconfigured() && probe(core).await.is_ok() {
-        return Witness::ProbePassed;
-    }
-    Witness::None
-}
-
-/// Probes the sink, with the deadline of a write.
-pub(super) async fn probe(core: &Core) -> Result<(), Fault> {
-    let deadline = core.settings.write_timeout;
-    let probed = tokio::time::timeout(deadline, core.ports.sink.probe())
-        .await
-        .unwrap_or_else(|_| Err(Fault::transient(format!("the probe did not end within {deadline:?}"))));
-    if probed.is_err() {
-        core.outages.fetch_add(1, Ordering::AcqRel);
-    }
-    probed
-}
-
-/// What becomes of a record that was not committed.
-enum Next {
-    /// The record waits for its dead letter.
-    Rejected,
-    /// The record stays in memory until its next try.
-    Retry(Tried),
-    /// The server gets the message back, and delivers it again for the next try.
-    GiveBack(Tried),
-    /// The sink is down, for this reason.
-    Hold(Tried, String),
-}
-
-fn judge(core: &Core, mut tried: Tried, fault: Fault, witness: Witness) -> Next {
-    let history = &mut tried.history;
-    history.reset_after_outage(core.outages.load(Ordering::Acquire));
-    history.uncounted_failures = history.uncounted_failures.saturating_add(1);
-    let History { attempts, false_alarms, uncounted_failures, .. } = *history;
-    let failure = Failure { fault, attempts, witness, uncounted_failures, false_alarms };
-    let disposition = decide(&failure, core.settings.max_attempts);
-    let fault = failure.fault;
-    let identity = tried.record.identity();
-    debug!(
-        stream_sequence = identity.sequence,
-        ?disposition,
-        detail = fault.detail(),
-        "the record is not committed"
-    );
-    if let Fault::PlaceDown { place, detail } = &fault {
-        core.in_hand.wait_for_place(&identity, place, detail);
-    }
-    match disposition {
-        Disposition::Refuse(refusal) => match refuse(core, tried.record, refusal, false) {
-            None => Next::Rejected,
-            Some((record, fault)) => {
-                Next::Hold(Tried { record, raised_hold: true, ..tried }, fault.detail().to_owned())
-            }
-        },
-        Disposition::Exhausted => {
-            core.metrics.attempts_counted.increment();
-            core.reject(exhaust(tried.record, attempts + 1, &fault));
-            Next::Rejected
+    async fn settle(mut self) -> RoundOutcome {
+        let core = self.core;
+        if !self.given_back.is_empty() {
+            let is_silent = core.settings.temporary_failure_action == TemporaryFailureAction::LeaveUnacked;
+            let how = if is_silent { Return::Silently } else { Return::WhenDue };
+            self.outcome.retries.extend(return_to_server(core, self.given_back, how).await);
         }
-        Disposition::Retry { counted, alone } => {
-            let mut failures = uncounted_failures;
-            if counted {
-                core.metrics.attempts_counted.increment();
-                history.attempts += 1;
-                history.uncounted_failures = 0;
-                failures = history.attempts;
-            }
-            if alone {
-                history.largest_batch = 1;
-            }
-            // The probe passed, but no other record was written. The sink perhaps still fails for all records, so the
-            // longest delay applies.
-            let floor = if alone { core.settings.retry.max } else { Duration::ZERO };
-            let asked = if let Fault::Transient { retry_after, .. } = fault { retry_after } else { None };
-            let asked = asked.unwrap_or_default().min(LONGEST_WAIT);
-            tried.due = Instant::now() + core.delay(failures).max(floor).max(asked);
-            let stays = core.settings.temporary_failure_action == TemporaryFailureAction::HoldBatch;
-            if stays || !core.may_give_back(&identity) { Next::Retry(tried) } else { Next::GiveBack(tried) }
+        if core.settles_together() {
+            self.outcome.unacknowledged = self.committed;
+        } else {
+            acknowledge(core, self.committed).await;
         }
-        Disposition::Hold => {
-            tried.raised_hold = true;
-            Next::Hold(tried, fault.detail().to_owned())
-        }
+        self.outcome
     }
 }
 
-/// Rejects a record that has failed `delivery.max_attempts` times.
-fn exhaust(record: Admitted, attempts: u32, fault: &Fault) -> Rejected {
-    warn!(
-        stream_sequence = record.identity().sequence,
-        subject = record.envelope().subject,
-        attempts,
-        error = fault.detail(),
-        "the sink failed to store the message delivery.max_attempts times, so it needs a dead letter"
-    );
-    record.reject(Rejection {
-        stage: Stage::Delivery,
-        reason: ReasonCode::AttemptsExhausted,
-        error_type: ErrorType::AttemptsExhausted,
-        detail: format!(
-            "{attempts} attempts failed while the sink worked for others; the last: {}",
-            fault.detail()
-        ),
-        quote: None,
-    })
+/// Splits records among which the sink refuses one, to find it.
+fn halves(mut records: Vec<Admitted>) -> [Vec<Admitted>; 2] {
+    let second = records.split_off(records.len() / 2);
+    [records, second]
 }

@@ -26,9 +26,16 @@ pub struct DeliverySettings {
     /// Batches that jetsink works on at once.
     #[schemars(range(min = 1, max = 256))]
     pub max_in_flight_batches: usize,
-    /// Failed writes of one message, while the sink works for others, before it becomes a dead letter.
+    /// The least number of failed tries, each after another message was stored, before a message becomes a dead letter. It takes
+    /// more while chance could explain the failures.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
+    /// Stream sequences of waiting messages that get a dead letter without further tries. SIGHUP applies a change.
+    pub dead_letter_sequences: Vec<u64>,
+    /// The most requests per second to the destination; for a broker or a stream, messages per second. Not set: as many as the
+    /// destination accepts.
+    #[schemars(range(min = 0.001, max = 1_000_000_000))]
+    pub rate_limit: Option<f64>,
     /// After so many deliveries jetsink publishes a dead letter without reading the message, since it may crash jetsink. Each
     /// crash or lost connection costs every message in memory a delivery, so 2 is too low for most uses.
     pub crash_limit: u64,
@@ -48,7 +55,7 @@ pub struct DeliverySettings {
     pub in_progress_cap: Duration,
     /// Confirmation of acknowledgements.
     pub ack_confirmation: AckConfirmation,
-    /// Deadline of one write.
+    /// Deadline of one request to the destination.
     #[serde(with = "Span")]
     pub write_timeout: Duration,
     /// Deadline of the orderly stop.
@@ -123,6 +130,8 @@ impl Default for DeliverySettings {
             linger: Duration::ZERO,
             max_in_flight_batches: 4,
             max_attempts: 5,
+            dead_letter_sequences: Vec::new(),
+            rate_limit: None,
             crash_limit: 10,
             retry: Backoff::default(),
             temporary_failure_action: TemporaryFailureAction::default(),

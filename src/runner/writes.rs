@@ -64,10 +64,10 @@ impl Writes {
         !may_be_slow && state.slow.take().is_some()
     }
 
-    /// Checks whether writes take too long.
-    pub(super) fn look(&self, now: Instant) {
+    /// Checks whether writes take too long. `progress`: when the destination last accepted a request.
+    pub(super) fn look(&self, progress: Instant, now: Instant) {
         let mut state = self.state();
-        let Some(still) = state.since.map(|since| now.duration_since(since)) else { return };
+        let Some(still) = state.since.map(|since| now.duration_since(since.max(progress))) else { return };
         if state.slow.is_none() && still >= SLOW {
             let detail = format!(
                 "no write has succeeded for {} s or longer: is the sink slow, or does it hang?",
@@ -90,7 +90,7 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(60);
 
     fn slow_at(writes: &Writes, now: Instant) -> Option<Arc<str>> {
-        writes.look(now);
+        writes.look(now - 2 * DEADLINE, now);
         writes.slow()
     }
 

@@ -34,10 +34,12 @@ closed_set! {
         Disconnected = "disconnected",
         /// The server denies something that the daemon needs.
         PermissionDenied = "permission_denied",
-        /// The sink is down, and nothing is pulled.
+        /// The sink is down, or no write succeeds.
         SinkDown = "sink_down",
         /// A part of the sink, such as the folder of one partition, cannot be written. Its messages wait, and others are written.
         SinkPlaceDown = "sink_place_down",
+        /// Messages have failed for some time, and nothing shows yet whether they or the destination are to blame.
+        MessagesWaiting = "messages_waiting",
         /// Another daemon writes to the same place.
         SinkLocked = "sink_locked",
         /// Dead letters are not confirmed, so rejected messages wait.
@@ -75,6 +77,9 @@ impl NotReady {
             }
             Self::NoQuorum => "Start the servers that the line names.",
             Self::SinkDown | Self::SinkPlaceDown => "Fix what the line names.",
+            Self::MessagesWaiting => {
+                "Fix the destination. If the messages are wrong, list them in delivery.dead_letter_sequences and send SIGHUP."
+            }
             Self::SinkLocked => "Stop one daemon, or give each daemon its own directory.",
             Self::DeadLetterUnavailable => {
                 "Check that the dead-letter stream exists, has room, is not sealed and captures the subject."

@@ -97,6 +97,14 @@ metrics! {
     attempts_counted: Counter = "jetsink_attempts_counted_total",
     /// Records that were given to the sink again.
     retries: Counter = "jetsink_retries_total",
+    /// Messages that the sink has failed to store and that wait for their next try.
+    waiting_messages: Gauge = "jetsink_waiting_messages",
+    /// How long ago the first failure of the longest-waiting message was; 0 = none waits.
+    waiting_age: Gauge = "jetsink_waiting_age_seconds",
+    /// Tries of messages that the destination answered with a request to slow down.
+    throttled: Counter = "jetsink_throttled_total",
+    /// Requests per second that jetsink sends at most, by delivery.rate_limit or because the destination throttles; 0 = no limit.
+    request_rate_limit: Gauge = "jetsink_request_rate_limit",
     /// Times the sink was found to be down.
     holds: Counter = "jetsink_holds_total",
     /// 1 while nothing is pulled because the sink is down, else 0.

@@ -38,11 +38,12 @@ impl Failure {
             detail.push_str(&format!(": GRANT {}", grant.split(". (").next().unwrap_or_default()));
         }
         let fault = match code {
+            code if DOWN.contains(&code) => Fault::sink_down(detail),
+            code if BUSY.contains(&code) => Fault::throttled(detail),
             code if line.is_some() || VALUES.contains(&code) => {
                 Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail })
             }
-            code if PASSING.contains(&code) => Fault::transient(detail),
-            _ => Fault::sink_down(detail),
+            _ => Fault::transient(detail),
         };
         Self { line, fault }
     }
@@ -65,9 +66,11 @@ const VALUES: [u32; 25] = [
     676, 691,
 ];
 
-/// Errors that pass: timeouts, too much work or memory, too many parts, a replica that is behind.
-const PASSING: [u32; 18] =
-    [3, 159, 202, 203, 209, 210, 236, 241, 252, 285, 286, 319, 364, 394, 425, 439, 473, 999];
+/// The server has too much work: a quota, too many queries, too little memory, too many parts, replicas that are behind, a lock.
+const BUSY: [u32; 10] = [201, 202, 203, 241, 252, 285, 286, 364, 439, 473];
+
+/// Errors about the table, the user or the disk.
+const DOWN: [u32; 15] = [16, 47, 60, 81, 115, 164, 192, 193, 194, 195, 242, 243, 291, ACCESS_DENIED, 516];
 
 fn in_words(code: u32) -> &'static str {
     match code {
@@ -91,7 +94,11 @@ fn in_words(code: u32) -> &'static str {
 /// An answer that ClickHouse itself has not written, or a very old one.
 fn without_code(status: StatusCode) -> Fault {
     let detail = format!("the server answers with status {}", status.as_u16());
-    if status.is_server_error() || matches!(status.as_u16(), 408 | 429) {
+    if matches!(status.as_u16(), 429 | 503) {
+        return Fault::throttled(detail);
+    }
+    // A proxy can find a batch too large.
+    if status.is_server_error() || matches!(status.as_u16(), 408 | 413) {
         return Fault::transient(detail);
     }
     Fault::sink_down(format!(
@@ -153,7 +160,8 @@ mod tests {
             failure(497, text).into_fault(),
             Fault::sink_down("the user lacks a privilege (code 497, table t): GRANT INSERT(a) ON d.t")
         );
-        assert!(matches!(failure(252, "").into_fault(), Fault::Transient { .. }));
+        assert!(matches!(failure(252, "").into_fault(), Fault::Throttled { .. }));
+        assert!(failure(9999, "").into_fault().is_unclear());
         assert!(matches!(failure(60, "").into_fault(), Fault::SinkDown { .. }));
         let other = |status| Failure::of(status, None, "", "t").into_fault();
         assert!(matches!(other(StatusCode::BAD_GATEWAY), Fault::Transient { .. }));

@@ -1,6 +1,7 @@
 //! Which messages of a batch have a row already.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -32,15 +33,16 @@ impl Known {
         drop(self.inserts.write().await);
     }
 
-    /// Tells for each row of the batch whether the table has it.
+    /// Tells for each of these rows whether the table has it.
     pub(super) async fn of(
         &self,
         session: &Session,
         rows: &Rows,
+        numbers: Range<usize>,
     ) -> Result<impl Fn(usize) -> bool + Send + use<>, Failure> {
         // With `key`, the table keeps the newest of several rows.
         let messages: Vec<_> = match session.layout.identity() {
-            Some(places) => (0..rows.len()).map(|row| Message::of(rows, row, places)).collect(),
+            Some(places) => numbers.clone().map(|row| Message::of(rows, row, places)).collect(),
             None => Vec::new(),
         };
         let known = match self.batch(session, &messages, rows.may_be_stored()).await? {
@@ -51,7 +53,7 @@ impl Known {
             false => HashSet::new(),
         };
         let is_known: Vec<_> = messages.iter().map(|message| known.contains(&message.sequence)).collect();
-        Ok(move |row: usize| is_known.get(row).copied().unwrap_or_default())
+        Ok(move |row: usize| is_known.get(row.wrapping_sub(numbers.start)).copied().unwrap_or_default())
     }
 
     /// Notes the sequences of a batch before its insert. Returns whether the table can have some of them.

@@ -10,7 +10,6 @@ mod schema;
 mod session;
 mod settings;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +24,8 @@ use self::known::Known;
 use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::table::{Database, Lines, Pending, Rows};
+use crate::sinks::driver::Call;
+use crate::sinks::table::{Database, Rows};
 
 /// jetsink forgets an insert that ClickHouse has not answered after this time.
 const LONGEST_INSERT: Duration = Duration::from_secs(300);
@@ -63,34 +63,42 @@ impl Clickhouse {
     /// The fault of a request. After some of them jetsink must look at the server again.
     fn fault(&self, failure: Failure) -> Fault {
         let fault = failure.into_fault();
-        if matches!(fault, Fault::SinkDown { .. }) {
+        if matches!(fault, Fault::SinkDown { .. }) || fault.is_unclear() {
             *self.session.lock() = None;
         }
         fault
     }
 
     /// Inserts the rows that the table does not have.
-    async fn insert(&self, rows: &Rows, is_strict: bool) -> Result<Vec<(usize, Fault)>, Fault> {
+    async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<(), Fault> {
         let session = self.session().await?;
-        let is_known = self.known.of(&session, rows).await.map_err(|failure| self.fault(failure))?;
-        let mut failed = Vec::new();
-        let new = (0..rows.len()).filter(|row| !is_known(*row)).filter(|row| {
-            let refused = session.refuses(rows.row(*row)).map(Fault::Refused);
-            let is_fit = refused.is_none();
-            failed.extend(refused.map(|fault| (*row, fault)));
-            is_fit
-        });
-        let new: Vec<_> = new.collect();
-        let row_of = |line: usize| new.get(line).copied().unwrap_or_default();
-        let lines = Lines::of(new.len(), |line, text| session.write(rows.row(row_of(line)), text));
-        let mut pending = Pending::new(new.len(), is_strict);
-        while let Some(range) = pending.next() {
-            if let Err((line, fault)) = self.insert_lines(&session, &lines, &range).await {
-                pending.fail(range, line, fault);
+        let is_known =
+            self.known.of(&session, rows, call.positions()).await.map_err(|failure| self.fault(failure))?;
+        let mut new = Vec::new();
+        for row in call.positions().filter(|row| !is_known(*row)) {
+            match session.refuses(rows.row(row)) {
+                Some(refusal) => call.report(row, Err(Fault::Refused(refusal))),
+                None => new.push(row),
             }
         }
-        failed.extend(pending.into_failed().into_iter().map(|(line, fault)| (row_of(line), fault)));
-        Ok(failed)
+        if new.is_empty() {
+            return Ok(());
+        }
+        let Err(failure) = self.send(&session, session.lines(rows, &new)).await else { return Ok(()) };
+        let Some(&blamed) = failure.line.and_then(|line| new.get(line)).filter(|_| new.len() > 1) else {
+            return Err(self.fault(failure));
+        };
+        // The error contains text of publishers, who could blame any line. So jetsink refuses only a row that ClickHouse refuses alone.
+        match self.send(&session, session.lines(rows, &[blamed])).await {
+            // jetsink writes the rows again in smaller batches, and recognizes the one that is stored now.
+            Ok(()) => Err(self.fault(failure)),
+            Err(alone) => {
+                if alone.is_refusal() {
+                    call.aborted_by(blamed);
+                }
+                Err(self.fault(alone))
+            }
+        }
     }
 
     /// Sends an insert and waits for the answer. If the caller gives up, ClickHouse may still store the rows, so a task goes on waiting.
@@ -106,42 +114,14 @@ impl Clickhouse {
             Ok(Err(_)) | Err(_) => Err(Fault::transient("ClickHouse did not answer an insert").into()),
         }
     }
-
-    /// Inserts some lines. An error can name the line that is to blame, counted from the first of these.
-    async fn insert_lines(
-        &self,
-        session: &Arc<Session>,
-        lines: &Lines,
-        range: &Range<usize>,
-    ) -> Result<(), (Option<usize>, Fault)> {
-        let Err(failure) = self.send(session, lines.text(range)).await else { return Ok(()) };
-        match failure.line.filter(|line| *line < range.len() && range.len() > 1) {
-            None => Err((None, self.fault(failure))),
-            // The error contains text of publishers, who could blame any line. So jetsink refuses only a row that ClickHouse refuses alone.
-            Some(line) => {
-                let blamed = range.start + line;
-                match self.send(session, lines.text(&(blamed..blamed + 1))).await {
-                    // jetsink writes the lines again in smaller batches, and recognizes the one that is stored now.
-                    Ok(()) => Err((None, self.fault(failure))),
-                    Err(alone) => {
-                        let line = alone.is_refusal().then_some(line);
-                        Err((line, self.fault(alone)))
-                    }
-                }
-            }
-        }
-    }
 }
 
 impl Database for Clickhouse {
     const NAME: &'static str = "clickhouse";
+    const CONCURRENCY: usize = usize::MAX;
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<Rows>,
-        is_strict: bool,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Fault)>, Fault>> {
-        Box::pin(self.insert(rows, is_strict))
+    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(self.insert(rows, call))
     }
 
     fn time(text: &str) -> String {

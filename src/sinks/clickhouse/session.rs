@@ -12,7 +12,7 @@ use super::row::{self, Column, Form};
 use super::schema::{Schema, create};
 use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::{Layout, qualified};
+use crate::sinks::table::{Layout, Rows, qualified};
 use crate::sinks::web;
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all shards have them.
@@ -146,8 +146,10 @@ impl Session {
         row::refuses(row, &self.columns)
     }
 
-    /// Appends the line of a row.
-    pub(super) fn write<'a>(&self, row: impl Iterator<Item = Option<&'a [u8]>>, text: &mut Vec<u8>) {
-        row::write(row, &self.columns, text);
+    /// The lines of these rows.
+    pub(super) fn lines(&self, rows: &Rows, numbers: &[usize]) -> Bytes {
+        let mut text = Vec::new();
+        numbers.iter().for_each(|number| row::write(rows.row(*number), &self.columns, &mut text));
+        text.into()
     }
 }

@@ -4,13 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{Directory, Layout};
-use crate::delivery::WriteBatch;
-use crate::disposition::Refusal;
+use crate::disposition::{Destination, Refusal};
 use crate::envelope::{Envelope, Identity};
 use crate::record::{BYTES_PER_RECORD, RecordEncoder};
-
-/// After this many bytes the encoder lets other tasks run.
-const BYTES_PER_TURN: usize = 256 << 10;
 
 /// The records of one partition.
 #[derive(Debug)]
@@ -35,7 +31,6 @@ pub(in crate::sinks) struct Line {
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct EncodedBatch {
     pub(in crate::sinks) parts: Vec<Part>,
-    pub(in crate::sinks) refused: Vec<(usize, Refusal)>,
     /// Messages that are in the batch more than once: the index of each further copy, and of the first copy. Both get the
     /// same result.
     pub(in crate::sinks) copies: Vec<(usize, usize)>,
@@ -73,54 +68,65 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
     places: HashMap<Arc<str>, usize>,
     /// Initial capacity for the data of a part.
     reserve: usize,
+    /// How many records there are.
+    records: usize,
+    /// The index and the part of each message. `None` if the sequences only rise: then no message is there twice.
+    firsts: Option<HashMap<Identity, (usize, usize)>>,
+    /// The destination of each part.
+    destinations: Vec<Destination>,
 }
 
 impl<'a> BatchEncoder<'a> {
-    pub(in crate::sinks) fn new(directory: &'a Directory) -> Self {
+    /// An encoder for these messages.
+    pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Envelope]) -> Self {
+        let rising = messages.is_sorted_by(|one, next| one.stream_sequence < next.stream_sequence);
+        let sizes = messages.iter().map(|message| message.weight() + BYTES_PER_RECORD);
         Self {
             directory,
             encoder: RecordEncoder::new(directory.record, directory.payload_mode),
             batch: EncodedBatch::default(),
             places: HashMap::new(),
-            reserve: 0,
+            reserve: if directory.partition.is_none() { sizes.sum() } else { 0 },
+            records: 0,
+            firsts: (!rising).then(HashMap::new),
+            destinations: Vec::new(),
         }
     }
 
-    pub(in crate::sinks) async fn encode(mut self, batch: &WriteBatch) -> EncodedBatch {
-        let firsts = first_places(batch);
-        if self.directory.partition.is_none() {
-            self.reserve = batch.weight().saturating_add(batch.len().saturating_mul(BYTES_PER_RECORD));
-        }
-        let mut since = 0;
-        for (record, envelope) in batch.envelopes().enumerate() {
-            let first = firsts.get(&envelope.identity()).copied().unwrap_or(record);
-            if first == record {
-                if let Err(refusal) = self.encode_one(record, envelope) {
-                    self.batch.refused.push((record, refusal));
-                }
-                since += envelope.weight();
-            } else {
+    /// Appends a record. Returns its partition as a destination.
+    pub(super) fn add(&mut self, envelope: &Envelope) -> Result<Destination, Refusal> {
+        let (record, identity) = (self.records, envelope.identity());
+        let part = match self.firsts.as_ref().and_then(|firsts| firsts.get(&identity)) {
+            Some(&(first, part)) => {
                 self.batch.copies.push((record, first));
+                part
             }
-            if since >= BYTES_PER_TURN {
-                since = 0;
-                tokio::task::yield_now().await;
-            }
+            None => self.encode(record, envelope)?,
+        };
+        if let Some(firsts) = &mut self.firsts {
+            firsts.entry(identity).or_insert((record, part));
         }
-        self.batch.parts.retain(|part| !part.lines.is_empty());
-        self.batch
+        self.records += 1;
+        Ok(self.destinations.get(part).copied().unwrap_or_default())
     }
 
-    pub(super) fn encode_one(&mut self, record: usize, envelope: &Envelope) -> Result<(), Refusal> {
+    /// Takes the records out.
+    pub(super) fn finish(&mut self) -> EncodedBatch {
+        self.batch.parts.retain(|part| !part.lines.is_empty());
+        std::mem::take(&mut self.batch)
+    }
+
+    /// Returns the index of the record's part.
+    fn encode(&mut self, record: usize, envelope: &Envelope) -> Result<usize, Refusal> {
         let place = self.place(envelope)?;
-        let Some(part) = self.batch.parts.get_mut(place) else { return Ok(()) };
+        let Some(part) = self.batch.parts.get_mut(place) else { return Ok(place) };
         let data = Arc::make_mut(&mut part.data);
         match self.directory.layout {
             Layout::Segments => self.encoder.write_line(envelope, data)?,
             Layout::OneFilePerMessage => self.encoder.write_alone(envelope, data)?,
         }
         part.lines.push(Line { record, identity: envelope.identity(), end: data.len() });
-        Ok(())
+        Ok(place)
     }
 
     fn place(&mut self, envelope: &Envelope) -> Result<usize, Refusal> {
@@ -134,20 +140,13 @@ impl<'a> BatchEncoder<'a> {
         let (place, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
         let data = Arc::new(Vec::with_capacity(self.reserve));
         self.batch.parts.push(Part { partition: Arc::clone(&partition), data, lines: Vec::new() });
+        let is_separate = self.directory.partition.separates_messages();
+        self.destinations.push(if is_separate {
+            Destination::named(&partition)
+        } else {
+            Destination::default()
+        });
         self.places.insert(partition, place);
         Ok(place)
     }
-}
-
-/// The index of the first copy of each message. Empty if the sequences only rise: then no message is there twice.
-fn first_places(batch: &WriteBatch) -> HashMap<Identity, usize> {
-    let mut firsts = HashMap::new();
-    let rising =
-        batch.envelopes().map(|envelope| envelope.stream_sequence).is_sorted_by(|one, next| one < next);
-    if !rising {
-        for (record, envelope) in batch.envelopes().enumerate() {
-            firsts.entry(envelope.identity()).or_insert(record);
-        }
-    }
-    firsts
 }

@@ -52,7 +52,7 @@ pub(super) struct Directory {
 impl Directory {
     /// Why a message has no place here: it lacks a value that its folder needs, or cannot become a record.
     pub(super) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        encode::BatchEncoder::new(self).encode_one(0, envelope).err()
+        encode::BatchEncoder::new(self, &[]).add(envelope).err()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The results of a batch.
 
 use crate::disposition::Fault;
+use crate::sinks::driver::Call;
 
 /// Results, each with the index of its record in the batch. A record without a result is written again.
 #[derive(Debug, Default)]
@@ -29,6 +30,24 @@ impl Outcome {
         for (_, fault) in self.failed.iter_mut().filter(|failed| is_of_place(failed)) {
             *fault = Fault::sink_down(fault.detail());
         }
+    }
+
+    /// Hands the results to the driver. Returns the result of the records that have none of their own.
+    pub(super) fn report(self, call: &Call<'_>) -> Result<(), Fault> {
+        if self.failed.is_empty() && self.committed.len() == call.positions().len() {
+            return Ok(());
+        }
+        let mut shared = None;
+        for (record, fault) in self.failed {
+            // A disk fails for a whole partition, so only the name of a record can be its own cause.
+            if fault.is_unclear() {
+                shared.get_or_insert(fault);
+            } else {
+                call.report(record, Err(fault));
+            }
+        }
+        self.committed.into_iter().for_each(|record| call.report(record, Ok(())));
+        Err(shared.unwrap_or_else(|| Fault::transient("the sink gave no answer for this record")))
     }
 
     /// Gives copies the result of the first copy. Each pair has the index of a copy and of the first copy.

@@ -17,9 +17,10 @@ use super::origin::{is_unused, known_stream, note_stream};
 use super::outcome::Outcome;
 use crate::clock::Timestamp;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
-use crate::envelope::{Identity, SourceNames};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::{Envelope, Identity, SourceNames};
 use crate::preflight::{Code, Finding, Past};
+use crate::sinks::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{DestinationCheck, OpenError};
 
 /// The one writer of a directory. Every call blocks.
@@ -134,13 +135,43 @@ impl<S: Store> DiskSink<S> {
     }
 }
 
+impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
+    type Request = BatchEncoder<'sink>;
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Batch
+    }
+
+    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+        BatchEncoder::new(&self.directory, messages)
+    }
+
+    fn encode(&self, request: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
+        request.add(envelope)
+    }
+
+    fn store<'a>(
+        &'a self,
+        request: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        let mut encoded = request.finish();
+        let copies = std::mem::take(&mut encoded.copies);
+        Box::pin(async move {
+            let mut outcome = self.with_store(|store| store.commit(encoded), S::after_commit).await?;
+            outcome.share(&copies);
+            outcome.report(call)
+        })
+    }
+}
+
 impl<S: Store> Sink for DiskSink<S> {
     fn name(&self) -> &'static str {
         S::NAME
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -148,31 +179,7 @@ impl<S: Store> Sink for DiskSink<S> {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(async move {
-            let mut encoded = BatchEncoder::new(&self.directory).encode(batch).await;
-            let refused = std::mem::take(&mut encoded.refused);
-            let copies = std::mem::take(&mut encoded.copies);
-            turn.wait().await;
-            let outcome = if encoded.parts.is_empty() {
-                Ok(Outcome::default())
-            } else {
-                self.with_store(|store| store.commit(encoded), S::after_commit).await
-            };
-            let mut outcome = match outcome {
-                Ok(outcome) => outcome,
-                Err(fault) => return WriteReport::all(batch, &fault),
-            };
-            for (record, refusal) in refused {
-                outcome.failed.push((record, Fault::Refused(refusal)));
-            }
-            outcome.share(&copies);
-            let mut report = WriteReport::new(batch);
-            outcome.committed.iter().for_each(|record| report.commit(*record));
-            for (record, fault) in outcome.failed {
-                report.fail(record, fault);
-            }
-            report
-        })
+        Box::pin(async move { driver::write(&self, batch, turn).await })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

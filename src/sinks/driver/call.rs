@@ -62,6 +62,15 @@ impl<'a> Call<'a> {
         self.results.lock().quote = Some(quote);
     }
 
+    /// Whether the sink has reported a failure of this message.
+    pub(in crate::sinks) fn has_failed(&self, position: usize) -> bool {
+        self.results
+            .lock()
+            .individual
+            .iter()
+            .any(|(reported, result)| *reported == position && result.is_err())
+    }
+
     pub(super) fn reported(&self) -> usize {
         self.results.lock().individual.len()
     }

@@ -18,8 +18,10 @@ pub use settings::NatsSettings;
 
 use self::copy::{Copies, Copy, refusal};
 use self::target::Target;
+use super::driver::{self, Call, Grouping, Writer};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::Envelope;
 use crate::nats::{
     Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored, Ticket,
 };
@@ -28,11 +30,15 @@ use crate::record::Template;
 /// The most copies without a confirmation. With 4,000 the same server stored fewer messages a second (docs/internals/nats.md#publishing).
 const WINDOW: usize = 500;
 /// When no confirmation comes for this long, the stream counts as down.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// jetsink reads the stream again after this time: somebody can change it so that it confirms messages and stores none.
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// `err_code` where the body or the headers exceed a limit of the stream or the server.
 const TOO_LARGE: [u64; 2] = [10_054, 10_097];
+/// `err_code` where a limit of the account, the server or the stream is reached, or the disk is full.
+const FULL: [u64; 3] = [10_002, 10_023, 10_077];
+/// `err_code` where the stream gets messages faster than it stores them.
+const TOO_MANY_REQUESTS: u64 = 10_167;
 
 /// Publishes messages to a stream.
 pub struct NatsSink {
@@ -44,17 +50,6 @@ pub struct NatsSink {
     stream: String,
     /// The stream as it was read last.
     target: Mutex<Option<Arc<Target>>>,
-}
-
-/// One batch on its way.
-struct Publishing<'a> {
-    sink: &'a NatsSink,
-    target: Arc<Target>,
-    report: &'a mut WriteReport,
-    /// Copies that are not sent yet, each with its number in the batch.
-    waiting: std::vec::IntoIter<(usize, Copy)>,
-    /// Copies without an answer: the number in the batch, and the subject.
-    open: BTreeMap<Ticket, (usize, String)>,
 }
 
 impl NatsSink {
@@ -94,13 +89,13 @@ impl NatsSink {
     }
 
     /// The stream for a batch with these copies. It is read again if that was long ago, or if it did not capture a subject.
-    async fn target_for(&self, copies: &[(usize, Copy)]) -> Result<Arc<Target>, String> {
+    async fn target_for(&self, copies: &[Copy]) -> Result<Arc<Target>, String> {
         let known = self.target.lock().clone();
         match known {
             Some(target)
                 if self.connection.is_connected()
                     && target.read_at.elapsed() < READ_EVERY
-                    && copies.iter().all(|(_, copy)| target.captures(&copy.subject)) =>
+                    && copies.iter().all(|copy| target.captures(&copy.subject)) =>
             {
                 Ok(target)
             }
@@ -108,91 +103,60 @@ impl NatsSink {
         }
     }
 
-    /// Publishes copies, `window` at a time. Reports each one.
-    async fn publish(&self, mut copies: Vec<(usize, Copy)>, window: usize, report: &mut WriteReport) {
-        let target = match self.target_for(&copies).await {
-            Ok(target) => target,
-            Err(detail) => {
-                let fault = Fault::sink_down(detail);
-                return copies.iter().for_each(|(index, _)| report.fail(*index, fault.clone()));
-            }
-        };
-        // A message for another subject would reach whoever listens there.
-        copies.retain(|(index, copy)| {
-            let is_captured = target.captures(&copy.subject);
-            if !is_captured {
-                let Self { stream, .. } = self;
-                report.refuse(
-                    *index,
-                    refusal(format!(
-                        "stream {stream} does not capture subject {}: add it to the stream",
-                        copy.subject
-                    )),
-                );
-            }
-            is_captured
-        });
-        let waiting = copies.into_iter();
-        let mut publishing = Publishing { sink: self, target, report, waiting, open: BTreeMap::new() };
-        if let Err(fault) = publishing.publish(window).await {
-            let Publishing { open, waiting, report, .. } = publishing;
-            let unanswered =
-                open.into_values().map(|(index, _)| index).chain(waiting.map(|(index, _)| index));
-            unanswered.for_each(|index| report.fail(index, fault.clone()));
-        }
-    }
-}
-
-impl Publishing<'_> {
-    /// Publishes the copies, `window` at a time, until each of them has an answer.
+    /// Publishes the copies of a call, [`WINDOW`] at a time, and reports the response to each.
     ///
     /// # Errors
-    /// The sink is down. The copies that are left have no answer.
-    async fn publish(&mut self, window: usize) -> Result<(), Fault> {
-        let mut requests = Requests::open(&self.sink.connection).await.map_err(|error| down(&error))?;
+    /// The sink is down.
+    async fn publish(&self, copies: &[Copy], call: &Call<'_>) -> Result<(), Fault> {
+        let target = self.target_for(copies).await.map_err(Fault::sink_down)?;
+        let mut requests = Requests::open(&self.connection).await.map_err(|error| down(&error))?;
+        let mut unsent = call.positions().zip(copies);
+        let mut in_flight: BTreeMap<Ticket, (usize, &str)> = BTreeMap::new();
         loop {
-            while requests.waiting() < window
-                && let Some((index, Copy { subject, headers, body })) = self.waiting.next()
+            while requests.waiting() < WINDOW
+                && let Some((position, Copy { subject, headers, body })) = unsent.next()
             {
-                match requests.publish(&subject, &headers, body).await {
-                    Ok(ticket) => drop(self.open.insert(ticket, (index, subject))),
-                    Err(SendError::Dead) => {
-                        let fault = Fault::sink_down("there is no connection");
-                        self.report.fail(index, fault.clone());
-                        return Err(fault);
-                    }
+                // A message for another subject would reach whoever listens there.
+                if !target.captures(subject) {
+                    let detail = format!(
+                        "stream {} does not capture subject {subject}: add it to the stream",
+                        self.stream
+                    );
+                    call.report(position, Err(Fault::Refused(refusal(detail))));
+                    continue;
+                }
+                match requests.publish(subject, headers, body.clone()).await {
+                    Ok(ticket) => drop(in_flight.insert(ticket, (position, subject))),
+                    Err(SendError::Dead) => return Err(Fault::sink_down("there is no connection")),
                     Err(error @ (SendError::TooLarge | SendError::Header(_))) => {
-                        self.report.refuse(index, refusal(error.to_string()));
+                        call.report(position, Err(Fault::Refused(refusal(error.to_string()))));
                     }
                 }
             }
-            let Some((ticket, answer)) = requests.next(PATIENCE).await.map_err(|error| down(&error))? else {
-                return Ok(());
-            };
-            let (Some((index, subject)), Answer::Published(answer)) = (self.open.remove(&ticket), answer)
+            let Some((ticket, response)) =
+                requests.next(CONFIRMATION_TIMEOUT).await.map_err(|error| down(&error))?
             else {
-                continue;
+                return if in_flight.is_empty() {
+                    Ok(())
+                } else {
+                    Err(Fault::transient("a confirmation is missing"))
+                };
             };
-            match self.judge(&subject, answer) {
-                Ok(()) => self.report.commit(index),
-                Err(fault) => {
-                    let is_down = matches!(fault, Fault::SinkDown { .. });
-                    self.report.fail(index, fault.clone());
-                    // With a window of 1 no copy may be stored before an earlier one.
-                    if is_down || window == 1 && !matches!(fault, Fault::Refused(_)) {
-                        return Err(fault);
-                    }
-                }
+            let Answer::Published(response) = response else { continue };
+            let Some((position, subject)) = in_flight.remove(&ticket) else { continue };
+            match self.classify(&target, subject, response) {
+                Err(fault @ Fault::SinkDown { .. }) => return Err(fault),
+                result => call.report(position, result),
             }
         }
     }
 
-    /// What an answer means for its message.
-    fn judge(&self, subject: &str, answer: Result<Stored, Refused>) -> Result<(), Fault> {
-        let expected = &self.sink.stream;
+    /// What a response means for its message.
+    fn classify(&self, target: &Target, subject: &str, answer: Result<Stored, Refused>) -> Result<(), Fault> {
+        let expected = &self.stream;
         let refused = match answer {
             Ok(Stored { stream, domain, .. }) => {
-                let known = self.target.domain.as_ref().zip(domain.as_ref());
+                let known = target.domain.as_ref().zip(domain.as_ref());
                 if stream == *expected && known.is_none_or(|(known, found)| known == found) {
                     return Ok(());
                 }
@@ -210,13 +174,50 @@ impl Publishing<'_> {
             }
             Refused::Denied => place_down(subject, refused.to_string()),
             Refused::NobodyAnswers => Fault::sink_down(format!("stream {expected} does not answer")),
-            // A limit, of the stream or the account, or a full disk. The stream can be read all the same, so a probe would pass.
-            // The messages wait, and no attempt counts.
-            Refused::Server { .. } | Refused::Malformed => Fault::PlaceDown {
+            // The stream can be read all the same, so a probe would pass. Other streams of the account can be the cause.
+            Refused::Server { code, .. } if FULL.contains(&code) => Fault::PlaceDown {
                 place: format!("stream {expected}"),
                 detail: format!("it takes no message: {refused}"),
             },
+            Refused::Server { code: TOO_MANY_REQUESTS, .. } => {
+                Fault::throttled(format!("stream {expected} is busy: {refused}"))
+            }
+            Refused::Server { .. } | Refused::Malformed => {
+                Fault::transient(format!("stream {expected} does not take the message: {refused}"))
+            }
         })
+    }
+}
+
+/// The sink as the driver uses it.
+struct Publisher<'a>(&'a NatsSink);
+
+impl Writer for Publisher<'_> {
+    type Request = Vec<Copy>;
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Pipeline
+    }
+
+    fn concurrency(&self) -> usize {
+        usize::MAX
+    }
+
+    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+        Vec::with_capacity(messages.len())
+    }
+
+    fn encode(&self, copies: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
+        copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(envelope)?);
+        Ok(Destination::default())
+    }
+
+    fn store<'a>(
+        &'a self,
+        copies: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(self.0.publish(copies.get(call.positions()).unwrap_or_default(), call))
     }
 }
 
@@ -235,7 +236,7 @@ impl Sink for NatsSink {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -243,21 +244,7 @@ impl Sink for NatsSink {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(async move {
-            let mut report = WriteReport::new(batch);
-            let maker = Copies::new(&self.subject, &self.stream);
-            let mut copies = Vec::with_capacity(batch.len());
-            for (index, envelope) in batch.envelopes().enumerate() {
-                match maker.copy(envelope) {
-                    Ok(copy) => copies.push((index, copy)),
-                    Err(refusal) => report.refuse(index, refusal),
-                }
-            }
-            turn.wait().await;
-            let window = if batch.stops_at_first_failure() { 1 } else { WINDOW };
-            self.publish(copies, window, &mut report).await;
-            report
-        })
+        Box::pin(async move { driver::write(&Publisher(self), batch, turn).await })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

@@ -1,20 +1,26 @@
 //! Rows in the text format of `COPY`: columns between tabs, a line for each row, `\N` for NULL.
 
-use crate::sinks::table::{Lines, Rows};
+use std::ops::Range;
 
-pub(super) fn copy_text(rows: &Rows) -> Lines {
-    Lines::of(rows.len(), |row, text| {
+use bytes::Bytes;
+
+use crate::sinks::table::Rows;
+
+pub(super) fn copy_text(rows: &Rows, numbers: Range<usize>) -> Bytes {
+    let mut text = Vec::new();
+    for row in numbers {
         for (column, value) in rows.row(row).enumerate() {
             if column > 0 {
                 text.push(b'\t');
             }
             match value {
-                Some(value) => write_escaped(value, text),
+                Some(value) => write_escaped(value, &mut text),
                 None => text.extend_from_slice(b"\\N"),
             }
         }
         text.push(b'\n');
-    })
+    }
+    text.into()
 }
 
 fn write_escaped(mut value: &[u8], out: &mut Vec<u8>) {

@@ -15,19 +15,13 @@ use crate::sinks::table::Layout;
 pub(super) enum Failure {
     /// The row of this line cannot be stored.
     Line(usize, Fault),
-    /// A row cannot be stored, and the server does not say which one.
-    SomeLine {
-        refusal: Refusal,
-        /// The row that it refers to may come a moment later.
-        may_pass_later: bool,
-    },
-    /// The rows cannot go directly into the table.
+    /// The rows cannot go directly into the table, or a rehearsal proves nothing.
     Unsuited,
     /// Another program behind the same pooler has used the name of the statement.
     NameTaken,
     /// The connection is lost.
     Lost,
-    /// The fault of all rows.
+    /// The fault of the transaction. The server names no row.
     Fault(Fault),
 }
 
@@ -42,15 +36,11 @@ pub(super) struct Judge {
 }
 
 impl Failure {
-    /// The fault that each line of the transaction gets. `count`: how many lines it had.
-    pub(super) fn of_lines(self, count: usize) -> Fault {
+    pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Line(_, fault) | Self::Fault(fault) => fault,
-            Self::SomeLine { refusal, .. } if count > 1 => Fault::RefusedSomewhere(refusal),
-            Self::SomeLine { refusal, may_pass_later: true } => Fault::transient(refusal.detail),
-            Self::SomeLine { refusal, .. } => Fault::Refused(refusal),
             Self::Unsuited => Fault::sink_down("PostgreSQL cannot store rows in this table"),
-            Self::NameTaken => Fault::transient(
+            Self::NameTaken => Fault::throttled(
                 "another program behind the same pooler uses the names of jetsink's statements",
             ),
             Self::Lost => Fault::transient("the connection to PostgreSQL was lost"),
@@ -63,23 +53,30 @@ impl Judge {
     pub(super) fn failure(&self, error: &Error, way: Way) -> Failure {
         let Some(error) = error.as_db_error() else { return Failure::Lost };
         let code = error.code().code();
-        let refusal = || Refusal { reason: ReasonCode::SinkRefused, detail: self.in_words(error) };
+        let of_row = |fault| match self.line(error) {
+            Some(line) => Failure::Line(line, fault),
+            None => Failure::Fault(fault),
+        };
+        let detail = self.in_words(error);
         match (code, code.get(..2).unwrap_or_default()) {
             // The row is there already or breaks another unique index, the table has row-level security, or it is a view.
             ("23505" | "0A000" | "42809", _) if way == Way::Direct => Failure::Unsuited,
+            ("23505" | "23P01", _) if way == Way::Rehearsal => Failure::Unsuited,
             // "no partition of relation found for row" has no constraint.
             ("23514", _) if error.constraint().is_none() => self.no_partition(error),
-            ("23503", _) => Failure::SomeLine { refusal: refusal(), may_pass_later: true },
-            ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => match self.line(error) {
-                Some(line) => Failure::Line(line, Fault::Refused(refusal())),
-                None => Failure::SomeLine { refusal: refusal(), may_pass_later: false },
-            },
-            ("42P05" | "26000", _) => Failure::NameTaken,
-            (_, "08" | "57") if code != "57014" => Failure::Lost,
-            ("40001" | "40P01" | "55P03" | "57014" | "53200" | "53300", _) => {
-                Failure::Fault(Fault::transient(self.in_words(error)))
+            ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),
+            // A policy can be wrong for all rows as well as for this one.
+            ("42501", _) if is_row_security(error) => Failure::Fault(Fault::transient(detail)),
+            ("2200H" | "25006" | "3F000" | "42501" | "42703" | "42P01" | "42P10" | "53100", _)
+            | (_, "58") => Failure::Fault(Fault::sink_down(detail)),
+            ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => {
+                of_row(Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail }))
             }
-            _ => Failure::Fault(Fault::sink_down(self.in_words(error))),
+            ("42P05" | "26000", _) => Failure::NameTaken,
+            // `statement_timeout` (57014) also ends a wait for a lock.
+            ("40001" | "40P01" | "53300" | "55P03" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
+            (_, "08" | "57") => Failure::Lost,
+            _ => of_row(Fault::transient(detail)),
         }
     }
 
@@ -126,6 +123,7 @@ impl Judge {
         let code = error.code().code();
         let what = match code {
             "22001" => "a text is too long",
+            "2200H" => "a sequence has reached its limit",
             "22003" => "a number is out of range",
             "22P02" | "22007" | "22008" => "a value does not have the type of its column",
             "23502" => "a value is missing",
@@ -133,10 +131,13 @@ impl Judge {
             "23505" => "a unique value is there already",
             "23514" => "a CHECK refuses the row",
             "25006" => "the server is read-only",
+            "40001" | "40P01" => "the transaction conflicts with that of another session",
+            "42501" if is_row_security(error) => "row-level security refuses the row",
             "42501" => "the user lacks a privilege",
             "42P01" => "the table does not exist",
             "53100" => "the disk of the server is full",
-            "55P03" => "another session has locked the table for too long",
+            "54001" => "a value is nested too deeply",
+            "55P03" => "another session holds a lock on the table or the row",
             "57014" => "the server has cancelled the statement",
             _ => "the server refuses",
         };
@@ -148,6 +149,11 @@ impl Judge {
         }
         text + ")"
     }
+}
+
+/// A missing privilege has the same code. Unlike the message, the name of the routine is the same in every language.
+fn is_row_security(error: &DbError) -> bool {
+    error.routine() == Some("ExecWithCheckOptions")
 }
 
 /// The fault when jetsink cannot connect or cannot read the table.

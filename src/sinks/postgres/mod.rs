@@ -22,7 +22,8 @@ use self::faults::Failure;
 use self::session::{Session, Way};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::table::{Database, Pending, Rows};
+use crate::sinks::driver::Call;
+use crate::sinks::table::{Database, Rows};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -56,12 +57,12 @@ impl Postgres {
     }
 
     /// Stores some lines in one transaction.
-    async fn write(&self, lines: Bytes, way: &mut Way) -> Result<(), Failure> {
+    async fn write(&self, lines: Bytes, mut way: Way) -> Result<(), Failure> {
         let mut slot = self.session.lock().await;
         let mut names_taken = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            let written = session.write(lines.clone(), *way).await;
+            let written = session.write(lines.clone(), way).await;
             // jetsink also drops the session when the sink is down. The next session reads the definition of the table
             // again, so its error can name what is missing.
             if session.is_usable()
@@ -72,7 +73,7 @@ impl Postgres {
             match written {
                 // An idle connection may be dead. The next one works, or there is none.
                 Err(Failure::Lost) if !is_new => {}
-                Err(Failure::Unsuited) if *way == Way::Direct => *way = Way::Staged,
+                Err(Failure::Unsuited) if way == Way::Direct => way = Way::Staged,
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
                 written => return written,
             }
@@ -83,35 +84,22 @@ impl Postgres {
 impl Database for Postgres {
     const NAME: &'static str = "postgres";
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<Rows>,
-        is_strict: bool,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Fault)>, Fault>> {
+    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let text = copy_text(rows);
-            let mut way = if rows.may_be_stored() { Way::Staged } else { Way::Direct };
-            let mut pending = Pending::new(rows.len(), is_strict);
-            while let Some(lines) = pending.next() {
-                match self.write(text.text(&lines), &mut way).await {
-                    Ok(()) => {}
-                    Err(Failure::Line(line, fault)) => pending.fail(lines, Some(line), fault),
-                    Err(failure) => {
-                        let fault = failure.of_lines(lines.len());
-                        pending.fail(lines, None, fault);
-                    }
-                }
+            let way = if rows.may_be_stored() { Way::Staged } else { Way::Direct };
+            let written = self.write(copy_text(rows, call.positions()), way).await;
+            if let Err(Failure::Line(line, _)) = &written {
+                call.aborted_by(call.positions().start + line);
             }
-            Ok(pending.into_failed())
+            written.map_err(Failure::into_fault)
         })
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
-            let written = self.write(copy_text(row).text(&(0..1)), &mut { Way::Trial }).await;
-            match written.map_err(|failure| failure.of_lines(1)) {
+            match self.write(copy_text(row, 0..1), Way::Rehearsal).await.map_err(Failure::into_fault) {
                 Ok(()) => Some(true),
-                Err(Fault::Refused(_)) => Some(false),
+                Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => Some(false),
                 Err(_) => None,
             }
         })
@@ -121,7 +109,7 @@ impl Database for Postgres {
         Box::pin(async move {
             let mut slot = self.session.lock().await;
             let (session, _) = self.take(&mut slot).await?;
-            let count = session.count(&condition).await.map_err(|failure| failure.of_lines(0))?;
+            let count = session.count(&condition).await.map_err(Failure::into_fault)?;
             *slot = Some(session);
             Ok(count)
         })
@@ -129,8 +117,8 @@ impl Database for Postgres {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let written = self.write(Bytes::new(), &mut { Way::Direct }).await;
-            written.map_err(|failure| failure.of_lines(0))
+            let written = self.write(Bytes::new(), Way::Direct).await;
+            written.map_err(Failure::into_fault)
         })
     }
 

@@ -21,8 +21,9 @@ use crate::sinks::tls::Proof;
 pub(super) const STAGE: &str = "jetsink_rows";
 
 /// Begins each transaction. If jetsink or its machine dies, the server must notice, since the transaction locks its rows for all others. A
-/// COMMIT must wait for the disk, also if the database says otherwise.
-const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '20s'; SET LOCAL tcp_keepalives_idle = 15; \
+/// COMMIT must wait for the disk, also if the database says otherwise. The wait for a lock is short, since all other messages wait
+/// for the connection meanwhile.
+const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '2s'; SET LOCAL tcp_keepalives_idle = 15; \
     SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
@@ -33,8 +34,8 @@ pub(super) enum Way {
     Direct,
     /// Through a temporary table. Rows that are there already change nothing, and with `key` only newer messages replace rows.
     Staged,
-    /// Only into the temporary table: the real table does not change.
-    Trial,
+    /// As `Staged`, with all deferred constraints checked, and then rolled back.
+    Rehearsal,
 }
 
 /// A connection that has seen the table.
@@ -99,24 +100,40 @@ impl Session {
         let way = if way == Way::Direct && !self.judge.layout.key.is_empty() { Way::Staged } else { way };
         let written = async {
             self.client.batch_execute(BEGIN).await?;
-            match way {
-                Way::Direct => self.copy(&self.table, lines).await?,
-                Way::Staged | Way::Trial => {
-                    let columns = self.judge.layout.columns_in_sql();
-                    let stage = format!(
-                        "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {} WITH NO DATA",
-                        self.table
-                    );
-                    self.client.batch_execute(&stage).await?;
-                    self.copy(STAGE, lines).await?;
-                    self.client.batch_execute(&self.insert).await?;
-                }
+            if way == Way::Direct {
+                self.copy(&self.table, lines).await?;
+                return self.client.batch_execute("COMMIT").await.map(|()| true);
             }
-            self.client.batch_execute(if way == Way::Trial { "ROLLBACK" } else { "COMMIT" }).await
+            let inserted = self.insert_staged(lines).await?;
+            if way == Way::Staged {
+                return self.client.batch_execute("COMMIT").await.map(|()| true);
+            }
+            self.client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK").await.map(|()| inserted > 0)
         };
-        let Err(error) = written.await else { return Ok(()) };
+        let error = match written.await {
+            Ok(true) => return Ok(()),
+            // A trigger or a conflict has skipped the row, so it has not taken the whole way.
+            Ok(false) => return Err(Failure::Unsuited),
+            Err(error) => error,
+        };
         self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
         Err(self.judge.failure(&error, way))
+    }
+
+    /// Inserts lines through the temporary table. Returns how many rows have changed.
+    async fn insert_staged(&self, lines: Bytes) -> Result<u64, Error> {
+        let columns = self.judge.layout.columns_in_sql();
+        let stage = format!(
+            "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {} WITH NO DATA",
+            self.table
+        );
+        self.client.batch_execute(&stage).await?;
+        self.copy(STAGE, lines).await?;
+        let responses = self.client.simple_query(&self.insert).await?;
+        let changed = responses.iter().find_map(|response| {
+            if let SimpleQueryMessage::CommandComplete(rows) = response { Some(*rows) } else { None }
+        });
+        Ok(changed.unwrap_or_default())
     }
 
     /// Whether the next transaction can use this connection.

@@ -1,15 +1,16 @@
 //! The open database file: its statements, and what they answer.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rusqlite::types::ValueRef;
-use rusqlite::{OpenFlags, TransactionBehavior, params_from_iter};
+use rusqlite::{OpenFlags, Statement, TransactionBehavior, ffi, params_from_iter};
 
 use super::SqliteSettings;
-use super::faults::{cannot_use, fault_of};
+use super::faults::{cannot_use, fault_of, is_code, is_conflict};
 use crate::disposition::Fault;
 use crate::sinks::table::{Layout, Rows, Table, TableColumn, quoted};
 
@@ -26,6 +27,16 @@ pub(super) struct Connection {
     insert: String,
     /// For each column: whether it has whole numbers. SQL has no truth values in such a column, but 1 and 0.
     has_numbers: Vec<bool>,
+    /// A probe has shown that the disk accepts writes. A failure ends the connection, so the next probe writes again.
+    is_writable: bool,
+}
+
+/// What a transaction has stored.
+pub(super) enum Stored {
+    /// All rows but these, which the table refuses.
+    Except(Vec<(usize, Fault)>),
+    /// Nothing, because of this row.
+    Nothing { row: usize, fault: Fault },
 }
 
 impl Connection {
@@ -54,33 +65,66 @@ impl Connection {
             ),
             table: name,
             has_numbers: layout.names().map(is_number).collect(),
+            is_writable: false,
         })
     }
 
-    /// Stores the rows in one transaction. A trial changes nothing. Returns the rows that the table refuses; the others are safe on the disk.
-    pub(super) fn store(&mut self, rows: &Rows, is_trial: bool) -> Result<Vec<(usize, Fault)>, Fault> {
+    /// Stores some rows in one transaction. They are safe on the disk when this returns.
+    pub(super) fn store(&mut self, rows: &Rows, numbers: Range<usize>) -> Result<Stored, Fault> {
         let mut refused = Vec::new();
         let transaction =
             self.inner.transaction_with_behavior(TransactionBehavior::Immediate).map_err(fault_of)?;
         let mut insert = transaction.prepare_cached(&self.insert).map_err(fault_of)?;
-        for number in 0..rows.len() {
-            let values = rows.row(number).zip(&self.has_numbers).map(|(value, is_number)| match value {
-                None => ValueRef::Null,
-                Some(b"true") if *is_number => ValueRef::Integer(1),
-                Some(b"false") if *is_number => ValueRef::Integer(0),
-                Some(text) => ValueRef::Text(text),
-            });
-            match insert.execute(params_from_iter(values)).map_err(fault_of) {
+        for row in numbers {
+            match execute(&mut insert, rows.row(row), &self.has_numbers).map_err(fault_of) {
                 Ok(_) => {}
-                // Only this statement has failed, and the transaction goes on.
-                Err(fault @ Fault::Refused(_)) => refused.push((number, fault)),
-                Err(fault) => return Err(fault),
+                // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a trigger says RAISE(ROLLBACK).
+                Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => refused.push((row, fault)),
+                Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => return Err(fault),
+                Err(fault) => {
+                    // A table that was dropped or changed has the same error as a wrong value.
+                    transaction
+                        .prepare(&self.insert)
+                        .map_err(|_| Fault::sink_down(format!("table {} has changed", self.table)))?;
+                    return Ok(Stored::Nothing { row, fault });
+                }
             }
         }
         drop(insert);
-        if is_trial { transaction.rollback() } else { transaction.commit() }.map_err(fault_of)?;
+        transaction.commit().map_err(fault_of)?;
         self.check_is_in_place()?;
-        Ok(refused)
+        Ok(Stored::Except(refused))
+    }
+
+    /// Whether the table would take the row. `None`: it conflicts with another row, or a trigger skips it.
+    pub(super) fn rehearse(&mut self, row: &Rows) -> Result<Option<bool>, Fault> {
+        // SQLite checks deferred foreign keys only in a commit. After that check it calls this hook, which forces a rollback.
+        self.inner.commit_hook(Some(|| true)).map_err(fault_of)?;
+        let mut changed = 0;
+        let rehearsed =
+            self.inner.transaction_with_behavior(TransactionBehavior::Immediate).and_then(|transaction| {
+                changed =
+                    execute(&mut *transaction.prepare_cached(&self.insert)?, row.row(0), &self.has_numbers)?;
+                transaction.commit()
+            });
+        self.inner
+            .commit_hook(None::<fn() -> bool>)
+            .map_err(|_| Fault::sink_down("the connection cannot commit any more"))?;
+        match rehearsed {
+            Ok(()) => Ok(None),
+            Err(error) if is_code(&error, ffi::SQLITE_CONSTRAINT_COMMITHOOK) => {
+                Ok((changed > 0).then_some(true))
+            }
+            Err(error) if is_conflict(&error) => Ok(None),
+            Err(error) => {
+                let fault = fault_of(error);
+                if matches!(fault, Fault::SinkDown { .. } | Fault::Throttled { .. }) {
+                    Err(fault)
+                } else {
+                    Ok(Some(false))
+                }
+            }
+        }
     }
 
     /// SQLite writes on into a file that somebody has deleted or replaced.
@@ -102,13 +146,32 @@ impl Connection {
         Ok(count.unsigned_abs())
     }
 
-    /// Writes the version number of the file once more, to see whether the disk accepts writes.
+    /// Checks that the file is in place. The first probe of a connection also writes the version number of the file once more, to see
+    /// whether the disk accepts writes.
     pub(super) fn probe(&mut self) -> Result<(), Fault> {
-        let version: i64 =
-            self.inner.pragma_query_value(None, "user_version", |row| row.get(0)).map_err(fault_of)?;
-        self.inner.pragma_update(None, "user_version", version).map_err(fault_of)?;
+        if !self.is_writable {
+            let version: i64 =
+                self.inner.pragma_query_value(None, "user_version", |row| row.get(0)).map_err(fault_of)?;
+            self.inner.pragma_update(None, "user_version", version).map_err(fault_of)?;
+            self.is_writable = true;
+        }
         self.check_is_in_place()
     }
+}
+
+/// Inserts one row. Returns how many rows have changed.
+fn execute<'a>(
+    insert: &mut Statement<'_>,
+    row: impl Iterator<Item = Option<&'a [u8]>>,
+    has_numbers: &[bool],
+) -> rusqlite::Result<usize> {
+    let values = row.zip(has_numbers).map(|(value, is_number)| match value {
+        None => ValueRef::Null,
+        Some(b"true") if *is_number => ValueRef::Integer(1),
+        Some(b"false") if *is_number => ValueRef::Integer(0),
+        Some(text) => ValueRef::Text(text),
+    });
+    insert.execute(params_from_iter(values))
 }
 
 /// Refuses to begin a new file while the log of an old one is there: SQLite would delete the log, and with it rows that jetsink has

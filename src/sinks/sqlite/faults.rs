@@ -11,7 +11,7 @@ use crate::reason::ReasonCode;
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn fault_of(error: Error) -> Fault {
     let Error::SqliteFailure(failure, text) = &error else {
-        return Fault::sink_down(format!("the database does not work: {}", in_words(&error)));
+        return Fault::transient(format!("SQLite fails: {}", in_words(&error)));
     };
     let refused = |detail: String| Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail });
     let code = failure.extended_code.get();
@@ -25,17 +25,42 @@ pub(super) fn fault_of(error: Error) -> Fault {
             | ffi::SQLITE_CONSTRAINT_DATATYPE,
             _,
         ) => refused(text.clone().unwrap_or_else(|| "a constraint of the table".into())),
-        (ffi::SQLITE_CONSTRAINT_FOREIGNKEY, _) => refused("FOREIGN KEY constraint failed".into()),
+        (ffi::SQLITE_CONSTRAINT_FOREIGNKEY, _) => {
+            Fault::MissingReference { detail: "FOREIGN KEY constraint failed".into() }
+        }
         // The text of a trigger can quote values.
         (_, ffi::SQLITE_CONSTRAINT) => {
             refused("a trigger or a constraint of the table refuses the row".into())
         }
         (_, ffi::SQLITE_TOOBIG) => refused("the row is larger than SQLite allows".into()),
+        (_, ffi::SQLITE_MISMATCH) => refused("the value for an INTEGER PRIMARY KEY is no integer".into()),
         (_, ffi::SQLITE_BUSY | ffi::SQLITE_LOCKED) => {
-            Fault::transient("another program writes to the database for longer than 5 seconds")
+            Fault::throttled("another program writes to the database for longer than 5 seconds")
         }
-        _ => Fault::sink_down(format!("the database does not work: {}", in_words(&error))),
+        (
+            _,
+            ffi::SQLITE_CANTOPEN
+            | ffi::SQLITE_CORRUPT
+            | ffi::SQLITE_FULL
+            | ffi::SQLITE_IOERR
+            | ffi::SQLITE_NOTADB
+            | ffi::SQLITE_PERM
+            | ffi::SQLITE_READONLY,
+        ) => Fault::sink_down(format!("the database does not work: {}", in_words(&error))),
+        _ => Fault::transient(format!("SQLite fails: {}", in_words(&error))),
     }
+}
+
+/// Whether the error has this extended code.
+pub(super) fn is_code(error: &Error, code: std::ffi::c_int) -> bool {
+    matches!(error, Error::SqliteFailure(failure, _) if failure.extended_code.get() == code)
+}
+
+/// Whether the row has a unique value of another row.
+pub(super) fn is_conflict(error: &Error) -> bool {
+    [ffi::SQLITE_CONSTRAINT_UNIQUE, ffi::SQLITE_CONSTRAINT_PRIMARYKEY]
+        .into_iter()
+        .any(|code| is_code(error, code))
 }
 
 /// The fault when the file cannot be opened or its table cannot be read.

@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 
 pub use settings::SqliteSettings;
 
-use self::connection::Connection;
+use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
+use crate::sinks::driver::Call;
 use crate::sinks::table::{Database, Rows};
 
 /// The database file. One thread uses it at a time.
@@ -59,19 +60,27 @@ impl Sqlite {
 impl Database for Sqlite {
     const NAME: &'static str = "sqlite";
 
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<Rows>,
-        _: bool,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Fault)>, Fault>> {
-        let rows = Arc::clone(rows);
-        self.run(move |connection| connection.store(&rows, false))
+    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+        let (rows, numbers) = (Arc::clone(rows), call.positions());
+        let stored = self.run(move |connection| connection.store(&rows, numbers));
+        Box::pin(async {
+            match stored.await? {
+                Stored::Except(refused) => {
+                    refused.into_iter().for_each(|(row, fault)| call.report(row, Err(fault)));
+                    Ok(())
+                }
+                Stored::Nothing { row, fault } => {
+                    call.aborted_by(row);
+                    Err(fault)
+                }
+            }
+        })
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         let row = Arc::clone(row);
-        let tried = self.run(move |connection| connection.store(&row, true));
-        Box::pin(async { tried.await.ok().map(|refused| refused.is_empty()) })
+        let rehearsed = self.run(move |connection| connection.rehearse(&row));
+        Box::pin(async { rehearsed.await.ok().flatten() })
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

@@ -14,12 +14,11 @@ use std::time::Duration;
 pub use settings::StdoutSettings;
 use tokio::sync::{Mutex, oneshot};
 
+use super::driver::{self, Call, Grouping, Writer};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::Envelope;
 use crate::record::RecordEncoder;
-
-/// After this many bytes the encoder lets other tasks run.
-const BYTES_PER_TURN: usize = 256 << 10;
 
 /// Writes lines to standard output.
 pub struct StdoutSink {
@@ -81,8 +80,38 @@ fn fault(error: &io::Error) -> Fault {
         Fault::sink_down("standard output is closed: its reader has gone")
     } else if matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
         Fault::sink_down(format!("cannot write to standard output: {error}"))
+    } else if kind == io::ErrorKind::WouldBlock {
+        Fault::throttled("standard output is full: its reader is too slow")
     } else {
         Fault::transient(format!("cannot write to standard output: {error}"))
+    }
+}
+
+impl Writer for StdoutSink {
+    type Request = (RecordEncoder, Vec<u8>);
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Batch
+    }
+
+    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+        (RecordEncoder::new(self.settings.record, self.settings.payload_mode), Vec::new())
+    }
+
+    fn encode(
+        &self,
+        (encoder, lines): &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
+        encoder.write_line(envelope, lines).map(|()| Destination::default())
+    }
+
+    fn store<'a>(
+        &'a self,
+        (_, lines): &'a mut Self::Request,
+        _call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(self.print(std::mem::take(lines)))
     }
 }
 
@@ -92,7 +121,7 @@ impl Sink for StdoutSink {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -100,33 +129,7 @@ impl Sink for StdoutSink {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(async move {
-            let mut report = WriteReport::new(batch);
-            let mut encoder = RecordEncoder::new(self.settings.record, self.settings.payload_mode);
-            let mut lines = Vec::new();
-            let mut written = Vec::with_capacity(batch.len());
-            let mut since = 0;
-            for (index, envelope) in batch.envelopes().enumerate() {
-                match encoder.write_line(envelope, &mut lines) {
-                    Ok(()) => written.push(index),
-                    Err(refusal) => report.refuse(index, refusal),
-                }
-                since += envelope.weight();
-                if since >= BYTES_PER_TURN {
-                    since = 0;
-                    tokio::task::yield_now().await;
-                }
-            }
-            turn.wait().await;
-            let printed = if lines.is_empty() { Ok(()) } else { self.print(lines).await };
-            for index in written {
-                match &printed {
-                    Ok(()) => report.commit(index),
-                    Err(fault) => report.fail(index, fault.clone()),
-                }
-            }
-            report
-        })
+        Box::pin(driver::write(self, batch, turn))
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
@@ -150,7 +153,6 @@ mod tests {
     use std::sync::Mutex as StdMutex;
 
     use super::*;
-    use crate::envelope::Envelope;
     use crate::record::{PayloadMode, Record};
     use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 

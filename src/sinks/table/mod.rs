@@ -7,7 +7,6 @@
 )]
 
 mod layout;
-mod lines;
 mod rows;
 mod settings;
 mod sink;
@@ -16,7 +15,6 @@ mod sql;
 pub use settings::TableSettings;
 
 pub(in crate::sinks) use layout::Layout;
-pub(in crate::sinks) use lines::{Lines, Pending};
 pub(in crate::sinks) use rows::Rows;
 pub(in crate::sinks) use sink::{Database, TableSink};
 pub(in crate::sinks) use sql::{Dialect, Missing, Table, TableColumn, list, literal, qualified, quoted};

@@ -5,7 +5,6 @@ use std::fmt;
 
 use super::layout::{Layout, Source, write_time};
 use crate::clock::Timestamp;
-use crate::delivery::{WriteBatch, WriteReport};
 use crate::disposition::Refusal;
 use crate::envelope::{Body, Envelope};
 use crate::json;
@@ -14,11 +13,10 @@ use crate::record::payload::PayloadWriter;
 use crate::record::time_text::TimeText;
 use crate::record::{PayloadMode, Record, RecordEncoder};
 
-/// After this many bytes the encoder lets other tasks run.
-const BYTES_PER_TURN: usize = 256 << 10;
-
-/// jetsink keeps no larger row for [`Rows::only`].
+/// jetsink keeps no larger row for [`Rows::as_new_message`].
 const LARGE: usize = 64 << 10;
+/// A stream sequence that no message has, and that is newer than all.
+const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
 pub(in crate::sinks) struct Rows {
@@ -26,8 +24,6 @@ pub(in crate::sinks) struct Rows {
     /// All values, row by row.
     values: Vec<Value>,
     columns: usize,
-    /// The number of each row's message in its batch.
-    messages: Vec<usize>,
     may_be_stored: bool,
 }
 
@@ -52,45 +48,19 @@ pub(super) struct RowEncoder<'a> {
 }
 
 impl Rows {
-    /// The rows of a batch. Messages that cannot have a row are refused in the report.
-    pub(super) async fn of(
-        batch: &WriteBatch,
-        mut encoder: RowEncoder<'_>,
-        report: &mut WriteReport,
-    ) -> Self {
-        let mut rows = Self::new(encoder.layout);
-        let mut since = 0;
-        for (index, envelope) in batch.envelopes().enumerate() {
-            if let Err(refusal) = encoder.write(index, envelope, &mut rows) {
-                report.refuse(index, refusal);
-            }
-            since += envelope.weight();
-            if since >= BYTES_PER_TURN {
-                since = 0;
-                tokio::task::yield_now().await;
-            }
-        }
-        rows
-    }
-
     pub(super) fn new(layout: &Layout) -> Self {
         let columns = layout.columns.len();
-        Self { text: Vec::new(), values: Vec::new(), columns, messages: Vec::new(), may_be_stored: false }
+        Self { text: Vec::new(), values: Vec::new(), columns, may_be_stored: false }
     }
 
     /// How many rows there are.
     pub(in crate::sinks) fn len(&self) -> usize {
-        self.messages.len()
+        self.values.len() / self.columns.max(1)
     }
 
     /// Whether a message was delivered before, so that the table can have its row already.
     pub(in crate::sinks) fn may_be_stored(&self) -> bool {
         self.may_be_stored
-    }
-
-    /// The number of each row's message in its batch.
-    pub(super) fn messages(&self) -> &[usize] {
-        &self.messages
     }
 
     /// The values of a row, in the order of the columns. `None` is NULL.
@@ -105,16 +75,11 @@ impl Rows {
         })
     }
 
-    /// The row alone, unless it is large.
-    pub(super) fn only(&self, number: usize) -> Option<Self> {
-        let mut alone = Self {
-            text: Vec::new(),
-            values: Vec::new(),
-            columns: self.columns,
-            messages: vec![0],
-            may_be_stored: true,
-        };
-        for value in self.row(number) {
+    /// The row alone, as if another message with the same values had made it. `None` if it is large.
+    pub(super) fn as_new_message(&self, number: usize, layout: &Layout) -> Option<Self> {
+        let mut alone = Self::new(layout);
+        for (value, column) in self.row(number).zip(&layout.columns) {
+            let value = if column.source == Source::StreamSequence { Some(UNUSED_SEQUENCE) } else { value };
             alone.text.extend_from_slice(value.unwrap_or_default());
             alone.end_value(value.is_none());
         }
@@ -143,12 +108,7 @@ impl<'a> RowEncoder<'a> {
     ///
     /// # Errors
     /// The message has no value for a column of the key, or a payload that `payload_mode` does not allow. There is no new row.
-    pub(super) fn write(
-        &mut self,
-        message: usize,
-        envelope: &Envelope,
-        rows: &mut Rows,
-    ) -> Result<(), Refusal> {
+    pub(super) fn write(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
         let (bytes, values) = (rows.text.len(), rows.values.len());
         let written = self.write_values(envelope, rows);
         if written.is_err() {
@@ -156,7 +116,6 @@ impl<'a> RowEncoder<'a> {
             rows.values.truncate(values);
             return written;
         }
-        rows.messages.push(message);
         rows.may_be_stored |= envelope.delivery_count > 1;
         Ok(())
     }

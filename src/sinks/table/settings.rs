@@ -57,7 +57,7 @@ impl TableSettings {
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let layout = Layout::new(self);
         RowEncoder::new(&layout, self.payload_mode, Timestamp(0))
-            .write(0, envelope, &mut Rows::new(&layout))
+            .write(envelope, &mut Rows::new(&layout))
             .err()
     }
 }

@@ -15,24 +15,24 @@ use super::settings::TableSettings;
 use super::sql::literal;
 use crate::clock::Timestamp;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
-use crate::envelope::{Identity, SourceNames};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::{Envelope, Identity, SourceNames};
 use crate::record::PayloadMode;
+use crate::sinks::driver::{self, Call, Grouping, Writer};
 
 /// A database with the table of the settings.
 pub(in crate::sinks) trait Database: Send + Sync {
     /// The name of the sink.
     const NAME: &'static str;
 
-    /// Stores the rows. A row that is there already stays as it is. Returns the rows that are not stored, by their number; an error
-    /// is about all rows. `is_strict`: no row may be stored after one that failed and was not refused.
-    fn store<'a>(
-        &'a self,
-        rows: &'a Arc<Rows>,
-        is_strict: bool,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Fault)>, Fault>>;
+    /// How many transactions or inserts can run at once.
+    const CONCURRENCY: usize = 1;
 
-    /// Whether the database would store this row, which it has stored before. It changes nothing. `None`: it cannot find out.
+    /// Stores the rows at the positions of the call, as [`Writer::store`] does. A row that is there already stays as it is.
+    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>>;
+
+    /// Whether the database would store this row: inserts it with all triggers and constraints, and rolls back. `None`: it cannot
+    /// find out, or the row conflicts with another one, which proves nothing.
     fn accepts<'a>(&'a self, _row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(std::future::ready(None))
     }
@@ -60,10 +60,8 @@ pub(in crate::sinks) struct TableSink<D> {
     source: Arc<SourceNames>,
     /// When the stream was created, in nanoseconds since 1970; 0 = not known yet.
     stream_created: AtomicI64,
-    /// A row that the database has stored.
-    stored: Mutex<Option<Arc<Rows>>>,
-    /// The rows of the last write for which the database did not work.
-    failed: Mutex<Option<Arc<Rows>>>,
+    /// A row like one that the database has stored.
+    known_good: Mutex<Option<Arc<Rows>>>,
 }
 
 impl<D: Database> TableSink<D> {
@@ -74,24 +72,58 @@ impl<D: Database> TableSink<D> {
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),
             stream_created: AtomicI64::new(0),
-            stored: Mutex::default(),
-            failed: Mutex::default(),
+            known_good: Mutex::default(),
         }
     }
 
     fn created(&self) -> Timestamp {
         Timestamp(self.stream_created.load(Ordering::Relaxed))
     }
+}
 
-    async fn store(&self, rows: &Arc<Rows>, is_strict: bool) -> Result<Vec<(usize, Fault)>, Fault> {
-        let stored = self.database.store(rows, is_strict).await;
-        let is_down = |fault: &Fault| matches!(fault, Fault::SinkDown { .. });
-        let is_database_down = match &stored {
-            Ok(left) => left.iter().any(|(_, fault)| is_down(fault)),
-            Err(fault) => is_down(fault),
-        };
-        *self.failed.lock() = is_database_down.then(|| Arc::clone(rows));
-        stored
+/// The rows of one batch.
+pub(in crate::sinks) struct Insert<'a> {
+    encoder: RowEncoder<'a>,
+    rows: Rows,
+    /// The rows once they are complete, so that another thread can store them.
+    shared: Option<Arc<Rows>>,
+}
+
+impl<'sink, D: Database> Writer for &'sink TableSink<D> {
+    type Request = Insert<'sink>;
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Batch
+    }
+
+    fn concurrency(&self) -> usize {
+        D::CONCURRENCY
+    }
+
+    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+        let encoder = RowEncoder::new(&self.layout, self.payload_mode, self.created());
+        Insert { encoder, rows: Rows::new(&self.layout), shared: None }
+    }
+
+    fn encode(&self, insert: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
+        insert.encoder.write(envelope, &mut insert.rows).map(|()| Destination::default())
+    }
+
+    fn store<'a>(
+        &'a self,
+        insert: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        let Insert { rows, shared, .. } = insert;
+        let rows = &*shared.get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.layout))));
+        Box::pin(async move {
+            self.database.store(rows, call).await?;
+            let stored = call.positions().find(|position| !call.has_failed(*position));
+            if let Some(row) = stored.and_then(|row| rows.as_new_message(row, &self.layout)) {
+                *self.known_good.lock() = Some(Arc::new(row));
+            }
+            Ok(())
+        })
     }
 }
 
@@ -101,7 +133,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -118,48 +150,22 @@ impl<D: Database> Sink for TableSink<D> {
                 );
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
-            let mut report = WriteReport::new(batch);
-            let encoder = RowEncoder::new(&self.layout, self.payload_mode, self.created());
-            let rows = Arc::new(Rows::of(batch, encoder, &mut report).await);
-            turn.wait().await;
-            if rows.len() == 0 {
-                return report;
-            }
-            match self.store(&rows, batch.stops_at_first_failure()).await {
-                Ok(left) => {
-                    let mut stored = (0..rows.len()).filter(|row| left.iter().all(|(own, _)| own != row));
-                    if let Some(row) = stored.next().and_then(|row| rows.only(row)) {
-                        *self.stored.lock() = Some(Arc::new(row));
-                    }
-                    rows.messages().iter().for_each(|message| report.commit(*message));
-                    for (row, fault) in left {
-                        if let Some(message) = rows.messages().get(row) {
-                            report.fail(*message, fault);
-                        }
-                    }
-                }
-                Err(fault) => rows.messages().iter().for_each(|message| report.fail(*message, fault.clone())),
-            }
-            report
+            driver::write(&self, batch, turn).await
         })
     }
 
-    /// Stores the rows that failed: nothing else shows as surely that the database works again. jetsink writes their messages once
-    /// more, and the database recognizes them.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            self.database.probe().await?;
-            let failed = self.failed.lock().clone();
-            let Some(rows) = failed else { return Ok(()) };
-            let left = self.store(&rows, false).await?;
-            let is_down = |fault: &Fault| !matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_));
-            left.into_iter().map(|(_, fault)| fault).find(is_down).map_or(Ok(()), Err)
-        })
+        self.database.probe()
     }
 
     fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        let stored = self.stored.lock().clone();
-        Box::pin(async move { self.database.accepts(&stored?).await })
+        let row = self.known_good.lock().clone();
+        Box::pin(async move { self.database.accepts(&row?).await })
+    }
+
+    fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
+        // With a key the row would update the stored one, which says nothing about new rows.
+        if self.layout.key.is_empty() { self.still_accepts() } else { Box::pin(std::future::ready(None)) }
     }
 
     fn remembers(&self, message: Identity) -> BoxFuture<'_, Option<bool>> {

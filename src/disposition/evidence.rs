@@ -1,0 +1,296 @@
+//! The evidence against a message whose failures have no clear cause (adr/0027).
+//!
+//! A failure counts only if another message was stored at the same destination since the previous try. Counted failures prove
+//! something only if chance does not explain them, so they are compared with the first tries of other messages in the same time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::fault::Destination;
+
+/// The chance below which a message is to blame. The promise is 10⁻⁹; the rest is a margin, since the test is repeated after each try.
+const CONCLUSIVE: f64 = 1e-10;
+/// More successes than this between two tries add no certainty.
+const MOST_WEIGHT: f64 = 128.0;
+/// How many destinations of stored messages are remembered.
+const RECENT: usize = 64;
+/// A destination with more messages than this is shared, even if most messages have one of their own.
+const MOST_OF_ITS_OWN: usize = 3;
+/// The most destinations with failures that are watched. More make jetsink forget them, which only delays verdicts.
+const MOST_WATCHED: usize = 10_000;
+
+/// The first tries of one write. A try is the first until the message has failed alone.
+#[derive(Debug, Default)]
+pub(crate) struct FirstTries {
+    stored: u32,
+    failed: u32,
+    /// Empty if the sink has a single destination.
+    destinations: Vec<(Destination, bool)>,
+}
+
+/// First tries so far. The messages of one write can fail for one common cause, so a write has the weight 1 however large it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Tally {
+    stored: f64,
+    failed: f64,
+}
+
+/// A destination at which a message has failed.
+#[derive(Clone, Copy, Debug, Default)]
+struct Watched {
+    tally: Tally,
+    messages: usize,
+}
+
+/// What a sink has done with first tries.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    whole: Tally,
+    watched: BTreeMap<Destination, Watched>,
+    recent: VecDeque<Destination>,
+}
+
+/// The evidence against one message.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Case {
+    /// The tallies of its destination and of the whole sink at its last counted failure, or at its first one.
+    baseline: Option<(Tally, Tally)>,
+    counted: u32,
+    /// The fewest successes between two counted failures. Each of these intervals gets this weight, so that a good period does
+    /// not outweigh a bad one that follows.
+    weight: f64,
+    /// Failed first tries for each stored one, summed over the intervals.
+    odds: f64,
+}
+
+impl FirstTries {
+    pub(crate) fn add(&mut self, destination: Destination, is_stored: bool) {
+        self.stored += u32::from(is_stored);
+        self.failed += u32::from(!is_stored);
+        if destination != Destination::default() {
+            self.destinations.push((destination, is_stored));
+        }
+    }
+}
+
+impl Tally {
+    fn add(&mut self, stored: u32, failed: u32) {
+        let tries = f64::from(stored + failed).max(1.0);
+        self.stored += f64::from(stored) / tries;
+        self.failed += f64::from(failed) / tries;
+    }
+}
+
+impl Evidence {
+    /// Notes the first tries of a write.
+    pub(crate) fn observe(&mut self, tries: &FirstTries) {
+        self.whole.add(tries.stored, tries.failed);
+        let mut counts: BTreeMap<Destination, (u32, u32)> = BTreeMap::new();
+        for (destination, is_stored) in &tries.destinations {
+            if self.watched.contains_key(destination) {
+                let (stored, failed) = counts.entry(*destination).or_default();
+                *(if *is_stored { stored } else { failed }) += 1;
+            }
+            if *is_stored {
+                if self.recent.len() == RECENT {
+                    self.recent.pop_front();
+                }
+                self.recent.push_back(*destination);
+            }
+        }
+        for (destination, (stored, failed)) in counts {
+            if let Some(watched) = self.watched.get_mut(&destination) {
+                watched.tally.add(stored, failed);
+                watched.messages += usize::try_from(stored).unwrap_or_default();
+            }
+        }
+    }
+
+    /// Whether the next failure of the message would count.
+    pub(crate) fn has_witness(&self, case: &Case, destination: Destination) -> bool {
+        self.since_baseline(case, destination).is_some_and(|interval| interval.stored > 0.0)
+    }
+
+    /// Notes that the message has failed alone with an unclear error. Returns whether this counts against it.
+    pub(crate) fn assess(&mut self, case: &mut Case, destination: Destination) -> bool {
+        let interval = self.since_baseline(case, destination);
+        if interval.is_some_and(|interval| interval.stored == 0.0) {
+            return false;
+        }
+        case.baseline = Some((self.watch(destination, case.baseline.is_none()), self.whole));
+        let Some(interval) = interval else { return false };
+        let weight = interval.stored.clamp(1.0, MOST_WEIGHT);
+        case.weight = if case.counted == 0 { weight } else { case.weight.min(weight) };
+        case.odds += interval.failed / interval.stored;
+        case.counted = case.counted.saturating_add(1);
+        true
+    }
+
+    /// The first tries that bear on the message since its baseline. `None` if it has none, or if its destination was forgotten.
+    fn since_baseline(&self, case: &Case, destination: Destination) -> Option<Tally> {
+        let (at_destination, in_whole) = case.baseline?;
+        let mut range = (in_whole, self.whole);
+        if destination != Destination::default() {
+            let watched = self.watched.get(&destination)?;
+            if watched.messages > MOST_OF_ITS_OWN || !self.most_have_their_own_destination() {
+                range = (at_destination, watched.tally);
+            }
+        }
+        let (before, now) = range;
+        let interval = Tally { stored: now.stored - before.stored, failed: now.failed - before.failed };
+        (interval.stored >= 0.0 && interval.failed >= 0.0).then_some(interval)
+    }
+
+    /// Whether a template gives nearly every message another destination, as `/orders/{payload.id}` does.
+    fn most_have_their_own_destination(&self) -> bool {
+        let distinct = self.recent.iter().collect::<BTreeSet<_>>().len();
+        4 * distinct >= 3 * self.recent.len()
+    }
+
+    fn watch(&mut self, destination: Destination, is_new_message: bool) -> Tally {
+        if destination == Destination::default() {
+            return self.whole;
+        }
+        if self.watched.len() >= MOST_WATCHED && !self.watched.contains_key(&destination) {
+            self.watched.clear();
+        }
+        let watched = self.watched.entry(destination).or_insert_with(|| Watched {
+            tally: Tally::default(),
+            messages: self.recent.iter().filter(|recent| **recent == destination).count(),
+        });
+        watched.messages += usize::from(is_new_message);
+        watched.tally
+    }
+}
+
+impl Case {
+    /// The failures that count against the message.
+    pub(crate) const fn counted(&self) -> u32 {
+        self.counted
+    }
+
+    /// Whether chance cannot explain these failures.
+    pub(crate) fn is_conclusive(&self) -> bool {
+        self.chance() < CONCLUSIVE
+    }
+
+    /// The probability that a good message fails as often in a row. The failure rate of the destination is only estimated, so
+    /// each failure of the message raises the estimate for the next one (Laplace's rule of succession).
+    fn chance(&self) -> f64 {
+        let failed = self.odds * self.weight;
+        let tries = f64::from(self.counted) * self.weight + failed;
+        (0..self.counted)
+            .map(f64::from)
+            .map(|before| (failed + before + 1.0) / (tries + before + 2.0))
+            .product()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ANYWHERE: &str = "";
+
+    fn destination(name: &str) -> Destination {
+        if name == ANYWHERE { Destination::default() } else { Destination::named(name) }
+    }
+
+    /// Notes a write with one message.
+    fn write(evidence: &mut Evidence, name: &str, is_stored: bool) {
+        let mut tries = FirstTries::default();
+        tries.add(destination(name), is_stored);
+        evidence.observe(&tries);
+    }
+
+    /// After how many counted failures a message for `name` is to blame, if `between` happens between its tries.
+    fn verdict_after(name: &str, mut between: impl FnMut(&mut Evidence)) -> Option<u32> {
+        let (mut evidence, mut case) = (Evidence::default(), Case::default());
+        for _ in 0..1000 {
+            evidence.assess(&mut case, destination(name));
+            if case.is_conclusive() {
+                return Some(case.counted());
+            }
+            between(&mut evidence);
+        }
+        None
+    }
+
+    fn tries(stored: usize, failed: usize) -> impl FnMut(&mut Evidence) {
+        move |evidence| (0..stored + failed).for_each(|number| write(evidence, ANYWHERE, number < stored))
+    }
+
+    #[test]
+    fn the_more_first_tries_fail_the_more_failures_it_takes() {
+        let needed = [(1000, 0), (10, 0), (1, 0), (90, 10), (50, 50), (10, 90)]
+            .map(|(stored, failed)| verdict_after(ANYWHERE, tries(stored, failed)).unwrap());
+        assert_eq!(needed, [5, 8, 18, 11, 34, 220]);
+    }
+
+    #[test]
+    fn without_another_stored_message_nothing_is_decided() {
+        assert_eq!(verdict_after(ANYWHERE, tries(0, 0)), None);
+        assert_eq!(verdict_after(ANYWHERE, tries(0, 5)), None);
+    }
+
+    #[test]
+    fn a_large_batch_is_one_observation() {
+        let batch = |evidence: &mut Evidence| {
+            let mut tries = FirstTries::default();
+            (0..1000).for_each(|_| tries.add(Destination::default(), true));
+            evidence.observe(&tries);
+        };
+        assert_eq!(verdict_after(ANYWHERE, batch), verdict_after(ANYWHERE, tries(1, 0)));
+    }
+
+    #[test]
+    fn only_the_same_destination_is_a_witness_unless_each_message_has_its_own() {
+        let others =
+            |evidence: &mut Evidence| ["b", "c"].into_iter().for_each(|name| write(evidence, name, true));
+        assert_eq!(verdict_after("a", others), None);
+        assert!(verdict_after("b", others).is_some());
+        let mut number = 0;
+        let each_its_own = |evidence: &mut Evidence| {
+            number += 1;
+            write(evidence, &format!("/orders/{number}"), true);
+        };
+        assert!(verdict_after("/orders/0", each_its_own).is_some());
+    }
+
+    #[test]
+    fn a_destination_at_which_many_messages_fail_is_not_their_own() {
+        let mut number = 0;
+        let one_tenant_is_down = |evidence: &mut Evidence| {
+            number += 1;
+            write(evidence, &format!("/tenants/{number}"), true);
+            write(evidence, "/tenants/0", false);
+            evidence.assess(&mut Case::default(), destination("/tenants/0"));
+        };
+        assert_eq!(verdict_after("/tenants/0", one_tenant_is_down), None);
+    }
+
+    /// Sums the probabilities of all ways in which a good message gets a verdict. The worst case is assumed: the message is tried
+    /// again right after each success.
+    #[test]
+    fn chance_explains_a_verdict_less_than_once_in_a_billion() {
+        for rate in [0.05, 0.1, 0.3, 0.5, 0.7, 0.8, 0.9] {
+            // The probability that the message has failed at each try so far, by the number of failed first tries.
+            let mut undecided = vec![0.0; 4000];
+            undecided[0] = rate;
+            let mut blamed = 0.0;
+            for counted in 1..=300 {
+                let mut carried = 0.0;
+                let mut may_be_conclusive = true;
+                for (failed, probability) in (0..).zip(&mut undecided) {
+                    carried = carried * rate + *probability;
+                    *probability = carried * (1.0 - rate) * rate;
+                    let case = Case { baseline: None, counted, weight: 1.0, odds: f64::from(failed) };
+                    may_be_conclusive = may_be_conclusive && case.is_conclusive();
+                    if may_be_conclusive {
+                        blamed += std::mem::take(probability);
+                    }
+                }
+            }
+            assert!(blamed > 0.0 && blamed < 1e-9, "{blamed:e} at a failure rate of {rate}");
+        }
+    }
+}
