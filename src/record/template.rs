@@ -111,7 +111,7 @@ impl Template {
     ///
     /// # Errors
     /// A value is missing or cannot be used.
-    #[expect(dead_code, reason = "the http sink is about to use it")]
+    #[cfg(feature = "http")]
     pub(crate) fn write_escaped(
         &self,
         envelope: &Envelope,

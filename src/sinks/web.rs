@@ -9,7 +9,7 @@ use super::tls::{Proof, TlsFiles};
 use crate::disposition::Fault;
 use crate::setting::{Checks, Url};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(in crate::sinks) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Many servers close an idle connection after 5 s.
 const IDLE: Duration = Duration::from_secs(4);
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -52,8 +52,24 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 /// # Errors
 /// A file for TLS cannot be used.
 pub(in crate::sinks) fn client(sink: &str, tls: &TlsFiles, proxy: Option<&Url>) -> Result<Client, String> {
-    let builder = Client::builder()
-        .tls_backend_preconfigured(tls.client(sink, Proof::Host)?)
+    client_with_version(sink, tls, proxy, false)
+}
+
+/// As [`client`], for HTTP/1.1 or for HTTP/2.
+pub(in crate::sinks) fn client_with_version(
+    sink: &str,
+    tls: &TlsFiles,
+    proxy: Option<&Url>,
+    is_http2: bool,
+) -> Result<Client, String> {
+    let mut tls = tls.client(sink, Proof::Host)?;
+    let mut builder = Client::builder();
+    if is_http2 {
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        builder = builder.http2_prior_knowledge();
+    }
+    let builder = builder
+        .tls_backend_preconfigured(tls)
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE)
@@ -77,7 +93,8 @@ pub(in crate::sinks) fn no_answer(error: reqwest::Error) -> Fault {
     // The last cause says what happened, such as "Connection refused".
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
     let cause = cause.map_or_else(|| error.to_string(), ToString::to_string);
-    if error.is_connect() {
+    // With TLS 1.3 a server refuses a client certificate only after the client has sent its request.
+    if error.is_connect() || cause.starts_with("received fatal alert") {
         Fault::sink_down(format!("cannot connect: {cause}"))
     } else {
         Fault::transient(format!("the connection was lost before the answer: {cause}"))
@@ -88,9 +105,14 @@ pub(in crate::sinks) fn no_answer(error: reqwest::Error) -> Fault {
 ///
 /// # Errors
 /// The connection was lost within the body.
-pub(in crate::sinks) async fn body(mut answer: Response) -> Result<Vec<u8>, Fault> {
+pub(in crate::sinks) async fn body(answer: Response) -> Result<Vec<u8>, Fault> {
+    body_up_to(answer, LONGEST_ANSWER).await
+}
+
+/// As [`body`], up to about `limit` bytes.
+pub(in crate::sinks) async fn body_up_to(mut answer: Response, limit: usize) -> Result<Vec<u8>, Fault> {
     let mut body = Vec::new();
-    while body.len() < LONGEST_ANSWER
+    while body.len() < limit
         && let Some(chunk) = answer.chunk().await.map_err(no_answer)?
     {
         body.extend_from_slice(&chunk);

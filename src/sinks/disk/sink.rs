@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, oneshot};
@@ -15,6 +16,7 @@ use super::lock::{Lock, Owner, belongs_to_another};
 use super::name::STATE_FOLDER;
 use super::origin::{is_unused, known_stream, note_stream};
 use super::outcome::Outcome;
+use super::trouble::looks_writable;
 use crate::clock::Timestamp;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
@@ -75,6 +77,9 @@ pub(in crate::sinks) struct Opened {
 #[derive(Debug)]
 pub(in crate::sinks) struct DiskSink<S> {
     directory: Directory,
+    base: Arc<Folder>,
+    /// A probe has written to the disk, and nothing has failed since. Then probes only look, so that an idle daemon writes nothing.
+    is_proven: AtomicBool,
     pub(in crate::sinks) store: Arc<Mutex<S>>,
 }
 
@@ -114,8 +119,8 @@ impl<S: Store> DiskSink<S> {
         }
         let state = Arc::new(state);
         let lock = Lock::take(&base, &state, &Owner::new(source, &directory))?;
-        let store = store(Opened { base, state, lock, stream: source.stream.clone() })?;
-        Ok(Self { directory, store: Arc::new(Mutex::new(store)) })
+        let store = store(Opened { base: Arc::clone(&base), state, lock, stream: source.stream.clone() })?;
+        Ok(Self { directory, base, is_proven: AtomicBool::new(false), store: Arc::new(Mutex::new(store)) })
     }
 
     /// Lets the store work on the blocking pool.
@@ -158,7 +163,9 @@ impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
         let mut encoded = request.finish();
         let copies = std::mem::take(&mut encoded.copies);
         Box::pin(async move {
+            let was_proven = self.is_proven.swap(false, Ordering::Relaxed);
             let mut outcome = self.with_store(|store| store.commit(encoded), S::after_commit).await?;
+            self.is_proven.store(was_proven && outcome.failed.is_empty(), Ordering::Relaxed);
             outcome.share(&copies);
             outcome.report(call)
         })
@@ -183,7 +190,14 @@ impl<S: Store> Sink for DiskSink<S> {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move { self.with_store(S::probe, |_| ()).await?.map_err(|failure| failure.fault()) })
+        let (base, was_proven) = (Arc::clone(&self.base), self.is_proven.swap(false, Ordering::Relaxed));
+        let probe =
+            move |store: &mut S| if was_proven && looks_writable(&base) { Ok(()) } else { store.probe() };
+        Box::pin(async move {
+            self.with_store(probe, |_| ()).await?.map_err(|failure| failure.fault())?;
+            self.is_proven.store(true, Ordering::Relaxed);
+            Ok(())
+        })
     }
 
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {

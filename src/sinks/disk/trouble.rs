@@ -1,12 +1,16 @@
 //! The probe after a failure: it tries exactly what failed.
 
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::sync::Arc;
+
+use rustix::fs::{Access, access, statvfs};
 
 use super::Partition;
 use super::encode::Part;
 use super::fault::FileFailure;
 use super::folder::Folder;
+use super::name::STATE_FOLDER;
 use crate::disposition::Rng;
 
 const PROBE_NAME: &str = "probe.tmp";
@@ -66,6 +70,20 @@ impl Trouble {
         }
         Ok(())
     }
+}
+
+/// Whether the directory is in place, may be written and has room. Writes nothing.
+pub(super) fn looks_writable(base: &Folder) -> bool {
+    let may_write = |path: &Path| access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
+    let has_room = statvfs(base.path()).is_ok_and(|disk| {
+        // Some file systems do not count inodes.
+        disk.f_bavail.saturating_mul(disk.f_frsize) > 2 * PROBE_SLACK_BYTES
+            && (disk.f_files == 0 || disk.f_favail > 0)
+    });
+    has_room
+        && base.check_is_in_place().is_ok()
+        && may_write(base.path())
+        && may_write(&base.path().join(STATE_FOLDER))
 }
 
 fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure> {

@@ -1,144 +1,208 @@
-//! Requests: which messages a request contains, and its headers.
+//! Builds a request: its URL, its headers and its body.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io::Write as _;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use hmac::{Hmac, Mac as _};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use flate2::write::GzEncoder;
+use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::{Client, Method, RequestBuilder, Url};
+use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 
-use super::settings::{Batching, HttpSettings};
-use crate::clock::Timestamp;
-use crate::disposition::Refusal;
-use crate::envelope::{Envelope, Identity, TRACEPARENT, TraceParent};
-use crate::record::{RecordEncoder, Template};
+use super::secrets::Secrets;
+use super::settings::{self, Batching, Compression, HttpSettings};
+use super::url::UrlTemplate;
+use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::{Envelope, TRACEPARENT, TraceParent};
+use crate::reason::ReasonCode;
+use crate::record::{Record, RecordEncoder, Template};
 
-/// A request that can be sent again and again.
-#[derive(Clone, Debug)]
-pub(super) struct Request {
-    /// The number of each message in its batch, and its identity.
-    pub(super) messages: Vec<(usize, Identity)>,
-    pub(super) body: Bytes,
-    pub(super) headers: HeaderMap,
-    /// The same over retries and restarts, so that the endpoint can recognize a message that comes again.
-    pub(super) id: String,
-}
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+/// A larger body is compressed on another thread, so that it does not delay other tasks.
+const LARGE: usize = 32 << 10;
 
-/// Collects the messages of one batch.
-pub(super) struct Requests<'a> {
-    settings: &'a HttpSettings,
+/// A request to which messages are still added.
+pub(super) struct Draft {
     encoder: RecordEncoder,
-    finished: Vec<Request>,
-    /// With `batch`: the records so far, their messages, and a hash of their identities.
-    records: Vec<u8>,
-    messages: Vec<(usize, Identity)>,
-    identities: Sha256,
+    body: Vec<u8>,
+    /// URL and headers; `None` before the first message.
+    head: Option<(Url, HeaderMap)>,
 }
 
-impl<'a> Requests<'a> {
-    pub(super) fn new(settings: &'a HttpSettings) -> Self {
+/// A request that is ready to be sent.
+pub(super) struct Request {
+    method: Method,
+    url: Url,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Draft {
+    pub(super) fn new(settings: &HttpSettings) -> Self {
         Self {
-            settings,
             encoder: RecordEncoder::new(settings.record, settings.payload_mode),
-            finished: Vec::new(),
-            records: Vec::new(),
-            messages: Vec::new(),
-            identities: Sha256::new(),
+            body: Vec::new(),
+            head: None,
         }
     }
 
     /// Adds a message.
     ///
     /// # Errors
-    /// `payload_mode` does not allow its payload.
-    pub(super) fn add(&mut self, index: usize, envelope: &Envelope) -> Result<(), Refusal> {
-        let message = (index, envelope.identity());
-        match self.settings.batch {
-            Batching::None => {
-                let mut body = Vec::new();
-                self.encoder.write_alone(envelope, &mut body)?;
-                self.finished.push(Request {
-                    messages: vec![message],
-                    body: body.into(),
-                    headers: headers(&self.settings.headers, Some(envelope), "application/json"),
-                    id: id(envelope),
-                });
-                return Ok(());
-            }
-            Batching::Ndjson => self.encoder.write_line(envelope, &mut self.records)?,
-            Batching::JsonArray => {
-                self.encoder.write_line(envelope, &mut self.records)?;
-                self.records.pop();
-                self.records.push(b',');
-            }
+    /// `payload_mode` does not allow its payload, or it lacks a usable value for the URL or a header.
+    pub(super) fn add(
+        &mut self,
+        settings: &HttpSettings,
+        url: &UrlTemplate,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
+        if settings.batch == Batching::None {
+            return self.add_only_message(settings, url, envelope);
         }
-        self.messages.push(message);
-        let Identity { sequence, stored_at: Timestamp(stored_at) } = message.1;
-        self.identities.update(sequence.to_be_bytes());
-        self.identities.update(stored_at.to_be_bytes());
-        Ok(())
+        if self.head.is_none() {
+            let content_type = if settings.batch == Batching::JsonArray {
+                JSON
+            } else {
+                HeaderValue::from_static("application/x-ndjson")
+            };
+            let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
+            add_configured(&mut headers, &settings.headers, envelope)?;
+            self.head = Some((url.of(envelope)?, headers));
+        }
+        self.encoder.write_line(envelope, &mut self.body)?;
+        if settings.batch == Batching::JsonArray {
+            self.body.pop();
+            self.body.push(b',');
+        }
+        Ok(Destination::default())
     }
 
-    /// All requests.
-    pub(super) fn finish(mut self) -> Vec<Request> {
-        if !self.messages.is_empty() {
-            let content_type = if self.settings.batch == Batching::JsonArray {
-                self.records.pop();
-                self.records.insert(0, b'[');
-                self.records.push(b']');
-                "application/json"
-            } else {
-                "application/x-ndjson"
-            };
-            let mut id = "jetsink-batch-".to_owned();
-            for byte in self.identities.finalize().iter().take(16) {
-                let _written = write!(id, "{byte:02x}");
-            }
-            self.finished.push(Request {
-                messages: self.messages,
-                body: self.records.into(),
-                headers: headers(&self.settings.headers, None, content_type),
-                id,
-            });
+    fn add_only_message(
+        &mut self,
+        settings: &HttpSettings,
+        url: &UrlTemplate,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
+        let address = url.of(envelope)?;
+        self.encoder.write_alone(envelope, &mut self.body)?;
+        let content_type =
+            if settings.record == Record::Full { JSON } else { content_type(&self.body, envelope) };
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
+        if let Some(trace) =
+            TraceParent::of(&envelope.headers).and_then(|trace| HeaderValue::from_str(trace.as_str()).ok())
+        {
+            headers.insert(TRACEPARENT, trace);
         }
-        self.finished
+        add_configured(&mut headers, &settings.headers, envelope)?;
+        let destination =
+            if url.is_per_message() { Destination::named(address.as_str()) } else { Destination::default() };
+        self.head = Some((address, headers));
+        Ok(destination)
+    }
+
+    /// Completes the request for these messages, right before it is sent: a signature has the time.
+    pub(super) async fn finish(
+        &mut self,
+        settings: &HttpSettings,
+        messages: &[&Envelope],
+        secrets: &Secrets,
+    ) -> Result<Request, Fault> {
+        let (url, mut headers) =
+            self.head.take().ok_or_else(|| Fault::transient("the request has no message"))?;
+        let mut body = std::mem::take(&mut self.body);
+        if settings.batch == Batching::JsonArray {
+            body.pop();
+            body.insert(0, b'[');
+            body.push(b']');
+        }
+        headers.extend(secrets.headers.clone());
+        if settings.oauth2.is_set() {
+            headers.remove(AUTHORIZATION);
+        }
+        let id = match (settings.batch, messages) {
+            (Batching::None, [message]) => message_id(message),
+            _ => batch_id(messages),
+        };
+        if !headers.contains_key(IDEMPOTENCY_KEY) {
+            insert(&mut headers, IDEMPOTENCY_KEY, &id);
+        }
+        if secrets.signs() {
+            let Timestamp(now) = SystemClock.now();
+            let seconds = (now / 1_000_000_000).to_string();
+            let signatures = secrets.signatures(&id, &seconds, &body);
+            for (name, value) in
+                [("webhook-id", id), ("webhook-timestamp", seconds), ("webhook-signature", signatures)]
+            {
+                insert(&mut headers, HeaderName::from_static(name), &value);
+            }
+        }
+        if settings.compression == Compression::Gzip {
+            headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            body = compress(body).await?;
+        }
+        let method = match settings.method {
+            settings::Method::Post => Method::POST,
+            settings::Method::Put => Method::PUT,
+            settings::Method::Patch => Method::PATCH,
+        };
+        Ok(Request { method, url, headers, body: body.into() })
     }
 }
 
-/// The headers of the settings. A header without a value is left out.
-fn headers(
-    templates: &BTreeMap<String, Template>,
-    envelope: Option<&Envelope>,
-    content_type: &'static str,
-) -> HeaderMap {
-    let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
-    let trace = envelope.and_then(|envelope| TraceParent::of(&envelope.headers));
-    if let Some(trace) = trace.and_then(|trace| HeaderValue::from_str(trace.as_str()).ok()) {
-        headers.insert(TRACEPARENT, trace);
+impl Request {
+    pub(super) fn build(&self, client: &Client) -> RequestBuilder {
+        client
+            .request(self.method.clone(), self.url.clone())
+            .headers(self.headers.clone())
+            .body(self.body.clone())
     }
+}
+
+/// A body that is JSON is always called so, since that is what most endpoints insist on.
+fn content_type(body: &[u8], envelope: &Envelope) -> HeaderValue {
+    if serde_json::from_slice::<IgnoredAny>(body).is_ok() {
+        return JSON;
+    }
+    let stated = envelope.headers.all_ignoring_case("Content-Type").next();
+    stated
+        .and_then(|stated| HeaderValue::from_bytes(stated).ok())
+        .unwrap_or(HeaderValue::from_static("application/octet-stream"))
+}
+
+/// Adds the headers of the settings. A header whose value the message lacks is left out.
+fn add_configured(
+    headers: &mut HeaderMap,
+    templates: &BTreeMap<String, Template>,
+    envelope: &Envelope,
+) -> Result<(), Refusal> {
     for (name, template) in templates {
         let mut value = String::new();
-        let has_value = match envelope {
-            Some(envelope) => template.write(envelope, &mut value).is_ok(),
-            None => {
-                value.push_str(template.prefix());
-                true
-            }
+        let (Ok(header), Ok(())) = (HeaderName::try_from(name), template.write(envelope, &mut value)) else {
+            continue;
         };
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value))
-            && has_value
-        {
-            headers.insert(name, value);
-        }
+        // Without the header the endpoint could store the message in the wrong place.
+        let value = HeaderValue::try_from(value).map_err(|_| Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail: format!("the value for the header {name} has a line break or another control character"),
+        })?;
+        headers.insert(header, value);
     }
-    headers
+    Ok(())
 }
 
-/// Names the message: stream, sequence and time. It has no dot, which would end the id in a signature.
-fn id(envelope: &Envelope) -> String {
+fn insert(headers: &mut HeaderMap, name: HeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::try_from(value) {
+        headers.insert(name, value);
+    }
+}
+
+/// Names the message: stream, sequence and time. It is the same over retries and restarts, so that the endpoint can recognize a
+/// repeat. It has no dot, which would end the id in a signature.
+fn message_id(envelope: &Envelope) -> String {
     let mut id = "jetsink-".to_owned();
     for byte in envelope.source.stream.bytes() {
         if byte.is_ascii_graphic() {
@@ -152,12 +216,33 @@ fn id(envelope: &Envelope) -> String {
     id
 }
 
-/// The signature of [Standard Webhooks](https://www.standardwebhooks.com): `v1,` and the HMAC of id, time and body.
-pub(super) fn signature(mut key: Hmac<Sha256>, id: &str, seconds: &str, body: &[u8]) -> String {
-    for part in [id.as_bytes(), b".", seconds.as_bytes(), b".", body] {
-        key.update(part);
+/// Names exactly these messages.
+fn batch_id(messages: &[&Envelope]) -> String {
+    let mut identities = Sha256::new();
+    for message in messages {
+        identities.update(message.stream_sequence.to_be_bytes());
+        identities.update(message.stored_at.0.to_be_bytes());
     }
-    format!("v1,{}", STANDARD.encode(key.finalize().into_bytes()))
+    let mut id = "jetsink-batch-".to_owned();
+    for byte in identities.finalize().iter().take(16) {
+        let _written = write!(id, "{byte:02x}");
+    }
+    id
+}
+
+async fn compress(body: Vec<u8>) -> Result<Vec<u8>, Fault> {
+    let is_large = body.len() > LARGE;
+    let gzip = move || {
+        let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
+        encoder.write_all(&body)?;
+        encoder.finish()
+    };
+    let compressed = if is_large {
+        tokio::task::spawn_blocking(gzip).await.unwrap_or_else(|error| Err(error.into()))
+    } else {
+        gzip()
+    };
+    compressed.map_err(|error| Fault::transient(format!("the body cannot be compressed: {error}")))
 }
 
 #[cfg(test)]
@@ -165,40 +250,40 @@ mod tests {
     use super::*;
     use crate::testing::conformance::{message, messages};
 
-    fn requests(lines: &str, messages: &[Envelope]) -> Vec<Request> {
+    async fn request(lines: &str, messages: &[Envelope]) -> Result<Request, Refusal> {
         let settings = toml::from_str(lines).unwrap();
-        let mut requests = Requests::new(&settings);
-        messages.iter().enumerate().for_each(|(index, message)| requests.add(index, message).unwrap());
-        requests.finish()
+        let url = UrlTemplate::parse("http://localhost/hook").unwrap();
+        let mut draft = Draft::new(&settings);
+        messages.iter().try_for_each(|message| draft.add(&settings, &url, message).map(drop))?;
+        Ok(draft.finish(&settings, &messages.iter().collect::<Vec<_>>(), &Secrets::default()).await.unwrap())
     }
 
-    /// The reference library for Python gives this signature.
-    #[test]
-    fn a_signature_is_that_of_standard_webhooks() {
-        let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLw==").unwrap();
-        let key = Hmac::new_from_slice(&key).unwrap();
-        let signed = signature(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#);
-        assert_eq!(signed, "v1,/Xy7FLfFISa1TZH7WLT+0x/orG5MlcutAFOpVan3/00=");
-    }
-
-    #[test]
-    fn one_message_is_one_request_with_its_own_headers() {
+    #[tokio::test]
+    async fn one_message_is_one_request_with_its_own_headers() {
         let headers = "headers = { X-Subject = \"{subject}\", X-Trace = '{headers[\"Trace\"]}' }";
-        let sent = requests(headers, &messages([7]));
-        assert_eq!((sent.len(), &*sent[0].body), (1, &br#"{"n":7}"#[..]));
-        assert_eq!(sent[0].headers["x-subject"], "orders.1");
-        assert_eq!(sent[0].headers.get("x-trace"), None);
-        assert_eq!(sent[0].id, format!("jetsink-ORDERS-7-{}", message(7).stored_at.0));
+        let sent = request(headers, &messages([7])).await.unwrap();
+        assert_eq!(&*sent.body, br#"{"n":7}"#);
+        assert_eq!(sent.headers["x-subject"], "orders.1");
+        assert_eq!(sent.headers.get("x-trace"), None);
+        assert_eq!(sent.headers[IDEMPOTENCY_KEY], format!("jetsink-ORDERS-7-{}", message(7).stored_at.0));
     }
 
-    #[test]
-    fn a_batch_is_one_request_whose_id_names_its_messages() {
-        let ndjson = requests("batch = \"ndjson\"", &messages(1..=3));
-        assert_eq!(&*ndjson[0].body, b"{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n");
-        let array = requests("batch = \"json_array\"", &messages(1..=2));
-        assert_eq!(&*array[0].body, br#"[{"n":1},{"n":2}]"#);
-        assert_eq!(requests("batch = \"ndjson\"", &messages(1..=3))[0].id, ndjson[0].id);
-        assert_ne!(ndjson[0].id, array[0].id);
-        assert_eq!(requests("batch = \"ndjson\"", &[]).len(), 0);
+    #[tokio::test]
+    async fn a_batch_is_one_request_whose_id_names_its_messages() {
+        let ndjson = request("batch = \"ndjson\"", &messages(1..=3)).await.unwrap();
+        assert_eq!(&*ndjson.body, b"{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n");
+        let array = request("batch = \"json_array\"", &messages(1..=2)).await.unwrap();
+        assert_eq!(&*array.body, br#"[{"n":1},{"n":2}]"#);
+        let again = request("batch = \"ndjson\"", &messages(1..=3)).await.unwrap();
+        assert_eq!(again.headers[IDEMPOTENCY_KEY], ndjson.headers[IDEMPOTENCY_KEY]);
+        assert_ne!(ndjson.headers[IDEMPOTENCY_KEY], array.headers[IDEMPOTENCY_KEY]);
+    }
+
+    #[tokio::test]
+    async fn a_header_that_cannot_be_sent_refuses_its_message() {
+        let injected = Envelope { payload: r#"{"tenant":"a\r\nX-Admin: 1"}"#.into(), ..message(1) };
+        let refusal =
+            request("headers = { X-Tenant = \"{payload.tenant}\" }", &[injected]).await.err().unwrap();
+        assert!(refusal.detail.contains("X-Tenant") && !refusal.detail.contains("Admin"), "{refusal:?}");
     }
 }

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac as _};
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::HeaderName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use sha2::Sha256;
 
 use super::HttpSink;
-use super::answer::Meaning;
-use super::request::Requests;
+use super::body_rule::BodyRule;
+use super::oauth2::OAuth2Settings;
+use super::request::Draft;
+use super::response::Meaning;
+use super::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, SourceNames};
@@ -21,13 +20,13 @@ use crate::record::{PayloadMode, Record, Template};
 use crate::setting::secret::secret_setting;
 use crate::setting::{Checks, Url};
 use crate::sinks::tls::TlsFiles;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings, web};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// `[sink.http]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSettings {
-    /// The endpoint. Required.
+    /// The endpoint. Its path and query can have values of the message, as a template. Required.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     /// The method of the requests.
@@ -42,15 +41,23 @@ pub struct HttpSettings {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Template>,
     #[serde(flatten)]
-    secret_headers: SecretHeaders,
+    pub(super) secret_headers: SecretHeaders,
     #[serde(flatten)]
-    signing_secret: SigningSecret,
-    /// Requests at the same time. With `delivery.order = "stream"` or `"subject"` it is one for each batch.
+    pub(super) signing_secret: SigningSecret,
+    /// Access tokens by OAuth 2.0.
+    pub(super) oauth2: OAuth2Settings,
+    /// How the body of a request is compressed.
+    pub(super) compression: Compression,
+    /// Speak HTTP/2 instead of HTTP/1.1, also without TLS.
+    pub(super) http2: bool,
+    /// The most requests at the same time. With `delivery.order = "stream"` or `"subject"` it is one for each batch.
     #[schemars(range(min = 1, max = 1000))]
     pub concurrency: usize,
-    /// Another meaning for a status: `stored`, `refused`, `retry` or `down`.
+    /// Another meaning for a status: `stored`, `refused`, `retry`, `down` or `slow_down`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub statuses: BTreeMap<String, Meaning>,
+    /// How jetsink finds an error in a 2xx response.
+    pub(super) response: BodyRule,
     /// A proxy. Not set: jetsink connects directly, also if the environment names a proxy.
     pub proxy: Option<Url>,
     #[serde(flatten)]
@@ -58,12 +65,12 @@ pub struct HttpSettings {
 }
 
 secret_setting! {
-    SecretHeaders, "headers that are secret, such as `Authorization: Bearer …`, one on each line":
+    pub(super) SecretHeaders, "headers that are secret, such as `Authorization: Bearer …`, one on each line":
     "headers_file", "headers_env", "headers_credential"
 }
 
 secret_setting! {
-    SigningSecret, "the secret `whsec_…` for signatures of Standard Webhooks":
+    pub(super) SigningSecret, "the secret `whsec_…` for signatures of Standard Webhooks, or several, one on each line":
     "signing_secret_file", "signing_secret_env", "signing_secret_credential"
 }
 
@@ -95,11 +102,15 @@ pub enum Batching {
     JsonArray,
 }
 
-/// The secrets of the requests. jetsink reads them for each batch, so new ones need no restart.
-#[derive(Clone, Default)]
-pub(super) struct Secrets {
-    pub(super) headers: HeaderMap,
-    pub(super) signing_key: Option<Hmac<Sha256>>,
+/// How the body of a request is compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Compression {
+    /// Not at all.
+    #[default]
+    None,
+    /// With gzip.
+    Gzip,
 }
 
 impl Default for HttpSettings {
@@ -113,8 +124,12 @@ impl Default for HttpSettings {
             headers: BTreeMap::new(),
             secret_headers: SecretHeaders::default(),
             signing_secret: SigningSecret::default(),
+            oauth2: OAuth2Settings::default(),
+            compression: Compression::default(),
+            http2: false,
             concurrency: 64,
             statuses: BTreeMap::new(),
+            response: BodyRule::default(),
             proxy: None,
             tls: TlsFiles::default(),
         }
@@ -122,39 +137,28 @@ impl Default for HttpSettings {
 }
 
 impl HttpSettings {
-    /// Reads the secrets.
-    ///
-    /// # Errors
-    /// A secret cannot be read or has another form. The text shows nothing of it.
-    pub(super) fn secrets(&self) -> Result<Secrets, String> {
-        let mut secrets = Secrets::default();
-        if let Some(source) = self.secret_headers.source() {
-            let text = source.read().map_err(|error| error.to_string())?;
-            for line in text.expose().lines().filter(|line| !line.trim().is_empty()) {
-                let header = line.split_once(':').and_then(|(name, value)| {
-                    let mut value = HeaderValue::try_from(value.trim()).ok()?;
-                    value.set_sensitive(true);
-                    Some((HeaderName::try_from(name.trim()).ok()?, value))
-                });
-                let (name, value) = header
-                    .ok_or_else(|| format!("a line of {} is no header like `Name: value`", source.place()))?;
-                secrets.headers.insert(name, value);
-            }
+    fn check_url(&self, checks: &mut Checks<'_>) {
+        if self.url.is_not_set() {
+            return checks.missing("url", "write it like \"https://example.com/hook\"");
         }
-        if let Some(source) = self.signing_secret.source() {
-            let text = source.read().map_err(|error| error.to_string())?;
-            let key = text.expose().strip_prefix("whsec_").and_then(|key| STANDARD.decode(key).ok());
-            let key = key.and_then(|key| Hmac::new_from_slice(&key).ok());
-            let wrong = || format!("{} holds no secret of the form whsec_… (base64)", source.place());
-            secrets.signing_key = Some(key.ok_or_else(wrong)?);
-        }
-        Ok(secrets)
+        match UrlTemplate::parse(self.url.expose()) {
+            Ok(url) => checks.require(
+                self.batch == Batching::None || !url.is_per_message(),
+                &["url", "batch"],
+                "has a value of one message, but a request has several",
+                "remove the braces, or set sink.http.batch = \"none\"",
+            ),
+            Err(error) => return checks.refuse("url", error.to_string(), error.remedy()),
+        };
+        self.tls.check(self.url.expose().starts_with("https://"), "write the URL with https://", checks);
     }
 }
 
 impl SinkSettings for HttpSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        web::check(&self.url, &self.tls, "https://example.com/hook", checks);
+        self.check_url(checks);
+        self.oauth2.check(checks);
+        self.response.check(checks);
         for (name, template) in &self.headers {
             if HeaderName::try_from(name).is_err() {
                 checks.refuse("headers", "has a name that no header can have", "write letters, digits and -");
@@ -193,20 +197,23 @@ impl SinkSettings for HttpSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        Requests::new(self).add(0, envelope).err()
+        Draft::new(self).add(self, &UrlTemplate::parse(self.url.expose()).ok()?, envelope).err()
     }
 
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let probed = match HttpSink::new(self) {
-                Ok(sink) => sink.probe().await.map_err(|fault| fault.detail().to_owned()),
-                Err(wrong) => Err(wrong),
-            };
-            probed.map_or_else(|seen| DestinationCheck::down(&seen), |()| DestinationCheck::default())
+            match HttpSink::new(self) {
+                Ok(sink) => sink.check().await,
+                Err(fault) => DestinationCheck::down(fault.detail()),
+            }
         })
     }
 
     fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move { HttpSink::new(self).map(|sink| Arc::new(sink) as _).map_err(OpenError::Down) })
+        Box::pin(async move {
+            HttpSink::new(self)
+                .map(|sink| Arc::new(sink) as _)
+                .map_err(|fault| OpenError::Down(fault.detail().into()))
+        })
     }
 }

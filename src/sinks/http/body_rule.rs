@@ -1,0 +1,109 @@
+//! Finds an error in the body of a response whose status says success.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::response::Meaning;
+use crate::setting::Checks;
+
+/// `[sink.http.response]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct BodyRule {
+    /// A field of the JSON body of a 2xx response that reports an error, unless it is absent, null, false, 0 or empty. Dots lead
+    /// into objects.
+    error_field: Option<String>,
+    /// A field of the JSON body of a 2xx response that must have `success_value`.
+    success_field: Option<String>,
+    /// The value of `success_field` after a success, as text.
+    success_value: String,
+    /// What such an error means.
+    pub(super) meaning: Meaning,
+}
+
+impl Default for BodyRule {
+    fn default() -> Self {
+        Self { error_field: None, success_field: None, success_value: "true".into(), meaning: Meaning::Retry }
+    }
+}
+
+impl BodyRule {
+    pub(super) fn check(&self, checks: &mut Checks<'_>) {
+        checks.require(
+            self.is_set() || *self == Self::default(),
+            &["response.meaning", "response.success_value"],
+            "has no effect without a field to look at",
+            "set sink.http.response.error_field or success_field",
+        );
+    }
+
+    pub(super) const fn is_set(&self) -> bool {
+        self.error_field.is_some() || self.success_field.is_some()
+    }
+
+    /// What is wrong with a body, in words without its values.
+    pub(super) fn error_in(&self, body: &[u8]) -> Option<String> {
+        let parsed =
+            if body.trim_ascii().is_empty() { Ok(Value::Null) } else { serde_json::from_slice(body) };
+        let Ok(body) = parsed else { return Some("its body is not JSON".into()) };
+        if let Some(path) = &self.error_field
+            && field(&body, path).is_some_and(is_truthy)
+        {
+            return Some(format!("the field {path} of its body reports an error"));
+        }
+        let path = self.success_field.as_ref()?;
+        let found =
+            field(&body, path).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        (found.as_ref() != Some(&self.success_value))
+            .then(|| format!("the field {path} of its body is not {}", self.success_value))
+    }
+}
+
+fn field<'a>(body: &'a Value, path: &str) -> Option<&'a Value> {
+    path.split('.')
+        .try_fold(body, |value, name| value.get(name).or_else(|| value.get(name.parse::<usize>().ok()?)))
+}
+
+fn is_truthy(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(value) => *value,
+        Value::Number(number) => number.as_f64() != Some(0.0),
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn errors<const N: usize>(rule: &str, bodies: [&str; N]) -> [bool; N] {
+        let rule: BodyRule = toml::from_str(rule).unwrap();
+        bodies.map(|body| rule.error_in(body.as_bytes()).is_some())
+    }
+
+    #[test]
+    fn an_error_field_counts_unless_it_is_empty() {
+        let fine =
+            ["", "{}", r#"{"errors":false}"#, r#"{"errors":[]}"#, r#"{"errors":0}"#, r#"{"errors":null}"#];
+        assert_eq!(errors("error_field = 'errors'", fine), [false; 6]);
+        let wrong = [r#"{"errors":true}"#, r#"{"errors":[{"message":"no"}]}"#, "<html>"];
+        assert_eq!(errors("error_field = 'errors'", wrong), [true; 3]);
+    }
+
+    #[test]
+    fn a_success_field_must_have_its_value() {
+        assert_eq!(
+            errors("success_field = 'ok'", [r#"{"ok":true}"#, r#"{"ok":false}"#, "{}", ""]),
+            [false, true, true, true]
+        );
+        let nested = "success_field = 'results.0.status'\nsuccess_value = '0'";
+        assert_eq!(
+            errors(nested, [r#"{"results":[{"status":0}]}"#, r#"{"results":[{"status":400}]}"#]),
+            [false, true]
+        );
+    }
+}

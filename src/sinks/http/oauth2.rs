@@ -1,0 +1,201 @@
+//! Access tokens by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use reqwest::{Client, RequestBuilder};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::response::retry_after;
+use crate::disposition::Fault;
+use crate::setting::secret::secret_setting;
+use crate::setting::{Checks, Url};
+use crate::sinks::web;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// A token is renewed this long before it expires, or after half of its life if that is later.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
+/// Requests that wait for a token share its failure for this long, so that they do not all ask again.
+const FAILURE_MEMORY: Duration = Duration::from_millis(100);
+const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
+/// Only these errors are shown, since another text of the server could quote the secret.
+const KNOWN_ERRORS: [&str; 7] = [
+    "access_denied",
+    "invalid_client",
+    "invalid_grant",
+    "invalid_request",
+    "invalid_scope",
+    "unauthorized_client",
+    "unsupported_grant_type",
+];
+
+/// `[sink.http.oauth2]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct OAuth2Settings {
+    /// Where jetsink gets access tokens with its client credentials. Not set: it uses no OAuth 2.0.
+    token_url: Option<Url>,
+    /// The id of the client.
+    client_id: Option<String>,
+    #[serde(flatten)]
+    client_secret: ClientSecret,
+    /// How the client authenticates: with the header of basic authentication, or in the body.
+    client_authentication: ClientAuthentication,
+    /// The scopes to ask for.
+    scopes: Vec<String>,
+    /// More parameters of the token request, such as `audience`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    parameters: BTreeMap<String, String>,
+}
+
+secret_setting! {
+    ClientSecret, "the secret of the client": "client_secret_file", "client_secret_env", "client_secret_credential"
+}
+
+/// How the client authenticates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum ClientAuthentication {
+    /// With the header of basic authentication.
+    #[default]
+    Basic,
+    /// With `client_id` and `client_secret` in the body.
+    Body,
+}
+
+/// Keeps the current access token.
+pub(super) struct Tokens {
+    settings: OAuth2Settings,
+    url: Url,
+    /// Locked during a request for a token, so that there is only one.
+    current: Mutex<Option<Cached>>,
+}
+
+struct Cached {
+    /// The value of the header `Authorization`.
+    token: Result<HeaderValue, Fault>,
+    /// `None`: until the endpoint refuses it.
+    valid_until: Option<Instant>,
+}
+
+impl OAuth2Settings {
+    pub(super) const fn is_set(&self) -> bool {
+        self.token_url.is_some()
+    }
+
+    pub(super) fn check(&self, checks: &mut Checks<'_>) {
+        let Some(url) = &self.token_url else {
+            if *self != Self::default() {
+                checks.missing("oauth2.token_url", "write it like \"https://login.example.com/oauth/token\"");
+            }
+            return;
+        };
+        web::check_url("oauth2.token_url", url, "https://login.example.com/oauth/token", checks);
+        if self.client_id.is_none() {
+            checks.missing("oauth2.client_id", "write the id that the authorization server has for jetsink");
+        }
+        if self.client_secret.source().is_none() {
+            checks.missing(
+                "oauth2.client_secret_file",
+                "name the file with the secret, or set client_secret_env",
+            );
+        }
+    }
+}
+
+impl Tokens {
+    /// `None` without OAuth 2.0.
+    pub(super) fn new(settings: &OAuth2Settings) -> Option<Self> {
+        Some(Self { url: settings.token_url.clone()?, settings: settings.clone(), current: Mutex::default() })
+    }
+
+    /// The value of the header `Authorization`. `refused`: one that the endpoint has just refused.
+    pub(super) async fn authorization(
+        &self,
+        client: &Client,
+        refused: Option<&HeaderValue>,
+    ) -> Result<HeaderValue, Fault> {
+        let mut current = self.current.lock().await;
+        let usable = current.as_ref().filter(|cached| {
+            cached.valid_until.is_none_or(|until| Instant::now() < until)
+                && refused.is_none_or(|refused| cached.token.as_ref() != Ok(refused))
+        });
+        if let Some(cached) = usable {
+            return cached.token.clone();
+        }
+        let fetched = timeout(REQUEST_TIMEOUT, self.fetch(client)).await;
+        let fetched =
+            fetched.unwrap_or_else(|_| Err(no_token(&format!("no response within {REQUEST_TIMEOUT:?}"))));
+        let cached = fetched.unwrap_or_else(|fault| Cached {
+            token: Err(fault),
+            valid_until: Some(Instant::now() + FAILURE_MEMORY),
+        });
+        current.insert(cached).token.clone()
+    }
+
+    async fn fetch(&self, client: &Client) -> Result<Cached, Fault> {
+        let asked_at = Instant::now();
+        let response =
+            self.request(client)?.send().await.map_err(|error| no_token(web::no_answer(error).detail()))?;
+        let (status, pause) = (response.status(), retry_after(response.headers()));
+        let body = web::body(response).await.map_err(|fault| no_token(fault.detail()))?;
+        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if !status.is_success() {
+            let error =
+                body.get("error").and_then(Value::as_str).filter(|error| KNOWN_ERRORS.contains(error));
+            let error = error.map(|error| format!(" ({error})")).unwrap_or_default();
+            let fault = no_token(&format!("it responds with status {}{error}", status.as_u16()));
+            let is_busy = status.as_u16() == 429 || pause.is_some();
+            return Err(if is_busy {
+                Fault::Throttled { detail: fault.detail().into(), retry_after: pause }
+            } else {
+                fault
+            });
+        }
+        let token = body.get("access_token").and_then(Value::as_str);
+        let token = token.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
+        let mut token = token.ok_or_else(|| no_token("its response has no access_token"))?;
+        token.set_sensitive(true);
+        // Some servers send the number as a string.
+        let seconds =
+            body.get("expires_in").and_then(|life| life.as_u64().or_else(|| life.as_str()?.parse().ok()));
+        let life =
+            seconds.map(Duration::from_secs).map(|life| life.saturating_sub(RENEWAL_MARGIN).max(life / 2));
+        Ok(Cached { token: Ok(token), valid_until: life.and_then(|life| asked_at.checked_add(life)) })
+    }
+
+    fn request(&self, client: &Client) -> Result<RequestBuilder, Fault> {
+        let settings = &self.settings;
+        let secret = settings.client_secret.source().map(|source| source.read()).transpose();
+        let secret = secret.map_err(|error| no_token(&error.to_string()))?;
+        let secret = secret.as_ref().map(|secret| secret.expose()).unwrap_or_default();
+        let (id, scope) = (settings.client_id.as_deref().unwrap_or_default(), settings.scopes.join(" "));
+        let mut form = vec![("grant_type", "client_credentials")];
+        if !scope.is_empty() {
+            form.push(("scope", &scope));
+        }
+        form.extend(settings.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let escape = |text| utf8_percent_encode(text, FORM_ESCAPED);
+        let mut request = client.post(self.url.expose());
+        match settings.client_authentication {
+            ClientAuthentication::Basic => request = request.basic_auth(escape(id), Some(escape(secret))),
+            ClientAuthentication::Body => form.extend([("client_id", id), ("client_secret", secret)]),
+        }
+        let form: Vec<_> =
+            form.into_iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
+        Ok(request
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .header(ACCEPT, "application/json")
+            .body(form.join("&")))
+    }
+}
+
+fn no_token(cause: &str) -> Fault {
+    Fault::sink_down(format!("no access token from sink.http.oauth2.token_url: {cause}"))
+}

@@ -1,0 +1,225 @@
+//! What a response of the endpoint means for the messages of its request.
+
+use std::time::Duration;
+
+use reqwest::header::{HeaderMap, LOCATION, RETRY_AFTER};
+use reqwest::{Response, StatusCode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::settings::HttpSettings;
+use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::disposition::{Fault, Quote, Refusal};
+use crate::reason::ReasonCode;
+use crate::sinks::driver::Call;
+use crate::sinks::web;
+
+/// How long jetsink reads the body after a success, only to keep the connection. Some endpoints leave the body open.
+const DRAIN: Duration = Duration::from_millis(250);
+/// How long it waits for the explanation of a failure.
+const EXPLANATION: Duration = Duration::from_secs(1);
+/// The most bytes of a body that decides about the messages. Bulk APIs list a result for each message.
+const LONGEST_VERDICT: usize = 16 << 20;
+/// The most characters of a redirect's target that are shown.
+const LONGEST_LOCATION: usize = 200;
+
+/// What a status means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Meaning {
+    /// The endpoint has the message.
+    Stored,
+    /// The endpoint will never take this message: jetsink publishes a dead letter.
+    Refused,
+    /// The cause is unclear: jetsink tries again, and finds out whether the message is to blame.
+    Retry,
+    /// The endpoint takes no message now: jetsink waits.
+    Down,
+    /// The endpoint is busy: jetsink sends more slowly.
+    SlowDown,
+}
+
+/// Classifies responses by the settings.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Classifier<'a> {
+    pub(super) settings: &'a HttpSettings,
+    pub(super) has_url_per_message: bool,
+}
+
+impl Classifier<'_> {
+    /// The result of a request. Results of single messages go to the call.
+    pub(super) async fn classify(self, response: Response, call: &Call<'_>) -> Result<(), Fault> {
+        let (status, pause) = (response.status(), retry_after(response.headers()));
+        let mut detail = format!("the endpoint answers with status {}", status.as_u16());
+        if status == StatusCode::MULTI_STATUS {
+            return self.report_each(&web::body_up_to(response, LONGEST_VERDICT).await?, call);
+        }
+        let mut meaning = self.meaning(status.as_u16(), pause.is_some());
+        let rule = &self.settings.response;
+        if meaning == Meaning::Stored && !(rule.is_set() && status.is_success()) {
+            let _only_for_the_connection = timeout(DRAIN, web::body(response)).await;
+            return Ok(());
+        }
+        if status.is_redirection() {
+            detail = format!("{detail}, {}", redirect(&response));
+        }
+        let body = if meaning == Meaning::Stored {
+            let body = web::body_up_to(response, LONGEST_VERDICT).await?;
+            let Some(error) = rule.error_in(&body) else { return Ok(()) };
+            detail = format!("{detail}, but {error}");
+            meaning = rule.meaning;
+            body
+        } else {
+            timeout(EXPLANATION, web::body(response)).await.ok().and_then(Result::ok).unwrap_or_default()
+        };
+        if let Some(remedy) = tls_mistake(&body).filter(|_| status == StatusCode::BAD_REQUEST) {
+            return Err(Fault::sink_down(format!("{detail}: {remedy}")));
+        }
+        if let Some(quote) = Quote::new(&body) {
+            call.quote(quote);
+        }
+        result(meaning, detail, pause)
+    }
+
+    fn meaning(self, status: u16, asks_for_pause: bool) -> Meaning {
+        match (self.settings.statuses.get(&status.to_string()), status) {
+            // A busy endpoint is never evidence against a message.
+            (None | Some(Meaning::Retry), 429 | 503) => Meaning::SlowDown,
+            (Some(meaning), _) => *meaning,
+            (None, 200..=299) => Meaning::Stored,
+            (None, 400..) if asks_for_pause => Meaning::SlowDown,
+            (None, 400 | 406 | 411 | 413..=417 | 422 | 431) => Meaning::Refused,
+            // The value of the message can be wrong as well as the rest of the URL.
+            (None, 404 | 410) if self.has_url_per_message => Meaning::Retry,
+            // Wrong URL, wrong password, wrong method, a redirect: every message gets this response.
+            (None, 300..=399 | 401 | 403 | 404 | 405 | 407 | 410 | 501 | 505 | 507 | 511) => Meaning::Down,
+            (None, _) => Meaning::Retry,
+        }
+    }
+
+    /// Reads a status for each message: a JSON array of statuses, or of objects with `status`.
+    fn report_each(self, body: &[u8], call: &Call<'_>) -> Result<(), Fault> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Item {
+            Status(u16),
+            Object { status: u16 },
+        }
+        let items = serde_json::from_slice::<Vec<Item>>(body)
+            .ok()
+            .filter(|items| items.len() == call.positions().len());
+        let items = items.ok_or_else(|| {
+            Fault::transient(
+                "the endpoint answers with status 207, but not with a list of one status for each message",
+            )
+        })?;
+        for (position, Item::Status(status) | Item::Object { status }) in call.positions().zip(items) {
+            let detail = format!("the endpoint answers with status {status}");
+            call.report(position, result(self.meaning(status, false), detail, None));
+        }
+        Ok(())
+    }
+}
+
+fn result(meaning: Meaning, detail: String, retry_after: Option<Duration>) -> Result<(), Fault> {
+    Err(match meaning {
+        Meaning::Stored => return Ok(()),
+        Meaning::Refused => Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail }),
+        Meaning::Retry => Fault::Transient { detail, retry_after },
+        Meaning::SlowDown => Fault::Throttled { detail, retry_after },
+        Meaning::Down => Fault::SinkDown { detail },
+    })
+}
+
+/// Says where a redirect leads. Credentials and query can be secret, so they are left out.
+pub(super) fn redirect(response: &Response) -> String {
+    let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
+    let Some(target) = location.and_then(|location| response.url().join(location).ok()) else {
+        return "a redirect: write the URL to which it leads".into();
+    };
+    // The path of the request can contain a secret or a value of the message, and redirects often repeat it.
+    let requested = response.url().path().trim_end_matches('/');
+    let path = if requested.is_empty() {
+        target.path().into()
+    } else {
+        target.path().replacen(requested, "/[the same path]", 1)
+    };
+    let shown: String =
+        format!("{}{path}", target.origin().ascii_serialization()).chars().take(LONGEST_LOCATION).collect();
+    format!("a redirect to {shown}: write that URL")
+}
+
+/// The remedy, if this is the page with which a server refuses a request before it looks at it. nginx, Apache and Go do that with
+/// status 400, which otherwise blames the message.
+pub(super) fn tls_mistake(body: &[u8]) -> Option<&'static str> {
+    const WANTS_TLS: &str = "the server expects TLS: write the URL with https://";
+    const WANTS_CERTIFICATE: &str =
+        "the server expects a valid client certificate: check sink.http.certificate_file";
+    let page = String::from_utf8_lossy(body.get(..1024).unwrap_or(body));
+    let known = [
+        ("The plain HTTP request was sent to HTTPS port", WANTS_TLS),
+        ("speaking plain HTTP to an SSL-enabled server port", WANTS_TLS),
+        ("Client sent an HTTP request to an HTTPS server", WANTS_TLS),
+        ("No required SSL certificate was sent", WANTS_CERTIFICATE),
+        ("The SSL certificate error", WANTS_CERTIFICATE),
+    ];
+    known.into_iter().find(|(text, _)| page.contains(text)).map(|(_, remedy)| remedy)
+}
+
+/// The wait that the endpoint asks for: seconds, or a date.
+pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let then = jiff::fmt::rfc2822::parse(text).ok()?.timestamp().as_nanosecond();
+    let Timestamp(now) = SystemClock.now();
+    Some(Duration::from_nanos(u64::try_from(then.saturating_sub(now.into())).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_status_has_one_meaning() {
+        let settings =
+            toml::from_str("statuses = { 409 = 'stored', 420 = 'slow_down', 429 = 'retry' }").unwrap();
+        let classifier = Classifier { settings: &settings, has_url_per_message: false };
+        for (status, meaning) in [
+            (200, Meaning::Stored),
+            (204, Meaning::Stored),
+            (301, Meaning::Down),
+            (400, Meaning::Refused),
+            (401, Meaning::Down),
+            (404, Meaning::Down),
+            (409, Meaning::Stored),
+            (418, Meaning::Retry),
+            (420, Meaning::SlowDown),
+            (422, Meaning::Refused),
+            (429, Meaning::SlowDown),
+            (500, Meaning::Retry),
+            (503, Meaning::SlowDown),
+        ] {
+            assert_eq!(classifier.meaning(status, false), meaning, "{status}");
+        }
+        assert_eq!([403, 413, 500].map(|status| classifier.meaning(status, true)), [Meaning::SlowDown; 3]);
+        assert_eq!(
+            Classifier { has_url_per_message: true, ..classifier }.meaning(404, false),
+            Meaning::Retry
+        );
+    }
+
+    #[test]
+    fn the_endpoint_says_how_long_to_wait() {
+        let wait = |text: &str| {
+            let headers = HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]);
+            retry_after(&headers)
+        };
+        assert_eq!(wait("120"), Some(Duration::from_secs(120)));
+        assert_eq!(wait("Wed, 21 Oct 2015 07:28:00 GMT"), Some(Duration::ZERO));
+        assert!(wait("Wed, 21 Oct 2065 07:28:00 GMT") > Some(Duration::from_secs(86_400)));
+        assert_eq!(wait("soon"), None);
+    }
+}

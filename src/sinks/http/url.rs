@@ -1,0 +1,148 @@
+//! The URL of a request, which can be a template.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::disposition::Refusal;
+use crate::envelope::Envelope;
+use crate::reason::ReasonCode;
+use crate::record::{Template, TemplateError};
+
+/// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// `sink.http.url`.
+#[derive(Clone, Debug)]
+pub(super) enum UrlTemplate {
+    Fixed(reqwest::Url),
+    PerMessage(Template),
+}
+
+/// Why a URL cannot be used. The texts do not quote it, since it can contain a secret.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UrlError {
+    #[error("is not a URL of HTTP")]
+    Invalid,
+    #[error("is not a template: {0}")]
+    Template(#[from] TemplateError),
+    #[error(
+        "takes its host or port from the message, so any publisher could choose where requests and secrets go"
+    )]
+    ValueInHost,
+}
+
+impl UrlError {
+    pub(super) fn remedy(&self) -> String {
+        match self {
+            Self::Invalid => "write it like \"https://example.com/hook\"".into(),
+            Self::Template(error) => {
+                format!("{}. Write %7B and %7D for braces that are text", error.remedy())
+            }
+            Self::ValueInHost => "write values only into the path or the query".into(),
+        }
+    }
+}
+
+impl UrlTemplate {
+    pub(super) fn parse(text: &str) -> Result<Self, UrlError> {
+        // Other braces are text, as in `?filter={"a":1}`.
+        let names_a_value =
+            text.split('{').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
+        if !names_a_value {
+            return parse(text).map(Self::Fixed);
+        }
+        let template = Template::parse(text)?;
+        let after_scheme = template.prefix().split_once("://").ok_or(UrlError::Invalid)?.1;
+        if !after_scheme.contains(['/', '?']) {
+            return Err(UrlError::ValueInHost);
+        }
+        parse(&template.example())?;
+        Ok(Self::PerMessage(template))
+    }
+
+    pub(super) const fn is_per_message(&self) -> bool {
+        matches!(self, Self::PerMessage(_))
+    }
+
+    /// The URL for a probe: the part that all messages share.
+    pub(super) fn shared(&self) -> Result<reqwest::Url, UrlError> {
+        match self {
+            Self::Fixed(url) => Ok(url.clone()),
+            Self::PerMessage(template) => parse(template.prefix()),
+        }
+    }
+
+    /// The URL for a message.
+    pub(super) fn of(&self, envelope: &Envelope) -> Result<reqwest::Url, Refusal> {
+        let template = match self {
+            Self::Fixed(url) => return Ok(url.clone()),
+            Self::PerMessage(template) => template,
+        };
+        let refuse = |detail| Refusal { reason: ReasonCode::SinkRefused, detail };
+        let mut text = String::new();
+        template
+            .write_escaped(envelope, &mut text, append_value)
+            .map_err(|missing| refuse(format!("{missing}, which sink.http.url needs")))?;
+        // The HTTP library takes no longer URL.
+        parse(&text).ok().filter(|url| url.as_str().len() < usize::from(u16::MAX)).ok_or_else(|| Refusal {
+            reason: ReasonCode::NameTooLong,
+            detail: format!("the URL would have {} bytes", text.len()),
+        })
+    }
+}
+
+fn parse(text: &str) -> Result<reqwest::Url, UrlError> {
+    let is_http = ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme));
+    reqwest::Url::parse(text).ok().filter(|_| is_http).ok_or(UrlError::Invalid)
+}
+
+/// Returns false for a value that would name another resource: in a path, an empty one, `.` and `..` do, however they are escaped.
+fn append_value(value: &str, url: &mut String) -> bool {
+    let is_in_path = !url.contains('?');
+    url.extend(utf8_percent_encode(value, ESCAPED));
+    !(is_in_path && matches!(value, "" | "." | ".."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::conformance::message;
+
+    fn url(template: &str, id: &str) -> Option<String> {
+        let envelope = Envelope { payload: serde_json::json!({ "id": id }).to_string().into(), ..message(1) };
+        UrlTemplate::parse(template).unwrap().of(&envelope).ok().map(String::from)
+    }
+
+    #[test]
+    fn a_value_stays_inside_its_segment_or_query_value() {
+        let path = "https://h/orders/{payload.id}/items";
+        assert_eq!(
+            url(path, "../a?b#c%2F ü").unwrap(),
+            "https://h/orders/..%2Fa%3Fb%23c%252F%20%C3%BC/items"
+        );
+        assert_eq!(["", ".", ".."].map(|id| url(path, id)), [None, None, None]);
+        assert_eq!(url(path, &"x".repeat(70_000)), None);
+        let query = "https://h/?id={payload.id}&role=guest";
+        assert_eq!(url(query, "1&role=admin").unwrap(), "https://h/?id=1%26role%3Dadmin&role=guest");
+        assert_eq!(url(query, "").unwrap(), "https://h/?id=&role=guest");
+        assert_eq!(url("https://h/{payload.other}", "1"), None);
+    }
+
+    #[test]
+    fn no_message_chooses_the_server() {
+        for template in [
+            "https://{payload.id}/a",
+            "https://h{payload.id}",
+            "https://h:{payload.id}/",
+            "https://u:{payload.id}@h/",
+        ] {
+            assert!(matches!(UrlTemplate::parse(template), Err(UrlError::ValueInHost)), "{template}");
+        }
+        assert!(UrlTemplate::parse("{payload.id}").is_err());
+    }
+
+    #[test]
+    fn braces_that_name_no_value_are_text_and_a_misspelt_name_is_refused() {
+        assert!(!UrlTemplate::parse("https://h/?filter={\"a\":1}").unwrap().is_per_message());
+        assert!(matches!(UrlTemplate::parse("https://h/{paylod.id}"), Err(UrlError::Template(_))));
+    }
+}
