@@ -56,7 +56,8 @@ mod rules {
                 "telemetry",
             ]),
             "watch" => Some(&["preflight", "telemetry"]),
-            "testing" => Some(&["disposition", "delivery"]),
+            // The conformance suite runs the loop in front of a sink.
+            "testing" => Some(&["disposition", "delivery", "runner", "telemetry"]),
             "app" | "cli" | "main" | "lib" => None,
             _ => panic!("src/{room} is new: add it to `may_import` in tests/tidy.rs"),
         }

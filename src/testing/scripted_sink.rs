@@ -12,10 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::journal::{Journal, Step};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, Refusal, Rng};
 use crate::envelope::{Envelope, Identity};
 use crate::reason::ReasonCode;
 
@@ -42,6 +43,20 @@ pub enum Conduct {
     LosesAnswer,
     /// All records are stored, but the write does not end.
     HangsAfterStoring,
+    /// Tries fail at random with a transient fault.
+    FailsAtRandom {
+        /// How many of a hundred.
+        percent: u8,
+        /// Each record has its own try. Otherwise a write fails as a whole.
+        is_individual: bool,
+    },
+    /// Records above a rate are throttled.
+    Throttles {
+        /// How many records are stored in each second.
+        per_second: u32,
+        /// The sink says how long to wait.
+        asks_for_pause: bool,
+    },
 }
 
 /// How one record behaves, in a sink that works.
@@ -53,6 +68,8 @@ pub enum RecordFault {
     RefusedSomewhere,
     /// The record always fails with a transient fault.
     Transient,
+    /// The same, and the sink says that no other record has a part in it.
+    Individual,
     /// The record fails this many times with a transient fault.
     TransientTimes(u32),
     /// The whole batch always fails with a transient fault.
@@ -81,6 +98,9 @@ struct Contents {
     latency: Duration,
     writes: u64,
     probes: u64,
+    rng: Rng,
+    /// When the current second of a rate limit began, and how many records were stored in it.
+    second: (Instant, u32),
 }
 
 /// The stored records and the wanted behaviour. Both survive the daemons.
@@ -107,6 +127,8 @@ impl Warehouse {
             latency: Duration::from_millis(1),
             writes: 0,
             probes: 0,
+            rng: Rng::seeded(1),
+            second: (Instant::now(), 0),
         };
         let limits = SinkLimits { max_records: 10_000, max_bytes: 64 << 20 };
         Self {
@@ -135,6 +157,11 @@ impl Warehouse {
     pub fn set_conduct(&self, conduct: Conduct) {
         self.lock().conduct = conduct;
         self.changed.notify_waiters();
+    }
+
+    /// Changes which tries fail at random.
+    pub fn set_seed(&self, seed: u64) {
+        self.lock().rng = Rng::seeded(seed);
     }
 
     /// Waits until the sink does not hang.
@@ -277,9 +304,15 @@ impl ScriptedSink {
             Conduct::Hangs => return (Ending::Hang, 0),
             Conduct::Transient { .. } => Some(Fault::transient("scripted: connection lost")),
             Conduct::Down | Conduct::DownToWrites => Some(Fault::sink_down("scripted: disk full")),
-            Conduct::Works | Conduct::StoresHalf | Conduct::LosesAnswer | Conduct::HangsAfterStoring => {
-                spoiled(&faults)
+            Conduct::FailsAtRandom { percent, is_individual: false } => {
+                contents.fails_at_random(percent).or_else(|| spoiled(&faults))
             }
+            Conduct::Works
+            | Conduct::StoresHalf
+            | Conduct::LosesAnswer
+            | Conduct::HangsAfterStoring
+            | Conduct::FailsAtRandom { .. }
+            | Conduct::Throttles { .. } => spoiled(&faults),
         };
         if let Some(fault) = everybody {
             return (Ending::Answer(WriteReport::all(batch, &fault)), 0);
@@ -289,11 +322,19 @@ impl ScriptedSink {
         let half = batch.len().div_ceil(2);
         for (index, (envelope, fault)) in batch.envelopes().zip(faults).enumerate() {
             let cut = contents.conduct == Conduct::StoresHalf && index >= half;
-            let own = fault.and_then(|fault| contents.own_fault(envelope.stream_sequence, fault));
+            let is_individual = fault == Some(RecordFault::Individual)
+                || matches!(contents.conduct, Conduct::FailsAtRandom { is_individual: true, .. });
+            let own = contents.fault_of_any_record();
+            let own =
+                own.or_else(|| fault.and_then(|fault| contents.own_fault(envelope.stream_sequence, fault)));
             let failed = match own {
                 Some(Fault::Refused(refusal)) => {
                     report.refuse(index, refusal);
                     false
+                }
+                Some(fault) if is_individual => {
+                    report.fail_individually(index, fault, None);
+                    true
                 }
                 Some(fault) => {
                     report.fail(index, fault);
@@ -325,6 +366,8 @@ impl ScriptedSink {
             | Conduct::Down
             | Conduct::DownToWrites
             | Conduct::Hangs
+            | Conduct::FailsAtRandom { .. }
+            | Conduct::Throttles { .. }
             | Conduct::StoresHalf => (Ending::Answer(report), committed),
         }
     }
@@ -364,6 +407,8 @@ impl ScriptedSink {
             | Conduct::DownToWrites
             | Conduct::StoresHalf
             | Conduct::LosesAnswer
+            | Conduct::FailsAtRandom { .. }
+            | Conduct::Throttles { .. }
             | Conduct::HangsAfterStoring => Ok(()),
             Conduct::Transient { probe_passes: false } => Err(Fault::transient("scripted: no connection")),
             Conduct::Down => Err(Fault::sink_down("scripted: disk full")),
@@ -373,11 +418,33 @@ impl ScriptedSink {
 }
 
 impl Contents {
+    fn fails_at_random(&mut self, percent: u8) -> Option<Fault> {
+        (self.rng.below(100) < u64::from(percent)).then(|| Fault::transient("scripted: bad luck"))
+    }
+
+    /// The fault that the next record gets, whichever it is.
+    fn fault_of_any_record(&mut self) -> Option<Fault> {
+        if let Conduct::FailsAtRandom { percent, is_individual: true } = self.conduct {
+            return self.fails_at_random(percent);
+        }
+        let Conduct::Throttles { per_second, asks_for_pause } = self.conduct else { return None };
+        let second = Duration::from_secs(1);
+        if self.second.0.elapsed() >= second {
+            self.second = (Instant::now(), 0);
+        }
+        self.second.1 += 1;
+        let retry_after = asks_for_pause.then_some(second);
+        (self.second.1 > per_second)
+            .then(|| Fault::Throttled { detail: "scripted: too many".into(), retry_after })
+    }
+
     /// The fault of this record in this write.
     fn own_fault(&mut self, sequence: u64, fault: RecordFault) -> Option<Fault> {
         match fault {
             RecordFault::Refused => Some(Fault::Refused(refusal())),
-            RecordFault::Transient => Some(Fault::transient("scripted: this record only")),
+            RecordFault::Transient | RecordFault::Individual => {
+                Some(Fault::transient("scripted: this record only"))
+            }
             RecordFault::TransientTimes(0) => None,
             RecordFault::TransientTimes(times) => {
                 self.faults.insert(sequence, RecordFault::TransientTimes(times - 1));
@@ -396,6 +463,7 @@ fn spoiled(faults: &[Option<RecordFault>]) -> Option<Fault> {
         RecordFault::SpoilsBatch => Some(Fault::transient("scripted: unknown driver error")),
         RecordFault::Refused
         | RecordFault::Transient
+        | RecordFault::Individual
         | RecordFault::TransientTimes(_)
         | RecordFault::Down => None,
     })

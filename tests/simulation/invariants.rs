@@ -33,7 +33,7 @@ pub(crate) struct Expectations {
 /// A broken invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
-    /// Which one, `I1` to `I8`.
+    /// Which one, `I1` to `I10`.
     pub(crate) invariant: &'static str,
     /// What broke it.
     pub(crate) detail: String,
@@ -265,6 +265,43 @@ fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
     violations
 }
 
+/// I9: no good message gets a dead letter, for whatever reason. For runs in which nothing crashes.
+pub(crate) fn no_good_dead_letter(entries: &[Entry], bad: &HashSet<Identity>) -> Vec<Violation> {
+    let blamed = entries.iter().filter_map(|entry| match &entry.step {
+        Step::DeadLettered { identity, reason } if !bad.contains(identity) => {
+            Some(about("I9", *identity, format!("good {identity} is dead-lettered: {reason}")))
+        }
+        _ => None,
+    });
+    blamed.collect()
+}
+
+/// I10: with a sink that works from `works_since` on, every good message is stored within `bound`.
+pub(crate) fn stored_in_time(
+    entries: &[Entry],
+    bad: &HashSet<Identity>,
+    works_since: Duration,
+    bound: Duration,
+) -> Vec<Violation> {
+    let mut published = BTreeMap::new();
+    let mut stored = HashMap::new();
+    for entry in entries {
+        match &entry.step {
+            Step::Stored { identity } if !bad.contains(identity) => {
+                published.insert(*identity, entry.at);
+            }
+            Step::Committed { identity } => drop(stored.entry(*identity).or_insert(entry.at)),
+            _ => {}
+        }
+    }
+    let late = published.into_iter().filter_map(|(identity, at)| {
+        let took = stored.get(&identity).map(|stored| stored.saturating_sub(at.max(works_since)));
+        let detail = || format!("good {identity} is stored after {took:?}, and not within {bound:?}");
+        took.is_none_or(|took| took > bound).then(|| about("I10", identity, detail()))
+    });
+    late.collect()
+}
+
 /// The journal of a run, with only the messages that the violations are about.
 pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
     let about: HashSet<_> = violations.iter().filter_map(|violation| violation.identity).take(3).collect();
@@ -355,6 +392,20 @@ mod tests {
             settled(1, 1, SettlementKind::Ack),
         ];
         assert_eq!(broken(steps, &expectations()), Vec::<&str>::new());
+    }
+
+    #[test]
+    fn a_good_message_that_is_blamed_or_late_is_noticed() {
+        let (second, nobody) = (Duration::from_secs(1), HashSet::new());
+        let published = |sequence| Step::Stored { identity: identity(sequence) };
+        let blamed = Step::DeadLettered { identity: identity(2), reason: ReasonCode::SuspectedCrash };
+        let journal =
+            entries(vec![published(1), published(2), blamed, Step::Committed { identity: identity(1) }]);
+        assert_eq!(no_good_dead_letter(&journal, &nobody).len(), 1);
+        assert_eq!(stored_in_time(&journal, &nobody, Duration::ZERO, 2 * second).len(), 2);
+        let bad = HashSet::from([identity(2)]);
+        assert!(no_good_dead_letter(&journal, &bad).is_empty());
+        assert!(stored_in_time(&journal, &bad, second, 2 * second).is_empty());
     }
 
     #[test]

@@ -5,6 +5,8 @@
 //! prints one digest of all runs: a change that does not change the behaviour of the loop does not change the digest.
 
 #[cfg(test)]
+mod blame;
+#[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod real_server;
@@ -20,6 +22,7 @@ mod seeds {
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
     use std::sync::{Mutex, PoisonError};
 
+    use crate::blame;
     use crate::workload::{Case, Failure};
 
     fn runtime() -> tokio::runtime::Runtime {
@@ -39,6 +42,10 @@ mod seeds {
         })
     }
 
+    fn run_blame(seed: u64) -> Result<u64, Failure> {
+        runtime().block_on(blame::Case::from_seed(seed).run())
+    }
+
     /// The journal of one run.
     fn digest(seed: u64) -> Vec<String> {
         let runtime = runtime();
@@ -47,7 +54,7 @@ mod seeds {
     }
 
     /// Runs the seeds on two threads. Prints the shortest failure, and only the seeds of the others.
-    fn run_all(seeds: &[u64]) {
+    fn run_all(seeds: &[u64], run: fn(u64) -> Result<u64, Failure>) {
         let next = AtomicU64::new(0);
         let digest = AtomicU64::new(0);
         let stop = AtomicBool::new(false);
@@ -91,7 +98,14 @@ mod seeds {
     fn seeded_runs_keep_every_invariant() {
         let start = number("JETSINK_SIM_START", 1);
         let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 2000)).collect();
-        run_all(&seeds);
+        run_all(&seeds, run);
+    }
+
+    #[test]
+    fn seeded_runs_blame_only_bad_messages_and_store_the_good_ones_in_time() {
+        let start = number("JETSINK_SIM_START", 1);
+        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 300)).collect();
+        run_all(&seeds, run_blame);
     }
 
     #[test]
@@ -114,6 +128,6 @@ mod seeds {
             .map(|line| line.parse().expect("seeds.txt holds numbers"))
             .collect();
         assert!(!seeds.is_empty());
-        run_all(&seeds);
+        run_all(&seeds, run);
     }
 }

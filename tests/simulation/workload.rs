@@ -55,23 +55,8 @@ impl Case {
         let rng = &mut Rng::seeded(seed);
         let horizon = Duration::from_secs(20 + rng.below(60));
         let count = rng.below(14);
-        let mut plan = FaultPlan::seeded(rng, horizon, count);
-        // With few attempts, good records could use them up without a fault of their own, and would rightly be
-        // dead-lettered.
+        let plan = FaultPlan::seeded(rng, horizon, count);
         let few_attempts = rng.below(2) == 0;
-        if few_attempts {
-            for fault in &mut plan.faults {
-                if let Disturbance::Sink(
-                    conduct @ (Conduct::Transient { probe_passes: true }
-                    | Conduct::StoresHalf
-                    | Conduct::LosesAnswer
-                    | Conduct::HangsAfterStoring),
-                ) = &mut fault.disturbance
-                {
-                    *conduct = Conduct::Down;
-                }
-            }
-        }
         let mut setup = setup(seed, few_attempts, rng);
         let is_harmless = |fault: &PlannedFault| {
             matches!(
@@ -109,6 +94,12 @@ impl Case {
         let mut run = Run::begin(self);
         run.play(self).await;
         run.mend();
+        // Without other messages nothing shows that a record is to blame, so it waits until the sink takes it.
+        if !run.world.settle_down(Duration::from_secs(90)).await {
+            self.record_faults
+                .keys()
+                .for_each(|sequence| run.world.warehouses[0].set_record_fault(*sequence, None));
+        }
         let patience = Duration::from_secs(7200);
         if !run.world.settle_down(patience).await {
             let left = run.world.server.unsettled();
@@ -219,11 +210,11 @@ fn record_faults(rng: &mut Rng, messages: &[(Duration, String, bool)]) -> BTreeM
         .collect()
 }
 
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[size(rng, choices.len())]
 }
 
-fn size(rng: &mut Rng, below: usize) -> usize {
+pub(crate) fn size(rng: &mut Rng, below: usize) -> usize {
     usize::try_from(rng.below(below as u64)).unwrap_or(0)
 }
 

@@ -9,6 +9,10 @@
     reason = "a part that fails ends the test, in a build with the feature `testing` as well"
 )]
 
+pub mod blame;
+mod injected;
+mod pipeline;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,13 +101,13 @@ pub async fn write_now(sink: &dyn Sink, envelopes: Vec<Envelope>) -> Vec<(u64, F
     outcome.failed.into_iter().map(|(record, fault)| (record.identity().sequence, fault)).collect()
 }
 
-/// Runs all tests, each with a new rig.
+/// Runs all tests, each with a new rig. If the destination can be made to misbehave, also call [`blame::run`].
 ///
 /// # Panics
 /// The sink breaks a promise of [`Sink`].
 pub async fn run(rig: impl AsyncFn() -> Rig) {
-    for part in 0..8 {
-        let rig = rig().await;
+    for part in 0..9 {
+        let mut rig = rig().await;
         match part {
             0 => one_refused_record(&rig).await,
             1 => messages_that_come_again(&rig).await,
@@ -112,7 +116,8 @@ pub async fn run(rig: impl AsyncFn() -> Rig) {
             4 => the_largest_message(&rig).await,
             5 => a_write_that_is_given_up(&rig).await,
             6 => turns(&rig).await,
-            _ => a_probe(&rig).await,
+            7 => a_probe(&rig).await,
+            _ => rig = blame::run_injected(rig).await,
         }
         // `close` ends the work of the sink before the test drops the rig. `close` must not add or remove a record.
         let stored = sorted((rig.stored)());

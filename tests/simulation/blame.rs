@@ -1,0 +1,172 @@
+//! One simulated run from one seed, with a sink that makes blame hard: it fails at random, throttles, and reports outages and bad
+//! messages with the same unclear error.
+
+use std::collections::HashSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use jetsink::delivery::Guarantee;
+use jetsink::disposition::{Backoff, Rng};
+use jetsink::envelope::Identity;
+use jetsink::runner::{DeliverySettings, Order, TemporaryFailureAction};
+use jetsink::testing::model_stream::DurableConfig;
+use jetsink::testing::{Conduct, RecordFault};
+use tokio::time::Instant;
+
+use crate::invariants::{Expectations, Violation, check, no_good_dead_letter, stored_in_time, trace};
+use crate::workload::{Failure, pick, size};
+use crate::world::{Setup, World};
+
+const LONGEST_DELAY: Duration = Duration::from_secs(3);
+/// After the planned messages a good one comes this often, until all planned ones are settled.
+const TRICKLE: Duration = Duration::from_millis(500);
+
+/// Everything that a seed decides.
+#[derive(Debug)]
+pub(crate) struct Case {
+    seed: u64,
+    setup: Setup,
+    /// How the sink behaves outside of the outage.
+    conduct: Conduct,
+    /// The time in which every write fails with an unclear error, and the probe passes.
+    outage: Range<Duration>,
+    bad_fault: RecordFault,
+    /// For each message the pause before it, and whether it is bad.
+    messages: Vec<(u64, bool)>,
+}
+
+impl Case {
+    pub(crate) fn from_seed(seed: u64) -> Self {
+        let rng = &mut Rng::seeded(seed);
+        let is_individual = rng.below(2) == 0;
+        let conduct = match rng.below(6) {
+            0..3 => Conduct::FailsAtRandom { percent: pick(rng, &[10, 50, 90]), is_individual },
+            3 => Conduct::Throttles { per_second: pick(rng, &[5, 50]), asks_for_pause: rng.below(2) == 0 },
+            _ => Conduct::Works,
+        };
+        let bad_per_mille = pick(rng, &[0, 1, 10, 100, 500]);
+        let longest_pause = pick(rng, &[1, 1, 50, 1000]);
+        let count = if bad_per_mille == 1 && longest_pause == 1 { 1000 } else { 10 + rng.below(70) };
+        let messages: Vec<_> =
+            (0..count).map(|_| (rng.below(longest_pause), rng.below(1000) < bad_per_mille)).collect();
+        let outage_begins = Duration::from_millis(rng.below(count * longest_pause / 2 + 1));
+        let outage = outage_begins..outage_begins + Duration::from_secs(pick(rng, &[0, 0, 2, 60]));
+        let bad = messages.iter().filter(|(_, is_bad)| *is_bad).count();
+        let bad_fault = if is_individual {
+            RecordFault::Individual
+        } else {
+            pick(rng, &[RecordFault::Transient, RecordFault::SpoilsBatch])
+        };
+        Self { seed, setup: setup(seed, bad, rng), conduct, outage, bad_fault, messages }
+    }
+
+    /// How long a good message can take while the sink works as well as it does in this run.
+    fn bound(&self) -> Duration {
+        let delays = match self.conduct {
+            // One message in a million fails 130 times in a row, and a backlog can be ahead of it.
+            Conduct::FailsAtRandom { percent: 90, .. } => 1000,
+            Conduct::FailsAtRandom { percent: 50, .. } | Conduct::Throttles { .. } => 150,
+            _ => 30,
+        };
+        // A message that was left unacknowledged comes back after the ack wait, twice at most.
+        LONGEST_DELAY * delays + 2 * self.setup.durable.ack_wait
+    }
+
+    /// Runs the case on the paused clock of the current runtime.
+    pub(crate) async fn run(self) -> Result<u64, Failure> {
+        let mut world = World::new(self.setup.clone());
+        world.warehouses[0].set_seed(self.seed);
+        world.start_all();
+        let start = Instant::now();
+        let mut bad = HashSet::new();
+        for (pause, is_bad) in &self.messages {
+            self.pass(&mut world, start, Duration::from_millis(*pause)).await;
+            let identity = world.publish("src.a", false);
+            if *is_bad {
+                world.warehouses[0].set_record_fault(identity.sequence, Some(self.bad_fault));
+                bad.insert(identity);
+            }
+        }
+        // A bad message needs other stored messages for its verdict: hundreds, if most tries fail.
+        let deadline = Instant::now() + 20 * self.bound();
+        let planned = self.messages.len() as u64;
+        while world.server.facts().is_some_and(|facts| facts.ack_floor < planned) && Instant::now() < deadline
+        {
+            if world.server.facts().is_some_and(|facts| facts.pending == 0) {
+                world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false);
+            }
+            self.pass(&mut world, start, TRICKLE).await;
+        }
+        while start.elapsed() < self.outage.end {
+            self.pass(&mut world, start, TRICKLE).await;
+        }
+        self.pass(&mut world, start, Duration::ZERO).await;
+        if !world.settle_down(self.bound()).await {
+            world.failures.push(format!("not settled: {:?}", world.server.unsettled()));
+        }
+        self.verdict(&world, bad)
+    }
+
+    async fn pass(&self, world: &mut World, start: Instant, time: Duration) {
+        let is_down = self.outage.contains(&start.elapsed());
+        world.warehouses[0].set_conduct(if is_down {
+            Conduct::Transient { probe_passes: true }
+        } else {
+            self.conduct
+        });
+        world.pass(time).await;
+    }
+
+    fn verdict(&self, world: &World, bad: HashSet<Identity>) -> Result<u64, Failure> {
+        let entries = world.journal().entries();
+        let mut violations = no_good_dead_letter(&entries, &bad);
+        violations.extend(stored_in_time(&entries, &bad, self.outage.end + 2 * TRICKLE, self.bound()));
+        let expectations = Expectations {
+            doomed: bad,
+            crash_limit: u64::MAX,
+            patience: Duration::from_secs(60) + self.setup.durable.ack_wait,
+            complete: true,
+            ..Expectations::default()
+        };
+        violations.extend(check(&entries, &expectations));
+        let run = |detail: &String| Violation { invariant: "run", detail: detail.clone(), identity: None };
+        violations.extend(world.failures.iter().map(run));
+        if violations.is_empty() {
+            return Ok(entries.len() as u64);
+        }
+        let lines: Vec<_> = violations.iter().take(10).map(ToString::to_string).collect();
+        Err(Failure {
+            seed: self.seed,
+            text: format!("{self:?}\n{}\n\n{}", lines.join("\n"), trace(&entries, &violations)),
+        })
+    }
+}
+
+/// Settings whose window has room for the `bad` messages, sometimes for no more.
+fn setup(seed: u64, bad: usize, rng: &mut Rng) -> Setup {
+    let order = pick(rng, &[Order::Stream, Order::Subject, Order::Any]);
+    let actions = [
+        TemporaryFailureAction::HoldBatch,
+        TemporaryFailureAction::Nak,
+        TemporaryFailureAction::LeaveUnacked,
+    ];
+    let max_in_flight_batches = 1 + size(rng, 4);
+    let window = bad.max(8) + pick(rng, &[0, 20, 400]);
+    let delivery = DeliverySettings {
+        batch_size: window.div_ceil(max_in_flight_batches),
+        max_in_flight_batches,
+        max_attempts: pick(rng, &[1, 5]),
+        retry: Backoff { max: LONGEST_DELAY, ..Backoff::default() },
+        temporary_failure_action: if order == Order::Any { pick(rng, &actions) } else { actions[0] },
+        order,
+        ..DeliverySettings::default()
+    };
+    Setup {
+        durable: DurableConfig { max_ack_pending: 2 * window, ..DurableConfig::default() },
+        delivery,
+        guarantee: pick(rng, &[Guarantee::EffectivelyOnce, Guarantee::AtLeastOnce]),
+        seed,
+        daemons: pick(rng, &[1, 1, 1, 2]),
+        ..Setup::default()
+    }
+}
