@@ -2,7 +2,7 @@
 # Brings the tools that the tests, the quickstart and .ci/run use into target/tools. Keeps tools that are there already.
 #
 #   tests/tools.sh                 everything the tests need
-#   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto postgresql
+#   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto nginx postgresql
 #                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #
@@ -10,6 +10,7 @@
 # nats-server-2.9   Debian's nats-server, unpacked and not installed
 # nats              the command-line client, built with go; skipped when go is not installed
 # mosquitto         Debian's MQTT broker with its libraries, unpacked and not installed
+# nginx             Debian's web server, the same way
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
 # pgbouncer         a pooler for PostgreSQL, the same way
 # clickhouse        its engine (530 MB), from the Python package chdb-core, pinned by hash; target/tools/clickhouse runs a
@@ -182,6 +183,14 @@ export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/us
 exec mosquitto "$@"
 RUN
     say "mosquitto: $("$tools/mosquitto" -h | head -n 1)"
+}
+
+bring_nginx() {
+    bring_server nginx nginx <<'RUN'
+export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/usr/sbin"
+exec nginx "$@"
+RUN
+    say "nginx: $("$tools/nginx" -v 2>&1)"
 }
 
 # PostgreSQL does not run as root. In a namespace of its own, the user is another one and still owns the files.
@@ -375,6 +384,7 @@ bring() {
         nats-server-2.9) [ -x "$tools/$1" ] || bring_nats_server_old ;;
         nats) [ -x "$tools/$1" ] || bring_nats ;;
         mosquitto) [ -x "$tools/$1" ] || bring_mosquitto ;;
+        nginx) [ -x "$tools/$1" ] || bring_nginx ;;
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
@@ -398,7 +408,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace
+[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace
 for tool in "$@"; do
     bring "$tool"
 done

@@ -69,7 +69,12 @@ pub(super) struct Bound {
 impl Core {
     /// The current binding; `None` while there is none.
     pub(super) fn bound(&self) -> Option<Arc<Bound>> {
-        self.bound.borrow().clone()
+        self.bound.read().clone()
+    }
+
+    fn set_bound(&self, bound: Option<Arc<Bound>>) {
+        *self.bound.write() = bound;
+        self.bound_changed.notify_waiters();
     }
 
     /// Whether one acknowledgement settles many messages, at the present or the last binding.
@@ -79,16 +84,17 @@ impl Core {
 
     /// Waits for a binding other than the one that has `ended`. `None`: jetsink stops, so there is no next binding.
     pub(super) async fn next_bound(&self, ended: Option<&Arc<Bound>>) -> Option<Arc<Bound>> {
-        let mut bindings = self.bound.subscribe();
         loop {
-            let bound = bindings.borrow_and_update().clone();
+            let changed = self.bound_changed.notified();
+            let bound = self.bound();
             let is_another = |bound: &Arc<Bound>| ended.is_none_or(|ended| !Arc::ptr_eq(ended, bound));
             if let Some(bound) = bound.filter(is_another) {
                 return Some(bound);
             }
-            if self.is_draining() || bindings.changed().await.is_err() {
+            if self.is_draining() {
                 return None;
             }
+            changed.await;
         }
     }
 
@@ -144,7 +150,7 @@ impl Runner {
         self.next_release.get_or_insert(now + durable.ack_wait);
         let bound = Arc::new(Bound { publisher, acker, watch, durable });
         *self.core.last_bound.write() = Some(Arc::clone(&bound));
-        self.core.bound.send_replace(Some(bound));
+        self.core.set_bound(Some(bound));
         if self.background_tasks.is_empty() {
             self.begin_background_tasks();
             self.begin_routine_probe(now);
@@ -174,7 +180,7 @@ impl Runner {
     /// Ends the binding. Takes the messages that have arrived and that the source has not handed over yet.
     pub(super) fn unbind(&mut self) {
         let mut source = std::mem::replace(&mut self.source, Box::new(Unbound));
-        self.core.bound.send_replace(None);
+        self.core.set_bound(None);
         self.next_watch = None;
         self.ending = None;
         self.take_received(source.take_rest());

@@ -32,7 +32,9 @@ pub(super) struct Core {
     pub(super) ports: Ports,
     pub(super) settings: DeliverySettings,
     /// The current binding of the durable; `None` while there is none.
-    pub(super) bound: watch::Sender<Option<Arc<Bound>>>,
+    pub(super) bound: RwLock<Option<Arc<Bound>>>,
+    /// Wakes those who wait for a binding. Unlike a watch channel it does so in a fixed order, which simulations need.
+    pub(super) bound_changed: Notify,
     /// The current binding, or the last one while there is none.
     pub(super) last_bound: RwLock<Option<Arc<Bound>>>,
     /// After this many deliveries jetsink dead-letters a message without reading it. The bound durable can allow fewer than the
@@ -87,7 +89,8 @@ impl Core {
             crash_limit: AtomicU64::new(settings.crash_limit),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             settings,
-            bound: watch::Sender::new(None),
+            bound: RwLock::default(),
+            bound_changed: Notify::new(),
             last_bound: RwLock::default(),
             parking: Mutex::default(),
             rejected: Notify::new(),

@@ -30,7 +30,7 @@ impl Runner {
         self.core.sending_ends.get_or_init(|| Instant::now() + shutdown_timeout / 3);
         self.core.draining.store(true, Ordering::Release);
         // Wakes the settlements that wait for the next binding, so that they end: there is no next binding.
-        self.core.bound.send_modify(|_| {});
+        self.core.bound_changed.notify_waiters();
         self.stopping = Some(why.into());
         self.look_around();
         info!(open_pulls = self.source.open_pulls(), "{why}");

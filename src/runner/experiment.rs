@@ -10,11 +10,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::Runner;
 use super::attempts::Cause;
 use super::blame::FAILURES_OF_AN_OUTAGE;
+use super::hold::probe;
 use super::lanes::End;
 use super::round::{Purpose, RoundOutcome, Tried, Work};
+use super::{Runner, TaskResult};
+use crate::disposition::Fault;
 
 /// The most writes in one round of records that are written in small batches.
 const WRITES_OF_A_ROUND: usize = 32;
@@ -26,6 +28,7 @@ pub(super) struct Experiment {
     successes: u64,
     failed_trials: u32,
     is_trial_running: bool,
+    is_probing: bool,
     /// When the next trial is due.
     next_trial: Instant,
     /// When a trial is due that has a message which has not failed yet. This comes sooner, so that a series of bad messages does
@@ -41,6 +44,7 @@ impl Experiment {
             successes: 0,
             failed_trials: 0,
             is_trial_running: false,
+            is_probing: false,
             next_trial: now,
             next_new_message: now,
             is_announced: false,
@@ -141,12 +145,30 @@ impl Runner {
             experiment.failed_trials.saturating_add((was_trial && last_error.is_some()).into());
         experiment.next_trial = now + self.core.delay(experiment.failed_trials + 1);
         experiment.next_new_message = now + self.core.delay(failures / FAILURES_OF_AN_OUTAGE);
+        if failures >= FAILURES_OF_AN_OUTAGE
+            && outcome.is_unclear
+            && !std::mem::replace(&mut experiment.is_probing, true)
+        {
+            // Writes that time out can mean a sink that hangs, and then a hold is right.
+            let core = Arc::clone(&self.core);
+            self.questions.spawn(async move { TaskResult::ProbedOutage(probe(&core).await) });
+        }
         if failures >= FAILURES_OF_AN_OUTAGE && !std::mem::replace(&mut experiment.is_announced, true) {
             warn!(
                 sink = self.core.ports.sink.name(),
                 detail = last_error.as_deref(),
                 "the sink is down, or these messages are wrong: jetsink tries single messages until one is stored"
             );
+        }
+    }
+
+    /// Holds if the sink cannot be reached. A passed probe changes nothing.
+    pub(super) fn take_outage_probe(&mut self, probed: Result<(), Fault>) {
+        self.experiment.is_probing = false;
+        if let Err(fault) = probed
+            && self.seems_down()
+        {
+            self.begin_hold(fault.detail());
         }
     }
 
@@ -158,8 +180,8 @@ impl Runner {
         if self.experiment.is_announced {
             info!(sink = self.core.ports.sink.name(), "the sink works again: it has stored a message");
         }
-        let is_trial_running = self.experiment.is_trial_running;
-        self.experiment = Experiment { successes, is_trial_running, ..Experiment::new(now) };
+        let Experiment { is_trial_running, is_probing, .. } = self.experiment;
+        self.experiment = Experiment { successes, is_trial_running, is_probing, ..Experiment::new(now) };
     }
 
     /// After a hold, every record that only met the outage gets its next try.

@@ -169,7 +169,10 @@ pub struct Runner {
 #[derive(Debug)]
 enum TaskResult {
     Round(RoundOutcome),
+    /// The probe of a hold.
     Probed(Result<(), Fault>),
+    /// A probe after writes that failed with an unclear error.
+    ProbedOutage(Result<(), Fault>),
     /// The consumer info of the durable. `for_release`: a hold asked for it, to see whether other daemons pull.
     Facts {
         facts: Result<ConsumerFacts, SourceError>,
@@ -336,6 +339,7 @@ impl Runner {
         match result.map_err(|error| RunError::Bug(error.to_string()))? {
             TaskResult::Round(outcome) => self.take_round(outcome),
             TaskResult::Probed(probed) => self.take_probe(probed),
+            TaskResult::ProbedOutage(probed) => self.take_outage_probe(probed),
             // The state can belong to an earlier binding of the durable. Then jetsink ignores it.
             TaskResult::Facts { facts, for_release, bound } => {
                 if self.core.bound().is_some_and(|present| Arc::ptr_eq(&present, &bound)) {

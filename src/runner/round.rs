@@ -96,6 +96,8 @@ pub(super) struct RoundOutcome {
     pub(super) committed: bool,
     /// Whether the last write failed in a way that can mean an outage.
     pub(super) failed: bool,
+    /// Whether it had an unclear error.
+    pub(super) is_unclear: bool,
     /// Whether records were left unsent because jetsink stops.
     pub(super) is_cut_short: bool,
 }
@@ -192,6 +194,7 @@ impl Round<'_> {
             // Only the first failure stops the lane, and the records behind it wait with it.
             self.return_untried(failed.drain(1..).map(|(record, _)| record));
         }
+        self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
         let blame = Blame { core, histories: &self.histories, size };
         let judged = blame.judge_write(&committed, failed).await;
         let has_stored = !committed.is_empty();

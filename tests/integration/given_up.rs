@@ -160,8 +160,8 @@ async fn the_daemons_own_limit_acts_before_the_servers() {
         let rig = start(RigPlan::default().durable("max_deliver", 3), kind).await;
         let mut settings = rig.settings();
         let sequence = blocked(&rig, &mut settings).await;
-        rig.client.publish_many("src.a", vec![b"{}".to_vec(); 10]).await;
         let mut daemon = Daemon::start(&settings, &[]);
+        rig.publish_until_dead_letters("src.a", &[sequence]).await;
         let letters = letters(&rig, &[sequence]).await;
         let expected = json!(["delivery", "AttemptsExhaustedError", "attempts_exhausted"]);
         assert_eq!(verdict(&letter(&letters, sequence)), expected);

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::delivery::{Sink, Turn};
+use jetsink::delivery::Sink;
 use jetsink::disposition::Fault;
 use jetsink::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::http::HttpSettings;
-use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now, write_with};
+use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 use serde_json::Value;
-use tokio::time::timeout;
 
-use crate::harness::{Daemon, Endpoint, Request, RigPlan, SOON, eventually, small, stays};
+use crate::harness::{Daemon, Endpoint, Request, RigPlan, SOON, small, stays};
 
 pub(crate) async fn open(url: &str, settings: &str) -> Arc<dyn Sink> {
     let settings: HttpSettings = toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap();
@@ -22,7 +21,7 @@ pub(crate) async fn open(url: &str, settings: &str) -> Arc<dyn Sink> {
 }
 
 /// The numbers in a body: one JSON object, lines of them, or an array.
-fn numbers_of(request: &Request) -> Vec<u64> {
+pub(crate) fn numbers_of(request: &Request) -> Vec<u64> {
     let values = serde_json::Deserializer::from_slice(&request.body).into_iter::<Value>().map(Result::unwrap);
     let items = values.flat_map(|value| if let Value::Array(items) = value { items } else { vec![value] });
     items.map(|item| item.get("n").or_else(|| item.get("number")).unwrap().as_u64().unwrap()).collect()
@@ -67,24 +66,6 @@ async fn an_answer_with_a_status_for_each_message_refuses_single_ones() {
     assert!(matches!(&failed[..], [(1, Fault::Refused(_)), (3, Fault::Refused(_))]), "{failed:?}");
 }
 
-/// jetsink gives up a write that takes too long. What the endpoint has already is not sent again.
-#[tokio::test]
-async fn a_slow_endpoint_gets_each_message_once() {
-    let endpoint = Endpoint::start();
-    endpoint.slow_down(Duration::from_millis(100));
-    let sink = open(&endpoint.url(), "").await;
-    eventually(SOON, "all messages are stored, in several writes", async || {
-        let written =
-            timeout(Duration::from_secs(1), write_with(&*sink, messages(1..=30), Turn::now())).await;
-        written.map(drop).map_err(|error| error.to_string())
-    })
-    .await;
-    let mut found = numbers(&endpoint);
-    let count = found.len();
-    found.dedup();
-    assert!(found.len() == 30 && count < 34, "{count} requests for 30 messages");
-}
-
 #[tokio::test]
 async fn requests_carry_secrets_and_an_id_that_stays_the_same() {
     let endpoint = Endpoint::start();
@@ -103,30 +84,6 @@ async fn requests_carry_secrets_and_an_id_that_stays_the_same() {
     assert_eq!(first.headers["idempotency-key"], second.headers["idempotency-key"]);
     assert_eq!(first.headers["webhook-id"], first.headers["idempotency-key"]);
     assert!(first.headers["webhook-signature"].to_str().unwrap().starts_with("v1,"));
-}
-
-/// The daemon with an endpoint that fails always, for all messages or for one.
-#[tokio::test]
-async fn one_message_that_always_fails_does_not_stop_the_others() {
-    let endpoint = Endpoint::start();
-    endpoint.answer(|request| {
-        let fails = numbers_of(request) == [3];
-        if fails { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK }.into_response()
-    });
-    let rig = RigPlan::patient().start().await;
-    let mut settings = rig.settings();
-    settings.unset("sink").set("sink.type", "http").set("sink.http.url", endpoint.url());
-    let mut daemon = Daemon::start(&settings, &[]);
-    rig.client.publish_many("src.a", small(50)).await;
-    eventually(SOON, "the message becomes a dead letter", async || {
-        let letters = rig.dead_letters().await;
-        if letters == [4] { Ok(()) } else { Err(format!("{letters:?}")) }
-    })
-    .await;
-    rig.drained(SOON).await;
-    daemon.ready().await;
-    daemon.stop().await;
-    assert_eq!(numbers(&endpoint).len(), 49);
 }
 
 #[tokio::test]

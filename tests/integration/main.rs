@@ -9,6 +9,7 @@ mod ack_wait;
 #[cfg(test)]
 mod advisories;
 #[cfg(test)]
+mod blame;
 mod canaries;
 #[cfg(test)]
 mod changed_durable;

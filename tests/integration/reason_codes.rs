@@ -224,8 +224,9 @@ const BY_GATE: fn() -> Vec<Case> =
     || [authenticity_cases(), size_cases(), policy_cases()].into_iter().flatten().collect();
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
-/// Seen in `undeliverable.rs`, `pull_limits.rs` and `given_up.rs`.
+/// Seen in `undeliverable.rs`, `pull_limits.rs`, `given_up.rs` and `blame/waiting.rs`.
 const ELSEWHERE: &[&str] = &[
+    "abandoned",
     "undeliverable_message",
     "message_too_large",
     "deliveries_exhausted",
@@ -340,8 +341,8 @@ async fn a_record_that_alone_fails_again_and_again_is_dead_lettered_as_exhausted
     let stored_at: jiff::Timestamp = answer["message"]["time"].as_str().unwrap().parse().unwrap();
     let name = format!("SRC-{blocked:020}-{}.json", stored_at.as_nanosecond());
     std::fs::create_dir_all(rig.sink().join(name).join("in-the-way")).unwrap();
-    let good = rig.client.publish_many("src.a", vec![b"{}".to_vec(); 30]).await;
     let daemon = Daemon::start(&settings, &[]);
+    let good = rig.publish_until_dead_letters("src.a", &[blocked]).await;
     rig.drained(SOON).await;
     assert_eq!(
         verdict(&rig.client, blocked).await,

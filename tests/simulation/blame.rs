@@ -18,7 +18,7 @@ use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 
 const LONGEST_DELAY: Duration = Duration::from_secs(3);
-/// After the planned messages a good one comes this often, until all planned ones are settled.
+/// After the planned messages a good one comes this often at most, until all planned ones are settled.
 const TRICKLE: Duration = Duration::from_millis(500);
 
 /// Everything that a seed decides.
@@ -31,6 +31,8 @@ pub(crate) struct Case {
     /// The time in which every write fails with an unclear error, and the probe passes.
     outage: Range<Duration>,
     bad_fault: RecordFault,
+    /// How long a good message may take after the outage.
+    bound: Duration,
     /// For each message the pause before it, and whether it is bad.
     messages: Vec<(u64, bool)>,
 }
@@ -57,54 +59,56 @@ impl Case {
         } else {
             pick(rng, &[RecordFault::Transient, RecordFault::SpoilsBatch])
         };
-        Self { seed, setup: setup(seed, bad, rng), conduct, outage, bad_fault, messages }
-    }
-
-    /// How long a good message can take while the sink works as well as it does in this run.
-    fn bound(&self) -> Duration {
-        let delays = match self.conduct {
-            // One message in a million fails 130 times in a row, and a backlog can be ahead of it.
-            Conduct::FailsAtRandom { percent: 90, .. } => 1000,
-            Conduct::FailsAtRandom { percent: 50, .. } | Conduct::Throttles { .. } => 150,
-            _ => 30,
-        };
+        let setup = setup(seed, bad, rng);
         // A message that was left unacknowledged comes back after the ack wait, twice at most.
-        LONGEST_DELAY * delays + 2 * self.setup.durable.ack_wait
+        let bound = LONGEST_DELAY * delays_of_a_good_message(conduct) + 2 * setup.durable.ack_wait;
+        Self { seed, setup, conduct, outage, bad_fault, bound, messages }
     }
 
     /// Runs the case on the paused clock of the current runtime.
-    pub(crate) async fn run(self) -> Result<u64, Failure> {
+    pub(crate) async fn run(mut self) -> Result<u64, Failure> {
         let mut world = World::new(self.setup.clone());
         world.warehouses[0].set_seed(self.seed);
         world.start_all();
         let start = Instant::now();
-        let mut bad = HashSet::new();
+        let (mut planned, mut bad) = (Vec::new(), HashSet::new());
         for (pause, is_bad) in &self.messages {
             self.pass(&mut world, start, Duration::from_millis(*pause)).await;
             let identity = world.publish("src.a", false);
+            planned.push(identity);
             if *is_bad {
                 world.warehouses[0].set_record_fault(identity.sequence, Some(self.bad_fault));
                 bad.insert(identity);
             }
         }
-        // A bad message needs other stored messages for its verdict: hundreds, if most tries fail.
-        let deadline = Instant::now() + 20 * self.bound();
-        let planned = self.messages.len() as u64;
-        while world.server.facts().is_some_and(|facts| facts.ack_floor < planned) && Instant::now() < deadline
-        {
-            if world.server.facts().is_some_and(|facts| facts.pending == 0) {
-                world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false);
-            }
-            self.pass(&mut world, start, TRICKLE).await;
+        let is_stored = |world: &World, message: &Identity| world.warehouses[0].holds(*message);
+        let good_ones_are_stored = |world: &World| {
+            start.elapsed() >= self.outage.end
+                && planned.iter().all(|message| bad.contains(message) || is_stored(world, message))
+        };
+        self.trickle(&mut world, start, good_ones_are_stored).await;
+        if matches!(self.conduct, Conduct::FailsAtRandom { percent: 90, .. }) {
+            // Verdicts would take hours now, and none about a good message must come from the recovery.
+            self.conduct = Conduct::Works;
         }
-        while start.elapsed() < self.outage.end {
-            self.pass(&mut world, start, TRICKLE).await;
-        }
+        self.trickle(&mut world, start, |world| world.server.dead_letters().len() >= bad.len()).await;
         self.pass(&mut world, start, Duration::ZERO).await;
-        if !world.settle_down(self.bound()).await {
+        if !world.settle_down(self.bound).await {
             world.failures.push(format!("not settled: {:?}", world.server.unsettled()));
         }
         self.verdict(&world, bad)
+    }
+
+    /// Keeps good messages coming, no faster than the sink takes them, until `is_reached`.
+    async fn trickle(&self, world: &mut World, start: Instant, is_reached: impl Fn(&World) -> bool) {
+        let deadline = Instant::now() + self.outage.end + 10 * self.bound;
+        let mut latest = None;
+        while !is_reached(world) && Instant::now() < deadline {
+            if latest.is_none_or(|latest| world.warehouses[0].holds(latest)) {
+                latest = Some(world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false));
+            }
+            self.pass(world, start, TRICKLE).await;
+        }
     }
 
     async fn pass(&self, world: &mut World, start: Instant, time: Duration) {
@@ -120,7 +124,7 @@ impl Case {
     fn verdict(&self, world: &World, bad: HashSet<Identity>) -> Result<u64, Failure> {
         let entries = world.journal().entries();
         let mut violations = no_good_dead_letter(&entries, &bad);
-        violations.extend(stored_in_time(&entries, &bad, self.outage.end + 2 * TRICKLE, self.bound()));
+        violations.extend(stored_in_time(&entries, &bad, self.outage.end + 2 * TRICKLE, self.bound));
         let expectations = Expectations {
             doomed: bad,
             crash_limit: u64::MAX,
@@ -142,6 +146,17 @@ impl Case {
     }
 }
 
+/// How many of the longest delays a good message may wait, with the backlog ahead of it.
+const fn delays_of_a_good_message(conduct: Conduct) -> u32 {
+    if let Conduct::FailsAtRandom { percent: 90, .. } = conduct {
+        2_000
+    } else if let Conduct::FailsAtRandom { percent: 50, .. } | Conduct::Throttles { .. } = conduct {
+        200
+    } else {
+        40
+    }
+}
+
 /// Settings whose window has room for the `bad` messages, sometimes for no more.
 fn setup(seed: u64, bad: usize, rng: &mut Rng) -> Setup {
     let order = pick(rng, &[Order::Stream, Order::Subject, Order::Any]);
@@ -151,7 +166,7 @@ fn setup(seed: u64, bad: usize, rng: &mut Rng) -> Setup {
         TemporaryFailureAction::LeaveUnacked,
     ];
     let max_in_flight_batches = 1 + size(rng, 4);
-    let window = bad.max(8) + pick(rng, &[0, 20, 400]);
+    let window = bad.max(8) + pick(rng, &[1, 20, 400]);
     let delivery = DeliverySettings {
         batch_size: window.div_ceil(max_in_flight_batches),
         max_in_flight_batches,

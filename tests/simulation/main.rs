@@ -112,8 +112,10 @@ mod seeds {
     fn a_seed_gives_the_same_run_every_time() {
         for seed in 1..=20 {
             let (first, second) = (digest(seed), digest(seed));
-            let differing = first.iter().zip(&second).find(|(one, other)| one != other);
-            assert_eq!(differing, None, "seed {seed}");
+            if let Some(at) = first.iter().zip(&second).position(|(one, other)| one != other) {
+                let before = first[at.saturating_sub(20)..at].join("\n");
+                panic!("seed {seed}:\n{before}\nthen: {}\nor:   {}", first[at], second[at]);
+            }
             assert_eq!(first.len(), second.len(), "seed {seed}");
         }
     }

@@ -13,24 +13,25 @@ struct Run {
     throttled_share: f64,
 }
 
-/// Sends a backlog for a minute, 64 requests at once. `respond` gets the time in seconds and the requests in flight.
+/// Sends a backlog for a minute, 64 requests at once. `respond` gets the time in seconds and the accepted requests in flight.
 fn run(ceiling: Option<f64>, latency_ms: u64, mut respond: impl FnMut(f64, usize) -> Feedback) -> Run {
     let start = Instant::now();
     let mut limits = Limits::new(ceiling, start);
-    let mut in_flight = VecDeque::new();
+    let mut in_flight: VecDeque<(u64, Feedback, u64)> = VecDeque::new();
     let (mut accepted, mut throttled) = (0, 0);
     for millisecond in 0..60_000 {
         let elapsed = Duration::from_millis(millisecond);
         let now = start + elapsed;
         while in_flight.front().is_some_and(|(due, _, _)| *due <= millisecond) {
-            let (_, feedback, epoch): (_, Feedback, _) = in_flight.pop_front().unwrap();
+            let (_, feedback, epoch) = in_flight.pop_front().unwrap();
             accepted += feedback.accepted;
             throttled += feedback.throttled;
             limits.adapt(feedback, epoch, now);
             limits.release();
         }
         while let Admission::Now { epoch, .. } = limits.admit(1, 64, now) {
-            let feedback = respond(elapsed.as_secs_f64(), in_flight.len());
+            let busy = in_flight.iter().filter(|(_, feedback, _)| feedback.accepted > 0).count();
+            let feedback = respond(elapsed.as_secs_f64(), busy);
             in_flight.push_back((millisecond + latency_ms, feedback, epoch));
         }
     }

@@ -1,5 +1,6 @@
 //! One call of [`Writer::store`](super::Writer::store): the messages that it must store, and their results.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use parking_lot::Mutex;
@@ -20,7 +21,7 @@ pub(super) struct Results {
     /// The results of single messages, each with its position.
     pub(super) individual: Vec<(usize, Result<(), Fault>)>,
     pub(super) culprit: Option<usize>,
-    pub(super) quote: Option<Quote>,
+    pub(super) quotes: BTreeMap<usize, Quote>,
 }
 
 #[cfg_attr(not(all(feature = "http", feature = "postgres")), allow(dead_code, reason = "sinks are optional"))]
@@ -57,9 +58,17 @@ impl<'a> Call<'a> {
         self.results.lock().culprit = Some(position).filter(|position| self.positions.contains(position));
     }
 
-    /// Notes how the destination explains a failure in its own words.
+    /// Notes how the destination explains the failure of the call. Words about several messages are dropped, since they could quote
+    /// one of them in the dead letter of another.
     pub(in crate::sinks) fn quote(&self, quote: Quote) {
-        self.results.lock().quote = Some(quote);
+        if self.positions.len() == 1 {
+            self.quote_for(self.positions.start, quote);
+        }
+    }
+
+    /// Notes how the destination explains the failure of one message.
+    pub(in crate::sinks) fn quote_for(&self, position: usize, quote: Quote) {
+        self.results.lock().quotes.insert(position, quote);
     }
 
     /// Whether the sink has reported a failure of this message.

@@ -154,8 +154,6 @@ impl<'a, W: Writer> Sending<'a, W> {
         shared: Result<(), Fault>,
     ) -> Summary {
         let is_alone = positions.len() == 1;
-        // The words about several messages could quote one of them in the dead letter of another.
-        let quote = results.quote.filter(|_| is_alone);
         let shared = match shared {
             Err(Fault::Refused(refusal)) if !is_alone => Err(Fault::RefusedSomewhere(refusal)),
             shared => shared,
@@ -172,7 +170,7 @@ impl<'a, W: Writer> Sending<'a, W> {
                 None => (shared.clone(), is_alone),
             };
             summary.add(&result);
-            note(report, *index, result, is_individual, quote.as_ref());
+            note(report, *index, result, is_individual, results.quotes.get(&position));
         }
         summary
     }

@@ -5,6 +5,7 @@ use super::*;
 use crate::delivery::Sink;
 use crate::envelope::{Envelope, SourceNames};
 use crate::sinks::{OpenError, SinkSettings as _};
+use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 fn settings(folder: &TempDir, lines: &str) -> SqliteSettings {
@@ -181,4 +182,83 @@ async fn no_new_file_begins_beside_the_log_of_an_old_one() {
     assert!(why.detail().contains("orders.db-wal has rows of it"), "{why:?}");
     std::fs::rename(place("orders.db-wal"), place("moved.db-wal")).unwrap();
     settings.create().unwrap();
+}
+
+/// A table whose trigger fails with an error that jetsink does not know, and another program that locks the file.
+struct Triggered {
+    other_program: Mutex<Connection>,
+}
+
+impl Misbehave for Triggered {
+    fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
+        let connection = self.other_program.lock();
+        if !connection.is_autocommit() {
+            connection.execute_batch("ROLLBACK").unwrap();
+        }
+        let condition = match behaviour {
+            Behaviour::Works | Behaviour::Throttles => "0".to_owned(),
+            Behaviour::FailsFor(sequence) => format!("NEW.payload ->> 'n' = {sequence}"),
+            Behaviour::Fails => "1".to_owned(),
+            Behaviour::FailsAtRandom => "random() % 3 = 0".to_owned(),
+        };
+        let trigger = format!(
+            "CREATE TRIGGER fails AFTER INSERT ON orders WHEN {condition} BEGIN SELECT json('{{'); END"
+        );
+        connection
+            .execute_batch(&format!("BEGIN IMMEDIATE; DROP TRIGGER IF EXISTS fails; {trigger}; COMMIT"))
+            .unwrap();
+        if behaviour == Behaviour::Throttles {
+            connection.execute_batch("BEGIN IMMEDIATE").unwrap();
+        }
+        Box::pin(std::future::ready(()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sqlite_follows_the_rule_of_blame() {
+    let folder = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&folder, "")).await;
+    let other_program = Mutex::new(Connection::open(folder.path().join("orders.db")).unwrap());
+    let stored = move || {
+        let rows = ask(&folder, "stream_sequence) FROM orders");
+        rows.iter().map(|row| row.trim_matches(['[', ']']).parse().unwrap()).collect()
+    };
+    let rig = Rig { sink, stored: Box::new(stored), ordered: true, refused: None, largest: message(2) };
+    blame::run(&rig, &Triggered { other_program }).await;
+}
+
+#[tokio::test]
+async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    make(
+        &folder,
+        "CREATE TABLE parents (id integer PRIMARY KEY); INSERT INTO parents VALUES (1);
+         CREATE TABLE orders (n integer REFERENCES parents DEFERRABLE INITIALLY DEFERRED,
+             stream text, stream_sequence integer, timestamp text, PRIMARY KEY (stream, stream_sequence, timestamp))",
+    );
+    let sink = open(&settings(&folder, "columns = { n = \"payload.n\" }")).await;
+    assert_eq!(sink.rehearse().await, None, "no row is known to be good yet");
+    assert_eq!(write_now(&*sink, messages([1])).await, []);
+    assert_eq!(sink.rehearse().await, Some(true));
+    let failed = write_now(&*sink, messages([2])).await;
+    assert!(matches!(failed[..], [(2, Fault::MissingReference { .. })]), "{failed:?}");
+    make(&folder, "PRAGMA foreign_keys = off; DELETE FROM parents");
+    assert_eq!(sink.rehearse().await, Some(false), "a deferred constraint counts");
+    make(&folder, "INSERT INTO parents VALUES (1), (2); CREATE UNIQUE INDEX one_each ON orders (n)");
+    assert_eq!(sink.rehearse().await, None, "a unique conflict proves nothing");
+    assert_eq!(write_now(&*sink, messages([2])).await, []);
+    assert_eq!(ask(&folder, "stream_sequence) FROM orders"), ["[1]", "[2]"]);
+}
+
+#[tokio::test]
+async fn a_row_that_ends_the_transaction_takes_no_other_with_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&folder, "")).await;
+    make(
+        &folder,
+        "CREATE TRIGGER t BEFORE INSERT ON orders WHEN NEW.stream_sequence = 3 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
+    );
+    let failed = write_now(&*sink, messages(1..=5)).await;
+    assert!(matches!(failed[..], [(3, Fault::Refused(_))]), "{failed:?}");
+    assert_eq!(ask(&folder, "stream_sequence) FROM orders ORDER BY rowid"), ["[1]", "[2]", "[4]", "[5]"]);
 }

@@ -17,6 +17,8 @@ use super::{SOON, free_port};
 /// One request that the endpoint has accepted.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
+    /// Path and query.
+    pub(crate) target: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
@@ -114,13 +116,14 @@ impl Drop for Endpoint {
 async fn receive(
     State(memory): State<Arc<Memory>>,
     method: axum::http::Method,
+    target: axum::http::Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     if method == axum::http::Method::HEAD {
         return StatusCode::METHOD_NOT_ALLOWED.into_response();
     }
-    let request = Request { headers, body };
+    let request = Request { target: target.to_string(), headers, body };
     let delay = *memory.delay.lock().unwrap();
     if !delay.is_zero() {
         sleep(delay).await;

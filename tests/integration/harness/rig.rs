@@ -185,6 +185,23 @@ impl Rig {
         sequences
     }
 
+    /// Publishes good messages until these have their dead letters: only stored messages show that the sink is not to blame.
+    /// Returns the sequences of the good ones.
+    pub(crate) async fn publish_until_dead_letters(&self, subject: &str, bad: &[u64]) -> Vec<u64> {
+        let mut good = Vec::new();
+        eventually(SOON, "the bad messages have their dead letters", async || {
+            good.push(self.client.publish(subject, "{\"n\":0}").await);
+            let letters = self.dead_letters().await;
+            if bad.iter().all(|sequence| letters.contains(sequence)) {
+                Ok(())
+            } else {
+                Err(format!("{letters:?}"))
+            }
+        })
+        .await;
+        good
+    }
+
     /// Waits until a daemon pulls. A ready daemon can still run its first probe, and the end of a probe frees space on a full disk.
     pub(crate) async fn has_open_pull(&self) {
         eventually(SOON, "a pull is open", async || {

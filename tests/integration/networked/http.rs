@@ -34,6 +34,11 @@ impl Destination for Networked {
         self.endpoint.answer(move |_| status.into_response());
     }
 
+    /// Only a message shows that, and a probe sends none.
+    fn probe_authenticates(&self) -> bool {
+        false
+    }
+
     async fn stored(&mut self) -> Vec<u64> {
         numbers(&self.endpoint)
     }

@@ -29,6 +29,10 @@ pub(crate) trait Destination {
     async fn restart(&mut self);
     /// Changes whether the server accepts the sign-in of the sink, and closes the connections that it would not accept.
     async fn accept_sign_in(&mut self, accepted: bool);
+    /// Whether a probe shows that the server refuses the credentials.
+    fn probe_authenticates(&self) -> bool {
+        true
+    }
     /// The stream sequences at the server. A record that is stored twice appears twice.
     async fn stored(&mut self) -> Vec<u64>;
 }
@@ -124,7 +128,9 @@ async fn meet(destination: &mut impl Destination, trouble: Trouble, mut sequence
                 }
             })
             .await;
-            assert!(destination.sink().probe().await.is_err());
+            if destination.probe_authenticates() {
+                assert!(destination.sink().probe().await.is_err());
+            }
             destination.accept_sign_in(true).await;
         }
         Trouble::Slow => destination.proxy().slow_down(Duration::from_millis(50)),

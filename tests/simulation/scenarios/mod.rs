@@ -1,5 +1,6 @@
 //! Named scenarios: one kind of trouble each, with the exact right outcome.
 
+mod blame;
 mod crashes;
 mod dead_letters_down;
 mod long_outages;
@@ -40,6 +41,18 @@ async fn until(world: &mut World, patience: Duration, what: &str, reached: impl 
         world.supervise().await;
         sleep(Duration::from_millis(10)).await;
     }
+}
+
+/// Publishes a good message each second until there are so many dead letters. Returns how many it has published.
+async fn trickle_until_dead_letters(world: &mut World, letters: usize) -> usize {
+    for published in 0..300 {
+        if world.server.dead_letters().len() >= letters {
+            return published;
+        }
+        publish(world, 1);
+        world.pass(Duration::from_secs(1)).await;
+    }
+    panic!("{letters} dead letters are missing: {:?}", world.server.unsettled());
 }
 
 /// Lets everything settle and checks every invariant; `bad` and `doomed` are the messages that may be dead-lettered.

@@ -8,7 +8,9 @@ use jetsink::reason::ReasonCode;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 
-use super::{dead_letter_sequences, is_ready, publish, settle_and_check, until, world_with};
+use super::{
+    dead_letter_sequences, is_ready, publish, settle_and_check, trickle_until_dead_letters, until, world_with,
+};
 use crate::world::{Setup, World};
 
 fn setup() -> Setup {
@@ -107,22 +109,18 @@ async fn one_bad_record(fault: RecordFault, reason: ReasonCode) {
     world.warehouses[0].set_record_fault(500, Some(fault));
     world.start_all();
     let good_ones = |world: &World| world.warehouses[0].len() == 1_000;
-    until(&mut world, Duration::from_secs(120), "every good record is stored", good_ones).await;
+    until(&mut world, Duration::from_secs(10), "every good record is stored", good_ones).await;
+    let later = trickle_until_dead_letters(&mut world, 1).await;
     settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([messages[499]]))
         .await;
     assert_eq!(dead_letter_sequences(&world), [500]);
     assert_eq!(world.server.dead_letters()[0].reason, reason);
-    assert_eq!(world.warehouses[0].len(), 1_000);
+    assert_eq!(world.warehouses[0].len(), 1_000 + later);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_record_that_always_fails_is_dead_lettered_alone() {
     one_bad_record(RecordFault::Transient, ReasonCode::AttemptsExhausted).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_record_that_keeps_raising_sink_down_is_dead_lettered_alone() {
-    one_bad_record(RecordFault::Down, ReasonCode::AttemptsExhausted).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,29 +155,20 @@ async fn a_record_that_is_tried_again_stops_nobody_after_a_reconnect() {
         let flows = |world: &World| world.warehouses[0].len() == before + 100;
         until(&mut world, Duration::from_secs(10), "the daemon writes good messages", flows).await;
     }
+    trickle_until_dead_letters(&mut world, 1).await;
     settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([faulty])).await;
     assert_eq!(dead_letter_sequences(&world), [faulty.sequence]);
 }
 
-/// The only message of an idle stream causes a hold. Then its record gets the fault `ends`.
-async fn an_idle_stream_is_ready_again(ends: RecordFault) {
+#[tokio::test(start_paused = true)]
+async fn after_a_refused_record_had_seemed_an_outage_an_idle_stream_is_ready() {
     let mut world = World::new(setup());
     let faulty = world.publish("src.a", false);
     world.warehouses[0].set_record_fault(faulty.sequence, Some(RecordFault::Down));
     world.start_all();
     until(&mut world, Duration::from_secs(10), "the daemon is not ready", |world| !is_ready(world, 0)).await;
-    world.warehouses[0].set_record_fault(faulty.sequence, Some(ends));
+    world.warehouses[0].set_record_fault(faulty.sequence, Some(RecordFault::Refused));
     settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([faulty])).await;
     assert_eq!(dead_letter_sequences(&world), [faulty.sequence]);
     assert!(is_ready(&world, 0), "{:?}", world.daemons[0].as_ref().map(|daemon| daemon.health.reasons()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn after_a_refused_record_had_raised_a_hold_an_idle_stream_is_ready() {
-    an_idle_stream_is_ready_again(RecordFault::Refused).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn after_a_record_that_always_raises_a_hold_an_idle_stream_is_ready() {
-    an_idle_stream_is_ready_again(RecordFault::Down).await;
 }

@@ -1,0 +1,25 @@
+//! The rule of blame at real destinations: a bad message never stops the flow, and a busy destination never makes a dead letter.
+
+mod back_pressure;
+mod endpoints;
+mod nginx;
+mod tables;
+mod waiting;
+
+use serde_json::Value;
+
+use crate::harness::{Rig, Settings};
+
+/// Settings with the http sink and its defaults.
+fn http_settings(rig: &Rig, url: &str) -> Settings {
+    let mut settings = rig.settings();
+    settings.unset("delivery").unset("sink").set("sink.type", "http").set("sink.http.url", url);
+    settings
+}
+
+/// The only dead letter.
+async fn only_letter(rig: &Rig) -> Value {
+    let letters = rig.client.messages("DLQ").await;
+    assert_eq!(letters.len(), 1);
+    letters[0].json()
+}
