@@ -43,7 +43,8 @@ const NOT_INCLUDED: &str = "not_included";
 const NEXT_SHA256: &str = "Jetsink-Next-Part-Sha256";
 /// The server refuses a larger header block for a stream (error 10097).
 const MAX_HEADER_BLOCK: usize = 65_535;
-/// Room for the `Nats-Expected-Stream` line that the publisher adds. The name of a stream has at most 255 bytes.
+/// Room for the headers that the server adds when it republishes a part or answers a direct get. It is as large as the
+/// `Nats-Expected-Stream` line of earlier versions, so that a repeated dead letter is split at the same place.
 const EXPECTED_STREAM_LINE: usize = "Nats-Expected-Stream: ".len() + 255 + "\r\n".len();
 
 /// What a dead letter reports.
@@ -69,7 +70,7 @@ pub struct SizeBudget {
     pub source_keeps_body: bool,
 }
 
-/// One message to publish. The publisher adds `Nats-Expected-Stream`, for which there is room.
+/// One message to publish.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Part {
     /// Header lines, `Nats-Msg-Id` among them.

@@ -17,12 +17,9 @@ use super::session::{Session, Target};
 use crate::cli::output;
 use crate::clock::Timestamp;
 use crate::envelope::{Headers, is_command};
-use crate::nats::{Answer, Refused, Requests, StreamMessage};
-use crate::subject::is_service;
+use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
+use crate::subject::{SubjectPattern, is_service};
 use crate::text::counted;
-
-/// The server's error code when another stream captures the subject.
-const WRONG_STREAM: u64 = 10060;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -118,15 +115,21 @@ impl Import<'_> {
 
     /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
     async fn publish(&mut self, line: &Line, to: Option<&str>) -> Result<bool, Failure> {
-        let message = message(line, self.session.pages.stream(), to);
+        let message = message(line, to);
         let (subject, headers, body) = message.map_err(|why| Failure::Kept(why.into()))?;
         if self.is_exported_from_here(line).await? {
             return Ok(true);
+        }
+        if !self.may_capture(&subject).await {
+            return Err(Failure::Kept(self.not_captured()));
         }
         let ticket = self.requests.publish(&subject, &headers, body.clone()).await?;
         let (mut answers, ended) = self.session.answers(&mut self.requests).await;
         ended?;
         let why = match answers.remove(&ticket) {
+            Some(Answer::Published(Ok(stored))) if stored.stream != self.session.pages.stream() => {
+                format!("stream {} has stored it: {}", stored.stream, self.not_captured())
+            }
             Some(Answer::Published(Ok(stored))) if stored.duplicate => {
                 // The server knows the id from its duplicate window, but the message may have been deleted since.
                 match self.session.pages.get_from(&stored.stream, stored.sequence).await? {
@@ -140,14 +143,22 @@ impl Import<'_> {
                 }
             }
             Some(Answer::Published(Ok(_))) => return Ok(false),
-            Some(Answer::Published(Err(Refused::Server { code: WRONG_STREAM, .. }))) => format!(
-                "stream {} does not capture its subject; name one that it does by --to",
-                self.session.pages.stream()
-            ),
             Some(Answer::Published(Err(refused))) => refused.to_string(),
             Some(Answer::Deleted(_)) | None => "the server did not answer".into(),
         };
         Err(Failure::Kept(why))
+    }
+
+    /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
+    async fn may_capture(&self, subject: &str) -> bool {
+        let captures = |own: &String| SubjectPattern::parse(own).is_ok_and(|own| own.matches(subject));
+        self.session.state.subjects.iter().any(captures)
+            || matches!(find_capturing_stream(&self.session.connection, subject).await, Ok(None))
+    }
+
+    fn not_captured(&self) -> String {
+        let stream = self.session.pages.stream();
+        format!("stream {stream} does not capture its subject; name one that it does by --to")
     }
 
     /// Whether the stream still has the very message that was exported.
@@ -163,17 +174,18 @@ impl Import<'_> {
 /// Whether the found message is the one to import. Servers may return the headers in another order.
 fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
     let lines = |headers: &Headers| {
-        let mut lines: Vec<_> =
-            headers.iter().map(|(name, value)| (name.to_owned(), value.clone())).collect();
+        // Earlier versions imported with this header.
+        let headers = headers.iter().filter(|(name, _)| *name != "Nats-Expected-Stream");
+        let mut lines: Vec<_> = headers.map(|(name, value)| (name.to_owned(), value.clone())).collect();
         lines.sort();
         lines
     };
     found.body == *body && lines(&found.headers) == lines(headers)
 }
 
-/// The message to publish. It has only two headers that the server obeys: the stream that must store it, and a new message id,
+/// The message to publish. The only header that the server obeys is a new message id,
 /// since the duplicate window may still have the id that the daemon gave it.
-fn message(line: &Line, stream: &str, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
+fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
     let decode = |text: &str| STANDARD.decode(text).map_err(|_| "headers or body are not base64");
     let body = Bytes::from(decode(&line.body_base64)?);
     let block = decode(&line.headers_base64)?;
@@ -186,7 +198,6 @@ fn message(line: &Line, stream: &str, to: Option<&str>) -> Result<(String, Heade
     }
     let id = format!("jetsink.import.{}.{}.{}", line.stream, line.sequence, line.stored_at);
     headers.append("Nats-Msg-Id", id);
-    headers.append("Nats-Expected-Stream", stream.to_owned());
     let subject = to.unwrap_or(&line.subject);
     if is_service(subject) {
         return Err("messages on its subject are commands to the server");
@@ -213,18 +224,14 @@ mod tests {
             headers_base64: STANDARD.encode(block),
             body_base64: STANDARD.encode("body"),
         };
-        let (subject, headers, body) = message(&line, "NEW", None).unwrap();
+        let (subject, headers, body) = message(&line, None).unwrap();
         let lines: Vec<_> = headers.iter().map(|(name, value)| (name, value.as_ref())).collect();
         let id = b"jetsink.import.DLQ.7.2026-11-30T22:36:27.322511484Z";
-        let expected: [(&str, &[u8]); 4] = [
-            ("Nats-Sinks-Error-Type", b"X"),
-            ("Jetsink-Reason", b"y"),
-            ("Nats-Msg-Id", id),
-            ("Nats-Expected-Stream", b"NEW"),
-        ];
+        let expected: [(&str, &[u8]); 3] =
+            [("Nats-Sinks-Error-Type", b"X"), ("Jetsink-Reason", b"y"), ("Nats-Msg-Id", id)];
         assert_eq!(lines, expected);
         assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
         let broken = Line { body_base64: "?".into(), ..line };
-        assert!(message(&broken, "NEW", None).is_err());
+        assert!(message(&broken, None).is_err());
     }
 }

@@ -48,11 +48,7 @@ impl<'a> Copies<'a> {
                 self.stream, envelope.source.stream
             )));
         }
-        Ok(Copy {
-            subject,
-            headers: headers(envelope, copies + 1, self.stream),
-            body: envelope.payload.clone(),
-        })
+        Ok(Copy { subject, headers: headers(envelope, copies + 1), body: envelope.payload.clone() })
     }
 
     fn subject_of(&self, envelope: &Envelope) -> Result<String, String> {
@@ -82,14 +78,14 @@ fn copies(envelope: &Envelope) -> u32 {
     )
 }
 
-/// As few headers as possible, since each one makes the server slower (docs/internals/nats.md#publishing).
-fn headers(envelope: &Envelope, copies: u32, stream: &str) -> Headers {
+/// As few headers as possible, since each one makes the server slower (docs/internals/nats.md#publishing). There is no
+/// `Nats-Expected-Stream`: a stream that captures a `republish` would drop the copy. The PubAck names the stream.
+fn headers(envelope: &Envelope, copies: u32) -> Headers {
     let mut headers = Headers::new();
     let SourceNames { stream: source, consumer: durable } = &*envelope.source;
     let place = Origin { stream: source, sequence: envelope.stream_sequence, stored_at: envelope.stored_at };
     // Servers up to 2.9 take the first place where this name occurs, even within a value.
     headers.append("Nats-Msg-Id", place.copy_id(durable));
-    headers.append("Nats-Expected-Stream", stream.to_owned());
     if let Some(id) = envelope.message_id() {
         headers.append(ORIGINAL_ID_HEADER, id.to_owned());
     }
@@ -142,7 +138,7 @@ mod tests {
             format!("jetsink.copy.ORDERS.sink.7.{}", original.stored_at.0)
         );
         assert_eq!([text("Nats-Rollup"), text("Nmqtt-Pub"), text("A")], [None, None, Some("b")]);
-        assert_eq!(text("Nats-Expected-Stream"), Some("ARCHIVE"));
+        assert_eq!(text("Nats-Expected-Stream"), None);
         let again = Envelope { headers: first.headers, stream_sequence: 1, ..message(1) };
         assert_eq!(again.message_id(), Some("own"));
         assert_eq!(

@@ -11,7 +11,7 @@ use crate::cli::dlq::print::visible;
 use crate::cli::message::Message;
 use crate::dead_letter::Summary;
 use crate::jetstream::{ConsumerInfo, StreamInfo};
-use crate::nats::{ApiError, Connection, FactsReader, StreamMessage, StreamReader};
+use crate::nats::{ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration};
 use crate::preflight::{Seen, forgets, refuses};
 use crate::subject::SubjectPattern;
 
@@ -23,7 +23,6 @@ const FEW: i64 = 64;
 /// The advice where a message must not become the newest one of its subject.
 const INSTEAD: &str =
     "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it all the same";
-pub(super) const EXPECTED_STREAM: &str = "Nats-Expected-Stream";
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
@@ -44,6 +43,15 @@ struct Sight {
     subjects: Vec<SubjectPattern>,
     /// Messages and bytes that jetsink has sent to the stream since then.
     sent: [u64; 2],
+}
+
+/// A message that may be sent.
+#[derive(Debug)]
+pub(super) struct Addressed {
+    pub(super) message: Message,
+    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
+    /// that captures a `republish` would drop the message.
+    pub(super) stream: Option<String>,
 }
 
 /// Which stream captures a subject.
@@ -82,19 +90,26 @@ impl Destinations {
         streams.into_iter().next().map_or(Captured::ByNone, Captured::By)
     }
 
-    /// Adds the conditions under which the stream may store the message, or says why it must not be sent.
+    /// Finds the stream that must store the message, or says why it must not be sent.
     pub(super) async fn check(
         &mut self,
         original: &Summary,
         mut message: Message,
         plan: &Plan,
-    ) -> Result<Message, String> {
+    ) -> Result<Addressed, String> {
         let captured = self.of(&message.subject).await;
         let Some(stream) = self.stream_for(original, &message.subject, &captured, plan).await? else {
-            return Ok(message);
+            return Ok(Addressed { message, stream: None });
         };
         let reader = StreamReader::new(&self.connection, &stream);
-        let Some(sight) = self.look(&stream).await else { return Ok(message) };
+        let Some(sight) = self.look(&stream).await else {
+            return Ok(Addressed { message, stream: Some(stream) });
+        };
+        let is_captured = sight.subjects.iter().any(|pattern| pattern.matches(&message.subject));
+        if captured == Captured::Unknown && !is_captured && !matches!(sight.stream, Seen::Unseen(_)) {
+            let (own, shown) = (visible(&stream), visible(&message.subject));
+            return Err(format!("stream {own} does not capture {shown}; give one of its subjects by --to"));
+        }
         if let Some(found) = sight.stream.found()
             && let Some(why) = refuses(found, &sight.consumers, &message.subject, message.wire_bytes())
         {
@@ -106,18 +121,24 @@ impl Destinations {
             sight.pushes_out(&stream, message.wire_bytes())?;
             sight.newest(&reader, &stream, original, &message).await?
         };
-        // The server checks the conditions too, since both may change until the message arrives.
-        let mut is_checked =
-            message.expect(EXPECTED_STREAM, stream, plan.max_payload) || matches!(captured, Captured::By(_));
-        if let Some(newest) = newest {
-            is_checked &= message.expect(EXPECTED_NEWEST, newest.to_string(), plan.max_payload);
+        // The server checks this too, since a newer message can arrive first.
+        if let Some(newest) = newest
+            && !self.republishes(&stream).await
+            && !message.expect(EXPECTED_NEWEST, newest.to_string(), plan.max_payload)
+        {
+            return Err(format!(
+                "it fills max_payload, so the server cannot be asked to check that it replaces no newer message; {INSTEAD}"
+            ));
         }
-        if is_checked {
-            return Ok(message);
-        }
-        Err("it fills max_payload, so the server cannot be asked to check where it goes; --through-pipeline writes it into the \
-             sink and publishes nothing"
-            .into())
+        Ok(Addressed { message, stream: Some(stream) })
+    }
+
+    /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
+    async fn republishes(&self, stream: &str) -> bool {
+        let config = stream_configuration(&self.connection, stream).await;
+        config.is_ok_and(|config| {
+            config.is_some_and(|config| config.get("republish").is_some_and(Value::is_object))
+        })
     }
 
     /// The stream that has to confirm: the one of the original, unless a stream or a subject is named.

@@ -239,7 +239,7 @@ fn restored(own: &Headers, keep_message_id: bool, with_commands: bool) -> Header
     let mut headers = Headers::new();
     for (name, value) in own.iter() {
         let is_id = name.eq_ignore_ascii_case(MESSAGE_ID);
-        // The `Nats-Expected-*` headers belong to the first publish. Each redrive sets its own.
+        // The `Nats-Expected-*` headers belong to the first publish.
         let is_condition = name.starts_with("Nats-Expected-");
         let is_anew = is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
         if is_anew || (is_id && (keep_message_id || is_id_of_jetsink(value))) {

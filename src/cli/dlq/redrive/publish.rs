@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::destinations::{Captured, Destinations, EXPECTED_STREAM};
+use super::destinations::{Addressed, Captured, Destinations};
 use super::message::{COUNT, Plan, Source, rebuild};
 use super::verdicts::Verdicts;
 use super::{Confirmed, Destination, Pass};
@@ -41,7 +41,7 @@ pub(super) struct Publisher {
     originals: Originals,
     destinations: Destinations,
     /// Published and not yet confirmed.
-    sent: Vec<(Ticket, Letter, Message)>,
+    sent: Vec<(Ticket, Letter, Addressed)>,
     bytes: usize,
     refusals: u32,
     /// For `--wait`.
@@ -90,29 +90,25 @@ impl Publisher {
         let original = self.originals.whole(&recovered, self.plan.without_headers).await;
         let body_only = if recovered.body.is_some() { BODY_ONLY } else { "" };
         let original = original.map_err(|why| Failure::Kept(format!("{why}{body_only}")))?;
-        let message = self.message(pass, &letter, &recovered.summary, original).await?;
-        let stream = message.headers.get(EXPECTED_STREAM);
-        let destination = Destination {
-            subject: Some(message.subject.clone()),
-            stream: stream.map(|stream| String::from_utf8_lossy(stream).into_owned()),
-        };
+        let addressed = self.message(pass, &letter, &recovered.summary, original).await?;
+        let subject = &addressed.message.subject;
+        let destination = Destination { subject: Some(subject.clone()), stream: addressed.stream.clone() };
         if !pass.is_dry_run {
-            self.send(pass, letter, message).await?;
-        } else if self.destinations.of(&message.subject).await == Captured::ByNone {
-            let subject = message.subject;
+            self.send(pass, letter, addressed).await?;
+        } else if self.destinations.of(subject).await == Captured::ByNone {
             return Err(Failure::Kept(format!("{subject}: no stream of this account captures the subject")));
         }
         Ok(destination)
     }
 
-    /// The message to send, with the conditions under which a stream may store it.
+    /// The message to send, and the stream that must store it.
     async fn message(
         &mut self,
         pass: &Pass,
         letter: &Letter,
         summary: &Summary,
         original: Message,
-    ) -> Result<Message, Failure> {
+    ) -> Result<Addressed, Failure> {
         let origin = || {
             let (stream, sequence) = (summary.stream.as_deref()?, summary.stream_sequence?);
             Some(Origin { stream, sequence, stored_at: summary.stored_at? })
@@ -133,7 +129,8 @@ impl Publisher {
         self.destinations.check(summary, message, &self.plan).await.map_err(Failure::Kept)
     }
 
-    async fn send(&mut self, pass: &mut Pass, letter: Letter, message: Message) -> Result<(), Failure> {
+    async fn send(&mut self, pass: &mut Pass, letter: Letter, addressed: Addressed) -> Result<(), Failure> {
+        let message = &addressed.message;
         let most = if self.destinations.pass_on() { UNDER_WAY_TO_CONSUMERS } else { UNDER_WAY };
         // The server may not recognise a repeat of this message. It is sent alone, so that a crash can repeat only one.
         let alone = message.is_bare() || message.hides_id();
@@ -149,7 +146,7 @@ impl Publisher {
         let ticket =
             pass.requests.publish(&message.subject, &message.headers, message.payload.clone()).await?;
         self.bytes += message.payload.len();
-        self.sent.push((ticket, letter, message));
+        self.sent.push((ticket, letter, addressed));
         if alone { self.confirm(pass).await } else { Ok(()) }
     }
 
@@ -159,12 +156,12 @@ impl Publisher {
         let mut ended = ended.map_err(Failure::from);
         let mut confirmed = Vec::new();
         self.bytes = 0;
-        for (ticket, letter, message) in std::mem::take(&mut self.sent) {
+        for (ticket, letter, Addressed { message, stream }) in std::mem::take(&mut self.sent) {
             let Some(Answer::Published(answer)) = answers.remove(&ticket) else {
                 pass.outcome.kept += 1;
                 continue;
             };
-            match self.judge(pass, &message, answer).await {
+            match self.judge(pass, &message, stream.as_deref(), answer).await {
                 Ok(stored) => {
                     if let Some(verdicts) = &mut self.verdicts {
                         verdicts.sent(&mut pass.session, letter.sequence, &stored);
@@ -201,6 +198,7 @@ impl Publisher {
         &mut self,
         pass: &Pass,
         message: &Message,
+        expected: Option<&str>,
         answer: Result<Stored, Refused>,
     ) -> Result<Stored, Trouble> {
         let stored = match answer {
@@ -216,6 +214,14 @@ impl Publisher {
             Err(refused) => return Err(Trouble::Other(refused.to_string())),
         };
         // Only the confirmation says for certain which stream has it.
+        if let Some(expected) = expected.filter(|expected| *expected != stored.stream) {
+            return Err(Trouble::Other(format!(
+                "stream {} has stored it as message {}, and not the expected stream {}; discard the letter if that is right",
+                stored.stream,
+                stored.sequence,
+                visible(expected)
+            )));
+        }
         if let Some(why) = self.destinations.forgets(&stored.stream, &message.subject).await {
             return Err(Trouble::Other(why));
         }
