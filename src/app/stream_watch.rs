@@ -38,7 +38,8 @@ impl StreamWatch {
     pub(super) async fn look_at_the_start(&mut self, sink: &dyn Sink) {
         let Ok(Ok(look)) = timeout(PATIENCE, self.look()).await else { return };
         let passed = look.durable.delivered.stream_seq + 1..=look.stream.state.first_seq.saturating_sub(1);
-        let stored_at = Timestamp(look.stream.created_at())..=Timestamp(i64::MAX);
+        let since = self.bound.stream_exists_since().unwrap_or_else(|| look.stream.exists_since());
+        let stored_at = Timestamp(since)..=Timestamp(i64::MAX);
         // A server that is killed forgets deliveries. The sink still has these messages.
         let in_sink = if passed.is_empty() {
             0

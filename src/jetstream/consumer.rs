@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use super::stream::ClusterInfo;
 use crate::subject::SubjectPattern;
@@ -63,13 +63,16 @@ pub struct ConsumerConfig {
     pub opt_start_seq: Option<u64>,
     pub opt_start_time: Option<String>,
     pub ack_policy: String,
+    #[serde(deserialize_with = "not_negative")]
     pub ack_wait: u64,
     pub max_deliver: i64,
     pub max_ack_pending: i64,
     pub max_waiting: u64,
     pub max_batch: u64,
     pub max_expires: u64,
+    #[serde(deserialize_with = "not_negative")]
     pub max_bytes: u64,
+    #[serde(deserialize_with = "none_negative")]
     pub backoff: Vec<u64>,
     pub filter_subject: String,
     pub filter_subjects: Vec<String>,
@@ -82,6 +85,16 @@ pub struct ConsumerConfig {
     pub priority_timeout: u64,
     pub mem_storage: bool,
     pub metadata: BTreeMap<String, String>,
+}
+
+/// Servers of 2.9 keep negative numbers. They mean no limit for `max_bytes`, and no wait for `ack_wait`.
+fn not_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Number::deserialize(deserializer).map(|number| number.as_u64().unwrap_or(0))
+}
+
+fn none_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>, D::Error> {
+    let numbers = Vec::<Number>::deserialize(deserializer)?;
+    Ok(numbers.iter().map(|number| number.as_u64().unwrap_or(0)).collect())
 }
 
 /// The answer to `CONSUMER.INFO` with the whole configuration. An update sends it back, so it must keep the fields that jetsink

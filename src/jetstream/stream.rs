@@ -7,10 +7,13 @@ use serde_json::Value;
 
 use super::{limit, nanoseconds};
 
+/// The clocks of the servers in a cluster are assumed to differ by less than this, in nanoseconds.
+const CLOCK_SKEW: i64 = 500_000_000;
+
 /// The answer to `STREAM.INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 pub struct StreamInfo {
-    /// When the stream was created. Another time means another stream of the same name.
+    /// When the stream was created. Some servers move this time forward when they restart.
     pub created: String,
     /// The configuration of the stream.
     pub config: StreamConfig,
@@ -127,6 +130,20 @@ impl StreamInfo {
     #[must_use]
     pub fn created_at(&self) -> i64 {
         nanoseconds(&self.created)
+    }
+
+    /// The earliest time at which it is known to have existed. After a restart, an edit and another restart some servers state a
+    /// later `created`. The first message then shows that the stream is older. A mirror has the times of another stream.
+    pub(crate) fn exists_since(&self) -> i64 {
+        let (created, first) = (self.created_at(), nanoseconds(&self.state.first_ts));
+        let has_own_message = self.state.messages > 0 && self.config.mirror.is_none() && first > 0;
+        if has_own_message && first < created.saturating_sub(CLOCK_SKEW) { first } else { created }
+    }
+
+    /// Whether this is the stream that had this `created` earlier, and not a new one of the same name.
+    pub(crate) fn is_same_as(&self, created: i64) -> bool {
+        let now = self.created_at();
+        now == created || (created < now && self.exists_since() < now)
     }
 
     /// For each limit: its name, its value if there is one, and how much is stored.

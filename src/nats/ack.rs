@@ -9,7 +9,6 @@ use async_nats::{Request, RequestErrorKind, Subject};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use tokio::time::timeout;
 use tracing::debug;
 
 use super::advisories::advisory::own_reason;
@@ -57,7 +56,12 @@ impl NatsAcker {
         if self.bound.guard.is_verified() {
             return Ok(());
         }
-        timeout(VERIFICATION, self.bound.guard.verify()).await.unwrap_or(Err(Lost::Unknown))
+        self.bound
+            .connection
+            .link
+            .timeout(VERIFICATION, self.bound.guard.verify())
+            .await
+            .unwrap_or(Err(Lost::Unknown))
     }
 
     async fn settle_all(&self, settlements: Vec<Settlement>, confirm: Confirm) -> Settled {
@@ -117,7 +121,8 @@ impl NatsAcker {
 
     /// `NobodyListens`: the binding has ended.
     async fn acknowledge_up_to(&self, cumulative: &Cumulative, position: Position) -> Answer {
-        let Ok(Ok(info)) = timeout(VERIFICATION, self.bound.guard.ask()).await else { return Answer::Silent };
+        let info = self.bound.connection.link.timeout(VERIFICATION, self.bound.guard.ask());
+        let Some(Ok(info)) = info.await else { return Answer::Silent };
         if !self.bound.guard.is_same(&info) || !cumulative.take_floor(&info.ack_floor) {
             cumulative.end();
             return Answer::NobodyListens;
@@ -195,12 +200,12 @@ impl NatsAcker {
         let Ok(subject) = Subject::try_from(reply::of_message(reply)) else {
             return Answer::Silent;
         };
-        let request = Request::new().payload(payload).timeout(Some(CONFIRMATION));
-        // The deadline of the request itself begins only when the client has taken the request.
-        match timeout(CONFIRMATION * 2, self.bound.connection.client.send_request(subject, request)).await {
-            Ok(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => Answer::Confirmed,
-            Ok(Err(error)) if error.kind() == RequestErrorKind::NoResponders => Answer::NobodyListens,
-            Ok(Ok(_) | Err(_)) | Err(_) => Answer::Silent,
+        let request = Request::new().payload(payload).timeout(None);
+        let connection = &self.bound.connection;
+        match connection.link.timeout(CONFIRMATION, connection.client.send_request(subject, request)).await {
+            Some(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => Answer::Confirmed,
+            Some(Err(error)) if error.kind() == RequestErrorKind::NoResponders => Answer::NobodyListens,
+            Some(Ok(_) | Err(_)) | None => Answer::Silent,
         }
     }
 

@@ -116,6 +116,9 @@ pub enum ApiError {
     /// The server denies publishing to the subject.
     #[error("publishing to {0} is denied; grant it (jetsink permissions prints what is needed)")]
     Denied(String),
+    /// A message is not read, since the response could close a leaf link.
+    #[error("{0}")]
+    LeafLink(String),
     /// The client is dead.
     #[error("the client is dead")]
     Dead,

@@ -6,7 +6,7 @@ use super::creation::{IMPOSED_REMEDY, vanished_durable};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, overlaps, time};
-use crate::jetstream::{ConsumerConfig, ConsumerInfo, StreamInfo, limit, nanoseconds};
+use crate::jetstream::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.
 const SHORT_ACK_WAIT: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 fn has_lost_its_position(past: &Past, facts: &Facts) -> bool {
     let Past::FedBy { stream_created } = past else { return false };
     let stream = facts.stream.found().filter(|stream| stream.config.retention == "limits");
-    stream.is_some_and(|stream| nanoseconds(&stream.created) == *stream_created)
+    stream.is_some_and(|stream| stream.is_same_as(*stream_created))
 }
 
 /// Whether a new durable may deliver messages again that the sink already has.
@@ -140,7 +140,11 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
     let Plan { write_timeout, batches, .. } = plan;
     let longest = *write_timeout + plan.linger;
     let switch_on = "switch delivery.in_progress on, or raise the ack wait";
-    if !plan.in_progress && *write_timeout >= ack_wait {
+    if config.ack_wait == 0 && config.backoff.is_empty() && config.ack_policy == "explicit" {
+        let seen = "the durable's ack wait is negative: the server delivers every message again at once";
+        let remedy = "give it an ack wait: nats consumer edit --wait 30s";
+        findings.push(Finding::refusal(Code::AckWaitTooShort, seen, remedy));
+    } else if !plan.in_progress && *write_timeout >= ack_wait {
         let seen = format!(
             "delivery.write_timeout is {write_timeout:?} and the durable's ack wait {ack_wait:?}: without delivery.in_progress a \
              write can take longer, and the server would deliver its messages again"

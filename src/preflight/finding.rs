@@ -45,6 +45,8 @@ closed_set! {
         AccountState = "account_state",
         /// The stream does not exist.
         StreamMissing = "stream_missing",
+        /// The sequences of the stream are too high for the server.
+        SequenceTooHigh = "sequence_too_high",
         /// The durable does not exist, and the file does not let it be created.
         DurableMissing = "durable_missing",
         /// The durable does not exist and will be created.

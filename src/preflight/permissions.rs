@@ -5,6 +5,7 @@ use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::Plan;
 use crate::closed_set::closed_set;
+use crate::jetstream::OWN_API;
 
 closed_set! {
     /// Publish or subscribe.
@@ -60,10 +61,11 @@ const DAEMON: &[Row] = &[
     (Required, "{api}.CONSUMER.MSG.NEXT.{durable}", "messages are pulled"),
     (Required, "$JS.ACK.{durable}.>", "settlements are sent"),
     (Required, "$JS.ACK.*.*.{durable}.>", "settlements are sent to servers that use the longer form"),
-    (Required, "{api}.CONSUMER.DURABLE.CREATE.{created}", "the durable is created or changed"),
+    (Required, "{api}.CONSUMER.CREATE.{created}", "the durable is created or changed"),
     (Required, "{api}.CONSUMER.RESET.{reset}", "ack_policy all resets the durable at each bind"),
     (TellsMore, "{api}.STREAM.INFO.{stream}", "the stream is read, at the start and later"),
     (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "malformed messages are found and dead-lettered"),
+    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.LIST.{stream}", "other consumers of the stream are read"),
     (TellsMore, "{api}.INFO", "the limits of the account are read"),
     (Required, "{letters}", "dead letters are published"),
@@ -74,9 +76,10 @@ const DAEMON: &[Row] = &[
         "{api}.STREAM.MSG.GET.{dead}",
         "a dead letter is stored once, also when jetsink publishes it again",
     ),
+    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
     (TellsMore, "{api}.CONSUMER.MSG.NEXT.{advisories}", ADVISORIES),
-    (TellsMore, "{api}.CONSUMER.DURABLE.CREATE.{created_advisories}", ADVISORIES),
+    (TellsMore, "{api}.CONSUMER.CREATE.{created_advisories}", ADVISORIES),
     (TellsMore, "{api}.STREAM.INFO.{advisory_stream}", ADVISORIES),
     (TellsMore, "$JS.ACK.{advisories}.>", ADVISORIES),
     (TellsMore, "$JS.ACK.*.*.{advisories}.>", ADVISORIES),
@@ -85,9 +88,11 @@ const DAEMON: &[Row] = &[
 /// jetsink pulls and settles on the advisory stream too.
 const ADVISORIES: &str = "advisories name the messages that exceeded max_deliver";
 
+const OVER_A_LEAF: &str = "stored messages are read over a leaf link";
+
 const CONSUMER: &[Row] = &[
     (Required, "{api}.CONSUMER.INFO.{durable}", "show, plan, apply"),
-    (Required, "{api}.CONSUMER.DURABLE.CREATE.{durable}", "apply; leave it out for those who only plan"),
+    (Required, "{api}.CONSUMER.CREATE.{durable}", "apply; leave it out for those who only plan"),
     (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "whether other filters would pass messages over"),
     (TellsMore, "{api}.STREAM.INFO.{stream}", "whether the server deletes the durable when no client pulls"),
     (TellsMore, "{api}.CONSUMER.LIST.{stream}", "whether a consumer of a work queue is in the way"),
@@ -106,6 +111,8 @@ const DEAD_LETTERS: &[Row] = &[
         "{api}.STREAM.MSG.GET.{stream}",
         "redrive reads there what a letter lacks: signatures, bodies",
     ),
+    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
+    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.INFO.{durable}", "redrive --wait sees there what is settled"),
 ];
 
@@ -149,6 +156,7 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
     let reader = advisories.map(|(stream, durable)| format!("{stream}.{durable}"));
     let names = [
         ("{api}", Some(plan.api.clone())),
+        ("{domain}", Some(plan.api.clone()).filter(|api| api.starts_with("$JS.") && api != OWN_API)),
         ("{stream}", Some(plan.stream.clone())),
         ("{durable}", Some(durable.clone())),
         ("{reset}", plan.resets.then(|| durable.clone())),
@@ -190,7 +198,7 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     for trial in &facts.trials {
         let permission = &trial.permission;
         let (verb, subject) = (permission.direction.as_str(), &permission.subject);
-        if subject.contains(".CONSUMER.DURABLE.CREATE.") && is_there(plan, facts, subject) {
+        if subject.contains(".CONSUMER.CREATE.") && is_there(plan, facts, subject) {
             continue;
         }
         let seen = match trial.outcome {

@@ -9,14 +9,31 @@ use crate::jetstream::{StreamInfo, StreamSource, limit, nanoseconds};
 
 /// The names of the MQTT gateway's own streams begin with this (docs/internals/nats.md#mqtt-gateway).
 const MQTT_STREAMS: &str = "$MQTT_";
+/// The server's file store marks an erased message with this bit of its sequence.
+const ERASED_BIT: u64 = 1 << 63;
 /// With discard `old`, unread messages are at risk when they fill this percentage of a limit.
 const UNREAD_SHARE: u64 = 50;
+
+/// A stream that confirms messages and can never deliver them.
+fn sequence_too_high(stream: &StreamInfo) -> Option<Finding> {
+    let (name, next) = (&stream.config.name, stream.state.last_seq.saturating_add(1));
+    (stream.config.storage == "file" && next >= ERASED_BIT).then(|| {
+        let seen = format!(
+            "the sequences of stream {name} reach 2^63: the server confirms such messages, but cannot read them from its files, and \
+             delivers none"
+        );
+        Finding::refusal(Code::SequenceTooHigh, seen, "create the stream again with a lower first_seq")
+    })
+}
 
 /// Where the messages come from: the MQTT gateway, mirrors, sources, rewritten subjects.
 pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let name = &plan.stream;
     let config = match &facts.stream {
-        Seen::Found(stream) => &stream.config,
+        Seen::Found(stream) => {
+            findings.extend(sequence_too_high(stream));
+            &stream.config
+        }
         Seen::Missing => {
             let seen = format!("stream {name} does not exist");
             let remedy = "create it, or correct consumer.stream";

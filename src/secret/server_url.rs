@@ -6,7 +6,7 @@ use super::{REDACTED, Secret, kind_of};
 
 /// A server, and the sign-in of its URL.
 pub(crate) struct Server {
-    /// `host`, `host:port`, `nats://…` or `tls://…`, without user and password.
+    /// `host`, `host:port`, `nats://…`, `tls://…`, `ws://…` or `wss://…`, without user and password.
     pub(crate) address: String,
     /// The part before the `@`.
     pub(crate) user_info: Option<UserInfo>,
@@ -24,9 +24,7 @@ pub(crate) enum UserInfo {
 /// What is wrong with a server. It does not quote the URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ServerError {
-    #[error("WebSocket addresses are not supported")]
-    WebSocket,
-    #[error("the scheme is neither nats nor tls")]
+    #[error("the scheme is not nats, tls, ws or wss")]
     Scheme,
     #[error("the scheme is not followed by two slashes")]
     Slashes,
@@ -34,7 +32,9 @@ pub(crate) enum ServerError {
     Host,
     #[error("the port is not a number from 1 to 65535")]
     Port,
-    #[error("there is a path, query or fragment after the port")]
+    #[error(
+        "there is a path, query or fragment after the port; only a WebSocket address may have a plain path"
+    )]
     Trailing,
     #[error("user or password is empty")]
     EmptyUserInfo,
@@ -53,18 +53,33 @@ pub(crate) fn parse(text: &str) -> Result<Server, ServerError> {
         None if text.split_once(':').is_some_and(|(_, rest)| rest.starts_with('/')) => {
             return Err(ServerError::Slashes);
         }
-        None | Some("nats" | "tls") => {}
-        Some("ws" | "wss") => return Err(ServerError::WebSocket),
+        None | Some("nats" | "tls" | "ws" | "wss") => {}
         Some(_) => return Err(ServerError::Scheme),
     }
     let (user_info, authority) = match rest.rsplit_once('@') {
         Some((user_info, authority)) => (Some(read_user_info(user_info)?), authority),
         None => (None, rest),
     };
-    let authority = authority.strip_suffix('/').unwrap_or(authority);
-    check_authority(authority)?;
+    // A proxy in front of a WebSocket port can route by the path.
+    let (host, path) = authority.split_once('/').unwrap_or((authority, ""));
+    let is_plain = |other: char| other.is_ascii_alphanumeric() || "/-._~".contains(other);
+    if !(path.is_empty() || is_websocket(text) && path.chars().all(is_plain)) {
+        return Err(ServerError::Trailing);
+    }
+    check_authority(host)?;
+    let authority = if path.is_empty() { host } else { authority };
     let address = scheme.map_or_else(|| authority.to_owned(), |scheme| format!("{scheme}://{authority}"));
     Ok(Server { address, user_info })
+}
+
+/// Whether the server is reached over WebSocket.
+pub(crate) fn is_websocket(address: &str) -> bool {
+    matches!(split_scheme(address), (Some("ws" | "wss"), _))
+}
+
+/// Whether the scheme asks for TLS.
+pub(crate) fn has_tls(address: &str) -> bool {
+    matches!(split_scheme(address), (Some("tls" | "wss"), _))
 }
 
 /// The server in the form that jetsink shows.
@@ -154,6 +169,8 @@ mod tests {
             ("[::1]", "[::1]"),
             ("nats://u:p@h:1", "nats://h:1"),
             ("u:p@h", "h"),
+            ("ws://h:8080/", "ws://h:8080"),
+            ("wss://u:p@h/nats/", "wss://h/nats/"),
         ] {
             assert_eq!(parse(text).ok().map(|server| server.address).as_deref(), Some(address), "{text}");
         }
@@ -170,7 +187,7 @@ mod tests {
     #[test]
     fn what_is_not_a_server_is_refused_with_its_reason() {
         for (text, error) in [
-            ("ws://h", ServerError::WebSocket),
+            ("ws://h/nats?token=x", ServerError::Trailing),
             ("http://h", ServerError::Scheme),
             ("nats:/h", ServerError::Slashes),
             ("nats:/u:p@h", ServerError::Slashes),

@@ -111,7 +111,9 @@ impl Watch {
         if look.durable.open() > 0 {
             report.ack_floor_age = look.at.saturating_sub(self.floor_since);
         }
-        if let Some(before) = before.as_ref().filter(|before| before.stream.created == look.stream.created) {
+        if let Some(before) =
+            before.as_ref().filter(|before| look.stream.is_same_as(before.stream.created_at()))
+        {
             if !changes::reset(before, &look, &mut self.reported.reset, &mut report) {
                 lost::compare(before, &look, &mut self.reported.vanishing, &mut report);
             }

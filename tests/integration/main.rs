@@ -18,6 +18,8 @@ mod clickhouse_sink;
 #[cfg(test)]
 mod consumer;
 #[cfg(test)]
+mod created_time;
+#[cfg(test)]
 mod databases;
 #[cfg(test)]
 mod dead_letter_commands;
@@ -80,6 +82,8 @@ mod http_sink;
 #[cfg(test)]
 mod interest;
 #[cfg(test)]
+mod leaf_link;
+#[cfg(test)]
 mod logs_unread;
 #[cfg(test)]
 mod markers;
@@ -122,6 +126,8 @@ mod reason_codes;
 #[cfg(test)]
 mod reload;
 #[cfg(test)]
+mod republish;
+#[cfg(test)]
 mod server_trouble;
 #[cfg(test)]
 mod sign_in;
@@ -129,6 +135,8 @@ mod sign_in;
 mod signed_messages;
 #[cfg(test)]
 mod sink_down;
+#[cfg(test)]
+mod slow_link;
 #[cfg(test)]
 mod standstill;
 #[cfg(test)]

@@ -69,7 +69,8 @@ pub(super) const NO_EFFECT: &str = "
     sink.http.idempotency.required sink.http.retry";
 
 const ONE_SINK_EACH: &str = "run one jetsink for each sink, each with its own durable and filter_subjects";
-const NO_WEBSOCKET: &str = "jetsink does not speak WebSocket: use the server's nats:// or tls:// port";
+const NO_WEBSOCKET_HEADERS: &str =
+    "jetsink sends no headers with the WebSocket upgrade: authenticate with the keys of [nats]";
 const NO_PROFILES: &str =
     "jetsink checks no profiles; allowed_mission_metadata_keys of a rule limits the keys";
 const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, SQLite and ClickHouse";
@@ -95,8 +96,8 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("nats.tls_cert_file", Is("nats.tls.certificate_file")),
     ("nats.tls_key_file", Is("nats.tls.key_file")),
     ("nats.tls_verify", Always("true", "jetsink always verifies servers: set nats.tls.ca_file")),
-    ("nats.websocket_headers", Never(NO_WEBSOCKET)),
-    ("nats.websocket_headers_env", Never(NO_WEBSOCKET)),
+    ("nats.websocket_headers", Never(NO_WEBSOCKET_HEADERS)),
+    ("nats.websocket_headers_env", Never(NO_WEBSOCKET_HEADERS)),
     ("nats.allow_reconnect", Always("true", "jetsink always connects again")),
     ("nats.connect_timeout_seconds", Is("nats.connect_timeout")),
     ("nats.ping_interval_seconds", Is("nats.ping_interval")),

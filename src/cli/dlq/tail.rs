@@ -12,6 +12,7 @@ use super::print::{Console, Layout, visible};
 use super::selection::Selection;
 use super::session::{Session, Target};
 use crate::cli::output::Format;
+use crate::jetstream::nanoseconds;
 use crate::nats::NatsError;
 
 const EVERY: Duration = Duration::from_millis(250);
@@ -85,7 +86,7 @@ async fn show_new<'a>(
     letters: &mut Letters<'a>,
 ) -> Result<(), Failure> {
     let state = session.pages.state().await?;
-    if state.created != session.state.created {
+    if state.created != session.state.created && is_new(session).await? {
         // The stream was created again, and begins at sequence 1.
         *letters = Letters::following(selection, 0);
     } else if state.last < letters.last {
@@ -99,6 +100,12 @@ async fn show_new<'a>(
         session.console.flush()?;
     }
     Ok(())
+}
+
+/// Whether the stream is another one than at the last read. Some servers change its `created` when they restart.
+async fn is_new(session: &Session) -> Result<bool, NatsError> {
+    let stream = session.connection.stream(session.pages.stream()).await?;
+    Ok(!stream.is_same_as(nanoseconds(&session.state.created)))
 }
 
 fn show(console: &mut Console, layout: Layout, letter: &Letter) -> io::Result<()> {

@@ -161,7 +161,7 @@ fn ways_to_sign_in() {
         (&[("nats.token_env", "T"), ("nats.nkey_seed_file", "f")], "nats.token_env", "more than one way"),
         (&[("nats.servers", "u:p@h"), ("nats.token_env", "T")], "nats.servers", "more than one way"),
         (&[("nats.servers", "u:p@h,u:q@h")], "nats.servers[1]", "differ"),
-        (&[("nats.servers", "ws://h")], "nats.servers[0]", "WebSocket"),
+        (&[("nats.servers", "ws://h,nats://i")], "nats.servers", "WebSocket"),
         (&[("nats.token_env", "a b")], "nats.token_env", "not the secret"),
         (&[("nats.token_credential", "../x")], "nats.token_credential", "LoadCredential"),
         (&[("nats.tls.key_file", "k")], "nats.tls.key_file", "set both"),

@@ -9,7 +9,7 @@ use tracing::{debug, info, warn};
 
 use crate::clock::Timestamp;
 use crate::delivery::{Budget, Received, Source, SourceError};
-use crate::jetstream::{StreamInfo, nanoseconds};
+use crate::jetstream::nanoseconds;
 use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
 use crate::nats::advisories::given_up::{given_up, lost};
 use crate::nats::advisories::judge::{Belief, Facts, believe, believe_message};
@@ -194,7 +194,7 @@ impl AdvisoryReader {
         };
         let stream = self.bound.stream.as_deref();
         Ok(Facts {
-            stream_created: stream.map(StreamInfo::created_at).map(Timestamp),
+            stream_created: self.bound.stream_exists_since().map(Timestamp),
             durable_created: Timestamp(nanoseconds(&info.created)),
             delivered: info.delivered.stream_seq,
             is_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue()),

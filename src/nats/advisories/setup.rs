@@ -9,6 +9,7 @@ use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory
 use crate::nats::advisories::reader::{AdvisoryReader, EXPIRES};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::{BindPlan, BoundConsumer, bind};
+use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::fields::to_nanoseconds;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
@@ -50,9 +51,7 @@ pub async fn create_advisory_durable(
         Err(error) => return Err(error.into()),
     }
     let config = advisory_durable_configuration(stream, durable);
-    let body = json!({ "stream_name": advisory_stream, "config": config, "action": "create" });
-    let operation = format!("CONSUMER.DURABLE.CREATE.{advisory_stream}.{name}");
-    match connection.api.call::<Value>(&operation, &body).await {
+    match send_configuration::<Value>(&connection.api, (advisory_stream, &name), config, "create").await {
         Ok(_) => Ok(true),
         Err(ApiError::ConsumerExists) => Ok(false),
         Err(error) => Err(error.into()),

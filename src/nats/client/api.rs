@@ -5,17 +5,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::{Client, Request, RequestErrorKind};
+use async_nats::{Client, Message, Request, RequestErrorKind};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
-use crate::jetstream::{ConsumerInfo, Failure, StreamInfo, StreamNames};
+use crate::jetstream::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
 use crate::nats::client::denied::Denied;
+use crate::nats::client::link::Link;
 use crate::nats::error::ApiError;
-use crate::nats::settings::JetStreamApi;
+use crate::nats::settings::ConnectionSettings;
 
 /// One JetStream API: that of the account, of a domain, or of another account.
 #[derive(Clone, Debug)]
@@ -24,34 +24,29 @@ pub(in crate::nats) struct Api {
     prefix: String,
     timeout: Duration,
     denied: Arc<Denied>,
+    link: Arc<Link>,
 }
 
+/// The part of a response that says whether the request failed.
 #[derive(Deserialize)]
-#[serde(untagged)]
-enum Answer<T> {
-    Failed { error: Failure },
-    Good(T),
+struct Outcome {
+    error: Option<Failure>,
 }
 
 impl Api {
-    pub(in crate::nats) fn new(
+    pub(super) fn new(
         client: Client,
-        api: &JetStreamApi,
-        timeout: Duration,
+        settings: &ConnectionSettings,
         denied: Arc<Denied>,
+        link: Arc<Link>,
     ) -> Self {
-        Self { client, prefix: api.prefix(), timeout, denied }
+        Self { client, prefix: settings.api.prefix(), timeout: settings.request_timeout, denied, link }
     }
 
     /// The account's own API at the connected server, with a shorter deadline; `None` if this is that API already.
     pub(in crate::nats) fn of_this_server(&self) -> Option<Self> {
-        let own = Self::new(
-            self.client.clone(),
-            &JetStreamApi::Own,
-            self.timeout.min(Duration::from_secs(1)),
-            Arc::clone(&self.denied),
-        );
-        (own.prefix != self.prefix).then_some(own)
+        let timeout = self.timeout.min(Duration::from_secs(1));
+        (self.prefix != OWN_API).then(|| Self { prefix: OWN_API.into(), timeout, ..self.clone() })
     }
 
     /// The subject of an operation.
@@ -82,21 +77,30 @@ impl Api {
         body: &Value,
     ) -> Result<T, ApiError> {
         let answer = self.ask(operation, body).await?;
+        let malformed = |source| ApiError::Malformed { subject: self.subject(operation), source };
         match serde_json::from_slice(&answer) {
-            Ok(Answer::Good(good)) => Ok(good),
-            Ok(Answer::Failed { error }) => Err(error.into()),
-            Err(source) => Err(ApiError::Malformed { subject: self.subject(operation), source }),
+            Ok(Outcome { error: Some(failure) }) => Err(failure.into()),
+            Ok(Outcome { error: None }) | Err(_) => serde_json::from_slice(&answer).map_err(malformed),
         }
     }
 
     /// Sends a request and returns the bytes of the answer without parsing them.
     pub(in crate::nats) async fn ask(&self, operation: &str, body: &Value) -> Result<Bytes, ApiError> {
+        Ok(self.request(operation, body, None).await?.payload)
+    }
+
+    /// Sends a request and returns the whole response. A response with a subject of its own, such as a delivery, needs an `inbox`.
+    pub(in crate::nats) async fn request(
+        &self,
+        operation: &str,
+        body: &Value,
+        inbox: Option<String>,
+    ) -> Result<Message, ApiError> {
         let subject = self.subject(operation);
         let payload = if body.is_null() { Bytes::new() } else { Bytes::from(body.to_string()) };
-        let request = Request::new().payload(payload).timeout(Some(self.timeout));
+        let request = Request { inbox, ..Request::new().payload(payload).timeout(None) };
         let seen = self.denied.count();
-        // The deadline of the request itself begins only when the client has taken it.
-        let answer = timeout(self.timeout * 2, self.client.send_request(subject.clone(), request));
+        let answer = self.link.timeout(self.timeout, self.client.send_request(subject.clone(), request));
         let subjects = [subject.as_str()];
         let answer = tokio::select! {
             answer = answer => Some(answer),
@@ -104,9 +108,9 @@ impl Api {
         };
         let Some(answer) = answer else { return Err(ApiError::Denied(subject)) };
         match answer {
-            Ok(Ok(answer)) => Ok(answer.payload),
-            Err(_) => Err(ApiError::TimedOut(subject)),
-            Ok(Err(error)) => Err(match error.kind() {
+            Some(Ok(answer)) => Ok(answer),
+            None => Err(ApiError::TimedOut(subject)),
+            Some(Err(error)) => Err(match error.kind() {
                 RequestErrorKind::NoResponders => ApiError::NoResponders(subject),
                 RequestErrorKind::Other => ApiError::Dead,
                 RequestErrorKind::InvalidSubject => ApiError::ImpossibleName,

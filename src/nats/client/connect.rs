@@ -1,7 +1,7 @@
 //! The connection: sign-in, TLS, reconnects, and messages that the server sends by itself.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_nats::connection::State;
@@ -12,15 +12,18 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use crate::disposition::{Backoff, Rng};
 use crate::jetstream::StreamInfo;
 use crate::nats::client::api::Api;
 use crate::nats::client::denied::Denied;
+use crate::nats::client::link::Link;
+use crate::nats::client::reconnect::ReconnectDelay;
 use crate::nats::client::sign_in::sign;
 use crate::nats::client::tls_files;
 use crate::nats::client::trouble::{Rounds, explained, key_of_sign_in, without_advice};
 use crate::nats::error::{ApiError, NatsError, chain};
 use crate::nats::settings::ConnectionSettings;
+use crate::nats::streams::leaf::LeafReads;
+use crate::secret::server_url;
 use crate::telemetry::{Metrics, NotReady};
 
 /// Learns what happens on the connection. The daemon shows it in metrics and readiness. The tools mostly ignore it, so each
@@ -62,15 +65,6 @@ impl Observer for LastTrouble {
 const SUBSCRIPTION_CAPACITY: usize = 65_536;
 const CLIENT_CAPACITY: usize = 8_192;
 
-/// Delays between reconnects. After each success the client counts its attempts from 1 again. So if each new connection is lost
-/// at once, the client waits the first delay between them.
-const RECONNECT: Backoff = Backoff {
-    initial: Duration::from_millis(400),
-    max: Duration::from_secs(4),
-    multiplier: 2.0,
-    jitter: 0.5,
-};
-
 /// Deadline for the client to take a message. Without a connection its queue fills up.
 pub(in crate::nats) const SEND: Duration = Duration::from_secs(5);
 
@@ -81,6 +75,9 @@ pub struct Connection {
     pub(in crate::nats) api: Api,
     pub(in crate::nats) observer: Arc<dyn Observer>,
     pub(in crate::nats) denied: Arc<Denied>,
+    pub(in crate::nats) link: Arc<Link>,
+    pub(in crate::nats) leaf_reads: Arc<LeafReads>,
+    reconnect_delay: Arc<ReconnectDelay>,
     closed: Arc<Notify>,
     losses: watch::Receiver<u64>,
     round_trip: Arc<Mutex<Option<String>>>,
@@ -103,7 +100,9 @@ impl Connection {
         let closed = Arc::new(Notify::new());
         let denied = Arc::new(Denied::default());
         let (lost, losses) = watch::channel(0);
+        let reconnect_delay = Arc::new(ReconnectDelay::default());
         let events = Events {
+            reconnect_delay: Arc::clone(&reconnect_delay),
             name: settings.name.clone(),
             observer: Arc::clone(&observer),
             lost,
@@ -117,8 +116,12 @@ impl Connection {
             let text = explained(&chain(&error), settings);
             NatsError::Connect(format!("{}: {text}", settings.servers.join(", ")))
         })?;
-        let api = Api::new(client.clone(), &settings.api, settings.request_timeout, Arc::clone(&denied));
+        let link = Arc::new(Link::new(client.statistics()));
+        let api = Api::new(client.clone(), settings, Arc::clone(&denied), Arc::clone(&link));
         Ok(Self {
+            link,
+            leaf_reads: Arc::new(LeafReads::new(settings)),
+            reconnect_delay,
             client,
             api,
             observer,
@@ -191,12 +194,18 @@ impl Connection {
 
     /// The same connection with another observer.
     pub(in crate::nats) fn with_observer(&self, observer: Arc<dyn Observer>) -> Self {
-        Self { observer, ..self.clone() }
+        // Its pulls must not overwrite what the main source says about its backlog.
+        Self { observer, link: Arc::new(Link::new(self.client.statistics())), ..self.clone() }
     }
 
     /// The number of connections so far. It changes with every reconnect.
     pub(in crate::nats) fn connects(&self) -> u64 {
         self.client.statistics().connects.load(Ordering::Acquire)
+    }
+
+    /// The cause of the last lost connections is known, so the next reconnect need not wait long.
+    pub(in crate::nats) fn reset_reconnect_delay(&self) {
+        self.reconnect_delay.reset();
     }
 
     /// The id of the server, and whether it belongs to a cluster.
@@ -247,6 +256,9 @@ impl Connection {
 }
 
 fn addresses(settings: &ConnectionSettings) -> Result<Vec<ServerAddr>, NatsError> {
+    if let Some((fault, remedy)) = settings.websocket_conflict() {
+        return Err(NatsError::Settings(format!("nats.servers: {fault}; {remedy}")));
+    }
     // The address was checked before. The error does not show it, since it may contain a secret.
     let wrong = |_| NatsError::Settings("one of the servers is not a server address".into());
     let parse = |server: &String| server.parse::<ServerAddr>().map_err(wrong);
@@ -256,7 +268,7 @@ fn addresses(settings: &ConnectionSettings) -> Result<Vec<ServerAddr>, NatsError
 fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     let sign_in = settings.sign_in.clone();
     let rounds = Arc::clone(&events.rounds);
-    let (rng, is_first) = (Mutex::new(Rng::random()), AtomicBool::new(true));
+    let reconnect_delay = Arc::clone(&events.reconnect_delay);
     let mut options = ConnectOptions::with_auth_callback(move |nonce| {
         let sign_in = sign_in.clone();
         async move { sign(&sign_in, &nonce).map_err(|error| AuthError::new(chain(&error))) }
@@ -267,13 +279,7 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     .ping_interval(settings.ping_interval)
     .subscription_capacity(SUBSCRIPTION_CAPACITY)
     .client_capacity(CLIENT_CAPACITY)
-    .reconnect_delay_callback(move |attempt| {
-        // The client asks before its first connection too. There is nothing to wait for.
-        if is_first.swap(false, Ordering::Relaxed) {
-            return Duration::ZERO;
-        }
-        RECONNECT.delay(u32::try_from(attempt).unwrap_or(u32::MAX), &mut rng.lock())
-    })
+    .reconnect_delay_callback(move |attempt| reconnect_delay.before(attempt))
     .reconnect_to_server_callback(move |servers, _info| {
         rounds.begins(&servers);
         // `None`: the client chooses the server.
@@ -288,7 +294,7 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     }
     options = if settings.tls.first {
         options.tls_first()
-    } else if settings.tls.required || settings.servers.iter().all(|server| server.starts_with("tls://")) {
+    } else if settings.tls.required || settings.servers.iter().all(|server| server_url::has_tls(server)) {
         options.require_tls(true)
     } else {
         // Otherwise one `tls://` address or a certificate file would make the client refuse every server without TLS.
@@ -313,6 +319,7 @@ struct Events {
     denied: Arc<Denied>,
     closed: Arc<Notify>,
     rounds: Arc<Rounds>,
+    reconnect_delay: Arc<ReconnectDelay>,
     /// The last error that the server reported. It can explain why the connection ends.
     last_word: Mutex<Option<String>>,
 }
@@ -324,6 +331,7 @@ impl Events {
             Event::Connected => {
                 info!(connection = self.name, "connected");
                 self.rounds.ended();
+                self.reconnect_delay.connected();
                 self.last_word.lock().take();
                 observer.count(&|metrics| metrics.connects.increment());
                 observer.readiness(NotReady::Disconnected, None);

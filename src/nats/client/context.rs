@@ -102,7 +102,10 @@ impl Context {
         self.refuse_unsupported()?;
         let (servers, in_url) = servers(self.url.expose()).map_err(|error| format!("url: {error}"))?;
         settings.servers = servers;
-        settings.sign_in = self.sign_in()?.or(in_url).unwrap_or(SignIn::Anonymous);
+        settings.sign_in = match (self.sign_in()?, source("token", &self.token, inline)?) {
+            (None, None) => in_url.unwrap_or_default(),
+            (sign_in, token) => sign_in.unwrap_or_default().with_token(token),
+        };
         self.apply_tls(&mut settings.tls)?;
         let inbox_prefix = subject("inbox_prefix", &self.inbox_prefix)?;
         settings.inbox_prefix = settings.inbox_prefix.take().or(inbox_prefix);
@@ -138,7 +141,7 @@ impl Context {
         Ok(())
     }
 
-    /// The sign-in. If there are several, the same one wins as in the `nats` command.
+    /// The sign-in without the token. If there are several, the same one wins as in the `nats` command.
     fn sign_in(&self) -> Result<Option<SignIn>, String> {
         if let Some(user) = plain("user", &self.user)? {
             let password = source("password", &self.password, inline)?;
@@ -156,7 +159,7 @@ impl Context {
         if let Some(jwt) = source("user_jwt", &self.user_jwt, either)? {
             return Ok(Some(SignIn::Jwt { jwt, seed: source("user_seed", &self.user_seed, either)? }));
         }
-        Ok(source("token", &self.token, inline)?.map(SignIn::Token))
+        Ok(None)
     }
 }
 
@@ -261,15 +264,19 @@ mod tests {
         Ok(settings)
     }
 
+    fn with_token(base: SignIn) -> SignIn {
+        SignIn::WithToken { base: Box::new(base), token: inline("t") }
+    }
+
     #[test]
     fn the_kinds_of_sign_in_have_the_order_of_the_nats_command() {
         let all = r#""creds":"/c","nkey":"/n","token":"t""#;
         let user = apply(&format!(r#"{{"user":"u","password":"p",{all}}}"#)).unwrap().sign_in;
-        assert_eq!(user, SignIn::UserPassword { user: "u".into(), password: inline("p") });
+        assert_eq!(user, with_token(SignIn::UserPassword { user: "u".into(), password: inline("p") }));
         let creds = apply(&format!(r#"{{"user":"",{all}}}"#)).unwrap().sign_in;
-        assert_eq!(creds, SignIn::Credentials(SecretSource::File("/c".into())));
+        assert_eq!(creds, with_token(SignIn::Credentials(SecretSource::File("/c".into()))));
         let nkey = apply(r#"{"nkey":"/n","token":"t"}"#).unwrap().sign_in;
-        assert_eq!(nkey, SignIn::Nkey(SecretSource::File("/n".into())));
+        assert_eq!(nkey, with_token(SignIn::Nkey(SecretSource::File("/n".into()))));
         assert_eq!(apply(r#"{"token":"t"}"#).unwrap().sign_in, SignIn::Token(inline("t")));
     }
 
@@ -290,7 +297,7 @@ mod tests {
         assert_eq!(creds, SignIn::Credentials(inline("a\nb")));
         let jwt = format!("eyJ{}.b.c", "x".repeat(40));
         let both = sign_in(&format!(r#"{{"user_jwt":"{jwt}","user_seed":"data:;base64,U1VB","token":"t"}}"#));
-        assert_eq!(both, SignIn::Jwt { jwt: inline(&jwt), seed: Some(inline("SUA")) });
+        assert_eq!(both, with_token(SignIn::Jwt { jwt: inline(&jwt), seed: Some(inline("SUA")) }));
         let bearer = sign_in(r#"{"user_jwt":"/etc/sink.jwt"}"#);
         assert_eq!(bearer, SignIn::Jwt { jwt: SecretSource::File("/etc/sink.jwt".into()), seed: None });
         let token = sign_in(r#"{"token":"env://NATS_TOKEN"}"#);

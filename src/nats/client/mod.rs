@@ -5,6 +5,8 @@ pub(super) mod api;
 pub(super) mod connect;
 pub(super) mod context;
 pub(super) mod denied;
+pub(super) mod link;
+mod reconnect;
 pub(super) mod requests;
 pub(super) mod settings;
 mod sign_in;

@@ -90,6 +90,24 @@ impl ConnectionSettings {
             "keep one of nats.domain and nats.api_prefix",
         );
         self.check_tls(checks);
+        if let Some((fault, remedy)) = self.websocket_conflict() {
+            checks.refuse("servers", fault, remedy);
+        }
+    }
+
+    /// What is wrong with the WebSocket addresses among the servers, and the remedy.
+    pub(super) fn websocket_conflict(&self) -> Option<(&'static str, &'static str)> {
+        let (websockets, others): (Vec<_>, Vec<_>) =
+            self.servers.iter().partition(|server| server_url::is_websocket(server));
+        if !websockets.is_empty() && !others.is_empty() {
+            return Some((
+                "WebSocket addresses are mixed with others",
+                "write all servers as ws:// or wss://, or none",
+            ));
+        }
+        let needs_tls = self.tls.required || self.tls.first;
+        (needs_tls && websockets.iter().any(|server| !server_url::has_tls(server)))
+            .then_some(("TLS is required, and a ws:// address has none", "write it as wss://"))
     }
 
     /// A context gives servers, sign-in and TLS files. Setting them here as well is refused, since it would be unclear which counts.
@@ -141,10 +159,12 @@ impl ConnectionSettings {
         };
         let user = checks.is_written("user").then(|| "user".to_owned());
         let password = place("password");
+        // An auth callout takes a token beside a user or sentinel credentials.
+        let takes_token = user.is_some() || place("credentials").is_some();
         let ways = [
             in_url.is_some().then(|| "servers".to_owned()),
             user.clone().or_else(|| password.clone()),
-            place("token"),
+            place("token").filter(|_| !takes_token),
             place("nkey_seed"),
             place("credentials"),
         ];
@@ -165,7 +185,7 @@ impl ConnectionSettings {
             checks.refuse_together(
                 &ways,
                 format!("more than one way to sign in: {named}"),
-                "keep one of user and password, token, nkey seed, credentials",
+                "keep one of user and password, token, nkey seed, credentials; a token may accompany a user or credentials",
             );
         }
         if let Some(in_url) = in_url {
@@ -185,12 +205,12 @@ impl ConnectionSettings {
         );
         let tls = &self.tls;
         let means_tls = tls.ca_file.is_some() || tls.client_certificate.is_some();
-        let is_plain = |server: &String| !server.starts_with("tls://");
+        let is_plain = |server: &String| !server_url::has_tls(server);
         // An attacker in between could remove TLS from the server's first line.
         if means_tls && !tls.required && !tls.first && self.servers.iter().any(is_plain) {
             checks.warn(
                 "nats.tls names certificates, yet a server that offers no TLS is accepted as well; set nats.tls.required = \
-                 true, or write every server as tls://",
+                 true, or write every server as tls:// or wss://",
             );
         }
     }
@@ -268,6 +288,24 @@ pub enum SignIn {
         /// The seed.
         seed: Option<SecretSource>,
     },
+    /// Another sign-in together with a token, as an auth callout needs it.
+    WithToken {
+        /// The user, or the sentinel credentials.
+        base: Box<Self>,
+        /// The token.
+        token: SecretSource,
+    },
+}
+
+impl SignIn {
+    /// Adds a token, if there is one.
+    pub(super) fn with_token(self, token: Option<SecretSource>) -> Self {
+        match token {
+            None => self,
+            Some(token) if self == Self::Anonymous => Self::Token(token),
+            Some(token) => Self::WithToken { base: Box::new(self), token },
+        }
+    }
 }
 
 /// [`SignIn`] as it is written.
@@ -298,10 +336,10 @@ impl From<SignInKeys> for SignIn {
         let password = keys.user.zip(keys.password.source());
         password
             .map(|(user, password)| Self::UserPassword { user, password })
-            .or_else(|| keys.token.source().map(Self::Token))
             .or_else(|| keys.nkey_seed.source().map(Self::Nkey))
             .or_else(|| keys.credentials.source().map(Self::Credentials))
             .unwrap_or_default()
+            .with_token(keys.token.source())
     }
 }
 

@@ -49,6 +49,10 @@ pub(super) fn sign(sign_in: &SignIn, nonce: &[u8]) -> Result<Auth, NatsError> {
                 auth.signature = Some(signature(&keys_of(seed)?, nonce)?);
             }
         }
+        SignIn::WithToken { base, token } => {
+            auth = sign(base, nonce)?;
+            auth.token = Some(token.read()?.expose().to_owned());
+        }
     }
     Ok(auth)
 }
@@ -61,6 +65,7 @@ pub(super) fn expiry(sign_in: &SignIn) -> Option<Timestamp> {
     }
     let text = match sign_in {
         SignIn::Credentials(source) | SignIn::Jwt { jwt: source, .. } => source.read().ok()?,
+        SignIn::WithToken { base, .. } => return expiry(base),
         SignIn::Anonymous | SignIn::UserPassword { .. } | SignIn::Token(_) | SignIn::Nkey(_) => return None,
     };
     let claims = jwt_of(text.expose()).split('.').nth(1)?;

@@ -11,7 +11,7 @@ use crate::clock::{Clock as _, SystemClock};
 use crate::nats::client::connect::Observer;
 use crate::nats::client::sign_in;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
-use crate::secret::SecretSource;
+use crate::secret::{SecretSource, server_url};
 use crate::telemetry::NotReady;
 
 const UNRESOLVED: &str = "a host name in nats.servers cannot be resolved";
@@ -65,6 +65,12 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
         }
         "the server ends the connection; if it asks for client certificates, set nats.tls.certificate_file and \
          nats.tls.key_file"
+    } else if says(&["switching protocols"]) {
+        "the server or a proxy refuses the WebSocket upgrade; check scheme, port and path in nats.servers"
+    } else if says(&["corrupt message"])
+        && settings.servers.iter().any(|server| server_url::is_websocket(server))
+    {
+        "the WebSocket port has no TLS: set it up there, or write ws:// for wss:// in nats.servers"
     } else if says(&["corrupt message"]) {
         "the server does not start with TLS: unset nats.tls.first, or set handshake_first at the server"
     } else if says(&["does not offer it"]) {
@@ -108,6 +114,11 @@ fn refused(settings: &ConnectionSettings) -> String {
         }
         SignIn::UserPassword { user, password } => (format!("user {user:?}, or the password"), password),
         SignIn::Token(token) => ("the token".into(), token),
+        SignIn::WithToken { base, token } => {
+            let [of_base, of_token] = apart(settings, base, token);
+            let (place, key) = (place(settings, token), key_of_sign_in(&of_token));
+            return format!("{}. Or it refuses the token in {place} ({key})", refused(&of_base));
+        }
         SignIn::Nkey(seed) => ("the nkey".into(), seed),
         SignIn::Credentials(text) | SignIn::Jwt { jwt: text, .. } => ("the JWT".into(), text),
     };
@@ -122,6 +133,12 @@ fn refused(settings: &ConnectionSettings) -> String {
             "the server does not know {what} in {place} ({key}), or does not accept it any more; {again}"
         ),
     }
+}
+
+/// The settings with each part of a sign-in that has a token.
+fn apart(settings: &ConnectionSettings, base: &SignIn, token: &SecretSource) -> [ConnectionSettings; 2] {
+    [base.clone(), SignIn::Token(token.clone())]
+        .map(|sign_in| ConnectionSettings { sign_in, ..settings.clone() })
 }
 
 fn place(settings: &ConnectionSettings, source: &SecretSource) -> String {
@@ -144,6 +161,10 @@ pub(super) fn key_of_sign_in(settings: &ConnectionSettings) -> String {
         SignIn::Anonymous => return "nats".into(),
         SignIn::UserPassword { password, .. } => (password, "nats.password"),
         SignIn::Token(token) => (token, "nats.token"),
+        SignIn::WithToken { base, token } => {
+            let [base, token] = apart(settings, base, token).map(|part| key_of_sign_in(&part));
+            return if base == token { base } else { format!("{base} or {token}") };
+        }
         SignIn::Nkey(seed) => (seed, "nats.nkey_seed"),
         SignIn::Credentials(text) | SignIn::Jwt { jwt: text, .. } => (text, "nats.credentials"),
     };
@@ -177,11 +198,12 @@ impl Rounds {
     }
 
     /// Whether the server denied only a request that jetsink can do without: it looks for a durable of the same name
-    /// (`Api::of_this_server`), or for the limits of the account.
+    /// (`Api::of_this_server`), or for the limits of the account, or it has another subject to create a durable.
     pub(super) fn may_be_denied(&self, text: &str) -> bool {
         let api = &self.settings.api;
         (*api != JetStreamApi::Own && text.contains("\"$JS.API."))
             || text.contains(&format!("\"{}.INFO\"", api.prefix()))
+            || text.contains(".CONSUMER.CREATE.")
     }
 
     /// The text for a denial. Where a setting of jetsink helps, it names the remedy.

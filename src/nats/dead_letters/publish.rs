@@ -24,8 +24,6 @@ use crate::nats::error::NatsError;
 use crate::nats::settings::PublisherSettings;
 use crate::reason::Stage;
 
-const EXPECTED_STREAM: HeaderName = HeaderName::from_static("Nats-Expected-Stream");
-
 /// Publishes the dead letters of one durable.
 ///
 /// jetsink verifies the dead-letter stream before the first publish on every connection, and after a failed publish. Somebody can
@@ -166,47 +164,44 @@ impl NatsPublisher {
         part: Part,
         stream: &DeadLetterStream,
     ) -> Result<PublishReceipt, DeadLetterError> {
-        let headers = self.headers(part.headers);
+        let headers = header_map(part.headers);
         // One deadline for sending the request and for its answer.
         let request = Request::new().headers(headers).payload(part.body).timeout(None);
         let answer = self.bound.connection.client.send_request(subject.to_owned(), request);
-        let answer = tokio::time::timeout(self.settings.timeout, answer).await;
-        let answer =
-            answer.map_err(|_| DeadLetterError::Unconfirmed)?.map_err(|error| match error.kind() {
-                RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
-                RequestErrorKind::NoResponders => {
-                    DeadLetterError::Unavailable(format!("no stream captures {subject}"))
-                }
-                RequestErrorKind::MaxPayloadExceeded => {
-                    DeadLetterError::TooLarge("above the server's max_payload".into())
-                }
-                RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
-                    DeadLetterError::Unavailable("there is no connection".into())
-                }
-            })?;
+        let answer = self.bound.connection.link.timeout(self.settings.timeout, answer).await;
+        let answer = answer.ok_or(DeadLetterError::Unconfirmed)?.map_err(|error| match error.kind() {
+            RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
+            RequestErrorKind::NoResponders => {
+                DeadLetterError::Unavailable(format!("no stream captures {subject}"))
+            }
+            RequestErrorKind::MaxPayloadExceeded => {
+                DeadLetterError::TooLarge("above the server's max_payload".into())
+            }
+            RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
+                DeadLetterError::Unavailable("there is no connection".into())
+            }
+        })?;
         let ack: PubAck = serde_json::from_slice(&answer.payload)
             .map_err(|_| DeadLetterError::Refused("the answer is not a PubAck".into()))?;
         receipt(ack, stream)
     }
+}
 
-    fn headers(&self, lines: Vec<(Cow<'static, str>, String)>) -> HeaderMap {
-        let mut headers = HeaderMap::new();
-        for (name, value) in lines {
-            match name {
-                // Each name of jetsink occurs once. Parsing it would cost an allocation per line.
-                Cow::Borrowed(name) => headers.insert(HeaderName::from_static(name), value),
-                Cow::Owned(name) => {
-                    if let Ok(name) = name.parse::<HeaderName>() {
-                        headers.append(name, value);
-                    }
+/// There is no `Nats-Expected-Stream`: a stream that captures a `republish` would drop the dead letter. The PubAck names the stream.
+fn header_map(lines: Vec<(Cow<'static, str>, String)>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for (name, value) in lines {
+        match name {
+            // Each name of jetsink occurs once. Parsing it would cost an allocation per line.
+            Cow::Borrowed(name) => headers.insert(HeaderName::from_static(name), value),
+            Cow::Owned(name) => {
+                if let Ok(name) = name.parse::<HeaderName>() {
+                    headers.append(name, value);
                 }
             }
         }
-        if let Some(stream) = &self.settings.stream {
-            headers.insert(EXPECTED_STREAM, stream.as_str());
-        }
-        headers
     }
+    headers
 }
 
 /// Names the limits that have to be raised for a dead letter that does not fit.

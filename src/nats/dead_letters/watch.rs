@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::disposition::{Backoff, Rng};
 use crate::nats::client::alarm::Alarm;
@@ -37,12 +37,10 @@ impl NatsPublisher {
                 wait = EVERY;
                 continue;
             }
-            let intake = match timeout(PATIENCE, self.verify()).await {
-                Ok(Ok(stream)) => stream.intake,
-                Ok(Err(error)) => Intake::Closed(error.to_string()),
-                Err(_) => {
-                    Intake::Silent(format!("the dead-letter stream does not answer within {PATIENCE:?}"))
-                }
+            let intake = match self.bound.connection.link.timeout(PATIENCE, self.verify()).await {
+                Some(Ok(stream)) => stream.intake,
+                Some(Err(error)) => Intake::Closed(error.to_string()),
+                None => Intake::Silent(format!("the dead-letter stream does not answer within {PATIENCE:?}")),
             };
             let detail = match intake {
                 Intake::Open => {

@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use serde_json::json;
-
 use crate::envelope::{Incarnation, SourceNames};
-use crate::jetstream::{ConsumerInfo, StreamInfo, version};
+use crate::jetstream::{ConsumerInfo, StreamInfo, nanoseconds, version};
 use crate::nats::client::connect::Connection;
+use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::{new_configuration, server_policy};
 use crate::nats::durable::guard::Guard;
@@ -51,6 +50,12 @@ impl BoundConsumer {
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.guard.incarnation()
+    }
+
+    /// The earliest time at which its stream is known to have existed, in nanoseconds since 1970; `None` without the permission to read
+    /// the stream. A durable is never older than its stream.
+    pub(crate) fn stream_exists_since(&self) -> Option<i64> {
+        Some(self.stream.as_ref()?.exists_since().min(nanoseconds(&self.info.created)))
     }
 
     /// When its stream was created, in nanoseconds since 1970; 0 when that is not known.
@@ -101,7 +106,7 @@ pub async fn bind(
     };
     let is_another_than = |before: Option<i64>| match (before, &stream) {
         (None, _) => true,
-        (Some(before), Some(stream)) => before != 0 && stream.created_at() != before,
+        (Some(before), Some(stream)) => before != 0 && !stream.is_same_as(before),
         (Some(_), None) => false,
     };
     if settings.mode == BindMode::Reconcile && plan.bound_before.is_none() {
@@ -190,31 +195,34 @@ async fn find_or_create(
     stream: Option<&StreamInfo>,
 ) -> Result<(ConsumerInfo, bool), NatsError> {
     let ConsumerSettings { stream: name, durable, .. } = settings;
-    let missing = match (connection.api.consumer(name, durable).await, wanted_ack_pending) {
-        (Ok(info), _) => return Ok((info, false)),
-        (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
-            refuse_what_old_server_ignores(connection, settings)?;
-            refuse_imposed_threshold(stream)?;
-            return match create(connection, settings, wanted).await {
-                Ok(info) => Ok((info, true)),
-                Err(ApiError::ConsumerExists) => Ok((connection.api.consumer(name, durable).await?, false)),
-                Err(error) => Err(error.into()),
-            };
-        }
-        (Err(ApiError::ConsumerNotFound), None) if settings.may_create() => {
-            vanished_durable(name, durable).text()
-        }
-        (Err(ApiError::ConsumerNotFound), None) => {
-            let remedy = if settings.mode == BindMode::Bind {
-                "create it, or set consumer.mode = \"create_if_missing\""
-            } else {
-                "create it by jetsink consumer apply, or set consumer.apply = true"
-            };
-            format!("durable {durable} of stream {name} does not exist; {remedy}")
-        }
-        (Err(ApiError::StreamNotFound), _) => return Err(NatsError::no_stream(name)),
-        (Err(error), _) => return Err(error.into()),
-    };
+    let missing =
+        match (connection.link.measure(connection.api.consumer(name, durable)).await, wanted_ack_pending) {
+            (Ok(info), _) => return Ok((info, false)),
+            (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
+                refuse_what_old_server_ignores(connection, settings)?;
+                refuse_imposed_threshold(stream)?;
+                return match create(connection, settings, wanted).await {
+                    Ok(info) => Ok((info, true)),
+                    Err(ApiError::ConsumerExists) => {
+                        Ok((connection.api.consumer(name, durable).await?, false))
+                    }
+                    Err(error) => Err(error.into()),
+                };
+            }
+            (Err(ApiError::ConsumerNotFound), None) if settings.may_create() => {
+                vanished_durable(name, durable).text()
+            }
+            (Err(ApiError::ConsumerNotFound), None) => {
+                let remedy = if settings.mode == BindMode::Bind {
+                    "create it, or set consumer.mode = \"create_if_missing\""
+                } else {
+                    "create it by jetsink consumer apply, or set consumer.apply = true"
+                };
+                format!("durable {durable} of stream {name} does not exist; {remedy}")
+            }
+            (Err(ApiError::StreamNotFound), _) => return Err(NatsError::no_stream(name)),
+            (Err(error), _) => return Err(error.into()),
+        };
     Err(NatsError::Missing(missing))
 }
 
@@ -225,11 +233,9 @@ pub(super) async fn create(
     wanted_ack_pending: usize,
 ) -> Result<ConsumerInfo, ApiError> {
     let config = new_configuration(settings, wanted_ack_pending);
-    // The older form of the request, which every server knows. Without the action the server would change a durable that somebody
-    // else has created meanwhile (measured with 2.15). Servers of 2.9 do not know the action, so there this can still happen.
-    let body = json!({ "stream_name": settings.stream, "config": config, "action": "create" });
-    let operation = format!("CONSUMER.DURABLE.CREATE.{}.{}", settings.stream, settings.durable);
-    connection.api.call(&operation, &body).await
+    // Without the action the server would change a durable that somebody else has created meanwhile (measured with 2.15). Servers
+    // of 2.9 do not know the action, so there this can still happen.
+    send_configuration(&connection.api, (&settings.stream, &settings.durable), config.into(), "create").await
 }
 
 /// Refuses settings that an old server would ignore. The durable would deliver everything, or to everybody.

@@ -270,7 +270,8 @@ impl Guard {
     pub(in crate::nats) async fn ask(&self) -> Result<ConsumerInfo, ApiError> {
         let mut questions = FuturesUnordered::new();
         loop {
-            questions.push(self.connection.api.consumer(&self.names.stream, &self.names.consumer));
+            let request = self.connection.api.consumer(&self.names.stream, &self.names.consumer);
+            questions.push(self.connection.link.measure(request));
             if let Ok(Some(answer)) = timeout(ASK_AGAIN, questions.next()).await {
                 return answer;
             }

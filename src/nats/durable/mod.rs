@@ -1,6 +1,7 @@
 //! The durable: how it is bound, planned, watched, and told from another one of the same name.
 
 pub(super) mod bind;
+pub(super) mod create;
 pub(super) mod cumulative;
 pub(super) mod drift;
 pub(super) mod fields;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::jetstream::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
@@ -35,8 +35,8 @@ impl BoundConsumer {
                 continue;
             }
             let connects = self.connection.connects();
-            let silence = match timeout(ANSWER, self.guard.ask()).await {
-                Ok(Ok(info)) => {
+            let silence = match self.connection.link.timeout(ANSWER, self.guard.ask()).await {
+                Some(Ok(info)) => {
                     match info.cluster.as_ref().and_then(without_quorum) {
                         Some(detail) => alarm.raise(&detail),
                         None => alarm.clear(),
@@ -44,7 +44,7 @@ impl BoundConsumer {
                     continue;
                 }
                 // Other parts of jetsink report these errors.
-                Ok(Err(
+                Some(Err(
                     ApiError::ConsumerNotFound
                     | ApiError::StreamNotFound
                     | ApiError::Denied(_)
@@ -53,8 +53,8 @@ impl BoundConsumer {
                 )) => continue,
                 // The request was lost with the connection.
                 _ if connects != self.connection.connects() || !self.connection.is_connected() => continue,
-                Err(_) => format!("no answer for {} s", ANSWER.as_secs()),
-                Ok(Err(error)) => error.to_string(),
+                None => format!("no answer for {} s", ANSWER.as_secs()),
+                Some(Err(error)) => error.to_string(),
             };
             alarm.raise(&if is_clustered {
                 format!(

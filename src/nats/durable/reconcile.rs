@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -11,6 +11,7 @@ use crate::closed_set::closed_set;
 use crate::jetstream::{ConsumerInfo, WholeConsumer};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::{create, refuse_imposed_threshold, refuse_what_old_server_ignores};
+use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::namesake::refuse_namesake;
 use crate::nats::durable::plan::{ConsumerPlan, FieldPlan, plan_change, plan_creation};
 use crate::nats::error::{ApiError, NatsError};
@@ -111,9 +112,8 @@ impl Reconciler {
         };
         refuse_namesake(&self.connection, &self.settings, &before.created).await?;
         // The action keeps the server from creating a durable that has vanished. Servers below 2.10 do not know it.
-        let body = json!({ "stream_name": stream, "config": plan.wanted, "action": "update" });
-        let operation = format!("CONSUMER.DURABLE.CREATE.{stream}.{durable}");
-        match self.connection.api.call::<Value>(&operation, &body).await {
+        let config = plan.wanted.clone().into();
+        match send_configuration::<Value>(&self.connection.api, (stream, durable), config, "update").await {
             Ok(_) => {}
             Err(ApiError::ConsumerNotFound) => return Err(self.changed("was deleted; nothing was created")),
             Err(error) => return Err(error.into()),

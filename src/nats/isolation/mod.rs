@@ -4,6 +4,7 @@
 //! When the client can skip such messages, delete this folder. The compiler then shows the few places that use it: whoever opens
 //! an [`IsolatingSource`](source::IsolatingSource) opens a `PullSource` instead, and the `quarantine` of a binding goes.
 
+mod arrived;
 pub(super) mod quarantine;
 pub(super) mod refusal;
 mod search;

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::arrived::Arrived;
 use crate::delivery::{Received, Settlement, SettlementKind};
 use crate::envelope::Incarnation;
 use crate::jetstream::ConsumerInfo;
@@ -60,6 +62,7 @@ struct State {
     blind_until: Option<Instant>,
     /// The highest stream sequence and the highest consumer sequence that arrived.
     received: (u64, u64),
+    arrived: Arrived,
     /// At most one message was pulled and did not arrive.
     single_pull: bool,
     /// Malformed messages that jetsink has found and not settled yet.
@@ -103,7 +106,16 @@ impl Quarantine {
             state.received =
                 (sequence.max(envelope.stream_sequence), deliveries.max(envelope.consumer_sequence));
             state.single_pull = false;
+            // A message that was read from the stream has no consumer sequence. It can be malformed.
+            if envelope.consumer_sequence > 0 {
+                state.arrived.note(envelope.stream_sequence);
+            }
         }
+    }
+
+    /// The parts of a range that can have malformed messages, since the client has not received them.
+    pub(super) fn not_received(&self, range: RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
+        self.lock().arrived.missing(range)
     }
 
     /// The next pull asks for one message, and no other pull is open.
@@ -112,7 +124,7 @@ impl Quarantine {
     }
 
     /// There is a new connection. `at` is the state of the durable now. `by_the_server`: the last connection ended because its
-    /// server stopped.
+    /// server stopped, or because the link was too slow.
     pub(super) fn renewed(&self, at: &ConsumerInfo, by_the_server: bool) -> Verdict {
         let (delivered, floor) = (&at.delivered, at.ack_floor.stream_seq);
         let mut state = self.lock();
@@ -161,6 +173,8 @@ impl Quarantine {
     pub(super) fn found_nothing(&self) {
         let mut state = self.lock();
         state.settled.clear();
+        // A restored stream can have another message at a sequence that has arrived.
+        state.arrived = Arrived::default();
         state.waiting.clear();
     }
 

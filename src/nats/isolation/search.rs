@@ -49,7 +49,7 @@ impl Search {
         self.reader.subject()
     }
 
-    /// The malformed messages above the ack floor up to the last delivery, without those that are known. In-progress was sent for
+    /// The malformed messages above the ack floor up to the last delivery, without those that are known or have arrived. In-progress was sent for
     /// each, so that the server does not deliver it meanwhile.
     pub(super) fn unsettled(
         &self,
@@ -60,6 +60,7 @@ impl Search {
         let is_short = delivered.saturating_sub(floor) <= WINDOW;
         let middle = if is_short { floor } else { delivered.saturating_sub(NEWEST) };
         let ranges = [middle + 1..=delivered, floor + 1..=middle.min(floor + WINDOW - NEWEST)];
+        let ranges: Vec<_> = ranges.into_iter().flat_map(|range| self.not_received(range)).collect();
         let read = stream::iter(ranges).flat_map(move |range| search.read(range, Arc::clone(&known)));
         let bound = self.bound.clone();
         let leased =
@@ -72,6 +73,16 @@ impl Search {
                 }
             });
         leased.boxed()
+    }
+
+    /// With `ack_policy = "all"` the whole range is read: each binding resets the durable, and cannot tell whether the stream was
+    /// restored since the messages arrived.
+    fn not_received(&self, range: RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
+        if self.bound.info.config.settles_together() {
+            vec![range]
+        } else {
+            self.bound.quarantine.not_received(range)
+        }
     }
 
     /// Counts the malformed messages that the durable delivers next, up to the first good one; 0 where a pull for all of them could

@@ -175,7 +175,16 @@ impl IsolatingSource {
         let (server, is_clustered) = self.bound.connection.server();
         // Another server id means another server process, so the old process has ended.
         let is_another = std::mem::replace(&mut self.server, server) != self.server;
-        self.examine(is_another && !is_clustered, true);
+        let congested = self.source.take_congestion();
+        if let Some(bytes_per_second) = congested {
+            warn!(
+                bytes_per_second,
+                "the link was too slow for the open pulls, so the server has probably closed the connection as a slow consumer \
+                 (its log says \"Slow Consumer Detected\"). jetsink continues with smaller pulls; if this repeats, raise \
+                 write_deadline of the server"
+            );
+        }
+        self.examine(congested.is_some() || (is_another && !is_clustered), true);
     }
 
     /// Decides whether a malformed message may have ended the last connection.
@@ -245,6 +254,7 @@ impl IsolatingSource {
         let now = Instant::now();
         self.quarantine().found(message.sequence, now);
         self.found += 1;
+        self.bound.connection.reset_reconnect_delay();
         self.counting = Some(Box::pin(Search::new(&self.bound).count_next(MOST_AHEAD, self.crash_limit)));
         self.hold_until = now + SETTLEMENT;
         self.bound.connection.observer.count(&|metrics| metrics.undeliverable_found.increment());
@@ -263,7 +273,8 @@ impl IsolatingSource {
         if !self.bound.connection.is_connected() {
             return;
         }
-        let is_denied = matches!(error, ApiError::Denied(_));
+        let is_denied = matches!(error, ApiError::Denied(_) | ApiError::LeafLink(_));
+        self.bound.connection.reset_reconnect_delay();
         self.quarantine().blinded(Instant::now() + if is_denied { DENIED } else { SILENT });
         let subject = Search::new(&self.bound).subject();
         match self.culprit.take().filter(|sequence| self.quarantine().hold(*sequence)) {

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use crate::nats::advisories::names::advisory_filter;
 use crate::nats::client::connect::Connection;
+use crate::nats::durable::create::create_operations;
 use crate::preflight::{Direction, Outcome, Permission, Plan, Trial};
 
 /// Where the user may not receive answers, a denial of the request arrives within this time.
@@ -43,6 +45,14 @@ pub async fn try_permissions(
                 (Outcome::Granted, Outcome::Granted) => Outcome::Granted,
             };
         }
+        for subject in alternatives(plan, &permission.subject) {
+            let probe = Probe { subject, headers: None, body: Bytes::from_static(b"{") };
+            if outcome != Outcome::Granted
+                && send(connection, plan, probe, deadline).await == Outcome::Granted
+            {
+                outcome = Outcome::Granted;
+            }
+        }
         Trial { permission, outcome }
     }));
     let mut trials = trials.await;
@@ -52,6 +62,22 @@ pub async fn try_permissions(
         }
     }
     trials
+}
+
+/// Other subjects that serve as well as this one.
+fn alternatives(plan: &Plan, subject: &str) -> Vec<String> {
+    let names = subject.strip_prefix(&format!("{}.CONSUMER.CREATE.", plan.api));
+    let names = names.and_then(|names| names.split_once('.')).filter(|(stream, _)| *stream != "*");
+    let Some((stream, durable)) = names else { return Vec::new() };
+    let filter = match plan.filters.as_slice() {
+        _ if stream != plan.stream || durable != plan.durable => {
+            Some(advisory_filter(&plan.stream, &plan.durable))
+        }
+        [only] => Some(only.clone()),
+        _ => None,
+    };
+    let others = create_operations(stream, durable, filter.as_deref()).into_iter().skip(1);
+    others.map(|operation| format!("{}.{operation}", plan.api)).collect()
 }
 
 async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Duration) -> Outcome {

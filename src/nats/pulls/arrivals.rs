@@ -111,6 +111,7 @@ impl PullSource {
         self.served();
         let was_pulled_alone = self.pulls.is_of_any_size();
         self.pulls.arrived(message.length);
+        self.throughput.arrived(message.length, facts.pending, self.heard);
         let headers = self.take_pin(headers);
         let body = if self.bound.info.config.headers_only { omitted(&headers) } else { Body::Present };
         let envelope = Envelope {
@@ -158,7 +159,7 @@ impl PullSource {
 }
 
 /// Reads headers. The client does not keep the order of different names, so they are sorted. The values of one name keep theirs.
-fn read_headers(map: &HeaderMap) -> Headers {
+pub(in crate::nats) fn read_headers(map: &HeaderMap) -> Headers {
     let mut headers = Headers::new();
     for (name, values) in map.iter() {
         let name: &str = name.as_ref();

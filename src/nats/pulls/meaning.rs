@@ -91,6 +91,9 @@ impl PullSource {
             let unused = message.headers.as_ref().and_then(|headers| headers.get("Nats-Pending-Messages"));
             end = self.pulls.ended(number, unused.and_then(|count| count.as_str().parse().ok()));
         }
+        if end != End::Unknown && matches!(class, PullStatus::Expired | PullStatus::MessageTooLarge) {
+            self.throughput.finish();
+        }
         match class {
             PullStatus::IdleHeartbeat => {
                 self.served();

@@ -2,9 +2,11 @@
 //!
 //! [`pull`] has the loop. `inbox` keeps what has arrived, `open_pulls` counts what may still arrive, `pace` delays pulls after a
 //! refusal, and `pin` knows whether another daemon has its turn. `arrivals` reads deliveries, and `meaning` reacts to statuses.
+//! `throughput` sizes the pulls for the link, and `congestion` notices when the link does not carry them.
 
 mod answers;
 mod arrivals;
+mod congestion;
 mod inbox;
 mod large;
 mod meaning;
@@ -13,3 +15,6 @@ mod pace;
 mod pin;
 pub(super) mod pull;
 mod status;
+mod throughput;
+
+pub(super) use arrivals::read_headers;

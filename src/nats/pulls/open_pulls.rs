@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::throughput::{PullSize, Throughput};
 use crate::delivery::Budget;
 
 /// The most open pulls. The second one is sent while the server still serves the first, so that the server never waits.
@@ -60,6 +61,7 @@ struct Pull {
     ask: Ask,
     messages_left: usize,
     bytes_left: usize,
+    sent: Instant,
     deadline: Instant,
 }
 
@@ -68,11 +70,26 @@ pub(super) struct OpenPulls {
     pulls: VecDeque<Pull>,
     limits: PullLimits,
     last_number: u64,
+    size: PullSize,
 }
 
 impl OpenPulls {
     pub(super) const fn new(limits: PullLimits) -> Self {
-        Self { pulls: VecDeque::new(), limits, last_number: 0 }
+        Self {
+            pulls: VecDeque::new(),
+            limits,
+            last_number: 0,
+            size: PullSize { messages: limits.messages, bytes: limits.bytes },
+        }
+    }
+
+    /// Sizes the next pulls for the link, within the limits.
+    pub(super) fn resize(&mut self, throughput: &Throughput) {
+        let (size, limits) = (throughput.pull_size(), self.limits);
+        self.size = PullSize {
+            messages: size.messages.min(limits.messages),
+            bytes: size.bytes.max(limits.largest_message).min(limits.bytes),
+        };
     }
 
     /// The next pull, if one may be sent now. `budget` is the free room in memory.
@@ -80,8 +97,8 @@ impl OpenPulls {
         if self.count() >= MOST_OPEN.min(self.limits.waiting.max(1)) {
             return None;
         }
-        let messages = budget.messages.saturating_sub(self.messages_left()).min(self.limits.messages);
-        let bytes = budget.bytes.saturating_sub(self.bytes_left()).min(self.limits.bytes);
+        let messages = budget.messages.saturating_sub(self.messages_left()).min(self.size.messages);
+        let bytes = budget.bytes.saturating_sub(self.bytes_left()).min(self.size.bytes);
         if messages == 0 || bytes < self.limits.largest_message {
             return None;
         }
@@ -112,9 +129,15 @@ impl OpenPulls {
     }
 
     /// The pull was sent.
-    pub(super) fn sent(&mut self, ask: Ask, deadline: Instant) {
+    pub(super) fn sent(&mut self, ask: Ask, now: Instant, lasts: Duration) {
         self.last_number = ask.number;
-        self.pulls.push_back(Pull { ask, messages_left: ask.messages, bytes_left: ask.bytes, deadline });
+        self.pulls.push_back(Pull {
+            ask,
+            messages_left: ask.messages,
+            bytes_left: ask.bytes,
+            sent: now,
+            deadline: now + lasts,
+        });
         if self.pulls.len() > MOST_KEPT {
             self.pulls.pop_front();
         }
@@ -153,6 +176,16 @@ impl OpenPulls {
         self.pulls.retain(|pull| pull.deadline > now);
     }
 
+    /// Keeps the pulls at least until this time.
+    pub(super) fn postpone(&mut self, until: Instant) {
+        self.pulls.iter_mut().for_each(|pull| pull.deadline = pull.deadline.max(until));
+    }
+
+    /// When the oldest open pull was sent.
+    pub(super) fn oldest(&self) -> Option<Instant> {
+        self.open().next().map(|pull| pull.sent)
+    }
+
     fn open(&self) -> impl Iterator<Item = &Pull> {
         self.pulls.iter().filter(|pull| pull.messages_left > 0)
     }
@@ -166,11 +199,11 @@ impl OpenPulls {
         self.open().map(|pull| pull.deadline).min()
     }
 
-    fn messages_left(&self) -> usize {
+    pub(super) fn messages_left(&self) -> usize {
         self.open().map(|pull| pull.messages_left).sum()
     }
 
-    fn bytes_left(&self) -> usize {
+    pub(super) fn bytes_left(&self) -> usize {
         self.open().map(|pull| pull.bytes_left).sum()
     }
 }
@@ -188,16 +221,14 @@ mod tests {
         PullLimits { messages: 1000, bytes: 8 << 20, largest_message: 64 << 10, waiting: 512 };
     const BUDGET: Budget = Budget { messages: 2000, bytes: 32 << 20 };
 
-    fn later() -> Instant {
-        Instant::now() + Duration::from_secs(7)
-    }
+    const LASTS: Duration = Duration::from_secs(7);
 
     #[test]
     fn a_second_pull_goes_out_when_the_first_is_half_served() {
         let mut pulls = OpenPulls::new(LIMITS);
         let first = pulls.next(BUDGET).unwrap();
         assert_eq!((first.messages, first.bytes), (1000, 8 << 20));
-        pulls.sent(first, later());
+        pulls.sent(first, Instant::now(), LASTS);
         assert_eq!(pulls.next(BUDGET), None);
         for _ in 0..500 {
             pulls.arrived(600);
@@ -217,13 +248,13 @@ mod tests {
     #[test]
     fn a_pull_of_any_size_is_alone() {
         let mut pulls = OpenPulls::new(LIMITS);
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         assert_eq!(pulls.next_of_any_size(BUDGET, 1), None);
         assert_eq!(pulls.ended(1, Some(1000)), End::Empty);
         assert_eq!(pulls.next_of_any_size(Budget { messages: 1, bytes: 9 }, 10), None);
         let ask = pulls.next_of_any_size(BUDGET, 10).unwrap();
         assert_eq!((ask.number, ask.messages, ask.bytes), (2, 1, 0));
-        pulls.sent(ask, later());
+        pulls.sent(ask, Instant::now(), LASTS);
         assert!(pulls.is_of_any_size() && pulls.next(BUDGET).is_none());
         pulls.arrived(100_000);
         assert!(!pulls.is_of_any_size() && pulls.next(BUDGET).is_some());
@@ -232,11 +263,11 @@ mod tests {
     #[test]
     fn what_an_ended_pull_did_not_use_corrects_the_other() {
         let mut pulls = OpenPulls::new(PullLimits { messages: 10, ..LIMITS });
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         for _ in 0..5 {
             pulls.arrived(1);
         }
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         // Four more come; we count them against the first, but the server took two from each.
         for _ in 0..4 {
             pulls.arrived(1);
@@ -251,10 +282,10 @@ mod tests {
     #[test]
     fn a_pull_that_is_full_by_our_count_is_still_believed_when_it_ends() {
         let mut pulls = OpenPulls::new(PullLimits { messages: 4, ..LIMITS });
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         pulls.arrived(1);
         pulls.arrived(1);
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         // Two more come by the second pull; the first seems full, and then expires with two unused.
         pulls.arrived(1);
         pulls.arrived(1);
@@ -266,9 +297,9 @@ mod tests {
     #[test]
     fn the_end_of_a_forgotten_pull_changes_nothing() {
         let mut pulls = OpenPulls::new(LIMITS);
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         pulls.forget();
-        pulls.sent(pulls.next(BUDGET).unwrap(), later());
+        pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         assert_eq!(pulls.ended(1, Some(1000)), End::Unknown);
         assert_eq!((pulls.count(), pulls.messages_left()), (1, 1000));
         assert_eq!(pulls.ended(2, Some(1000)), End::Empty);
@@ -297,7 +328,7 @@ mod tests {
             let budget = Budget { messages: 25, bytes: 1 << 20 };
             for step in steps {
                 match step {
-                    Step::Ask => if let Some(ask) = pulls.next(budget) { pulls.sent(ask, later()); },
+                    Step::Ask => if let Some(ask) = pulls.next(budget) { pulls.sent(ask, Instant::now(), LASTS); },
                     Step::Arrive(bytes) => pulls.arrived(bytes),
                     Step::End(number, unused) => {
                         let before = pulls.messages_left();

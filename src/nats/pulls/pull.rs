@@ -8,10 +8,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::answers::Answers;
+use super::congestion::Congestion;
 use super::inbox::{Inbox, dead};
 use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits};
 use super::pace::Pace;
 use super::pin::GroupPin;
+use super::throughput::Throughput;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
 use crate::disposition::Rng;
 use crate::jetstream::ConsumerInfo;
@@ -52,6 +54,8 @@ pub(in crate::nats) struct PullSource {
     subject: String,
     pub(super) inbox: Inbox,
     pub(super) pulls: OpenPulls,
+    pub(super) throughput: Throughput,
+    congestion: Congestion,
     pub(super) pace: Pace,
     pub(super) answers: Answers,
     /// The next message is too large for an ordinary pull (`large.rs`).
@@ -117,6 +121,8 @@ impl PullSource {
             pace: Pace::new(Rng::random()),
             inbox,
             pulls: OpenPulls::new(limits),
+            throughput: Throughput::default(),
+            congestion: Congestion::new(Instant::now(), connection.link.traffic()),
             answers: Answers::default(),
             is_next_large: false,
             pin: config.priority_groups.first().map(|group| GroupPin::new(group.clone(), pin_timeout)),
@@ -141,6 +147,11 @@ impl PullSource {
     /// Whether another daemon has the pin of the durable.
     pub(in crate::nats) fn is_standing_by(&self) -> bool {
         self.pin.as_ref().is_some_and(|pin| !pin.is_ours())
+    }
+
+    /// The bytes per second of the link, if it was congested when the last connection was lost.
+    pub(in crate::nats) fn take_congestion(&mut self) -> Option<u64> {
+        self.congestion.take_recent(Instant::now())
     }
 
     async fn pull_some(&mut self, budget: Budget) -> Result<Vec<Received>, SourceError> {
@@ -172,6 +183,7 @@ impl PullSource {
                 return answer;
             }
             self.send_pulls(budget).await?;
+            self.watch_link();
             self.renew_pin().await?;
             let wake = self.next_wake(budget);
             let prefix = self.inbox.prefix();
@@ -216,6 +228,10 @@ impl PullSource {
     async fn verify(&mut self) -> Result<(), SourceError> {
         let connects = self.bound.connection.connects();
         let is_new = self.connects != connects;
+        if is_new {
+            // The new connection can take another route.
+            self.throughput = Throughput::default();
+        }
         if is_new || !self.bound.guard.is_verified() {
             self.pulls.forget();
             self.give_up_lapsed_pin();
@@ -271,6 +287,7 @@ impl PullSource {
         let now = Instant::now();
         // The server would take a second pull for another client.
         let is_single = self.is_standing_by();
+        self.pulls.resize(&self.throughput);
         while now >= self.pace.not_before()
             && !(is_single && self.pulls.count() > 0)
             && let Some(ask) = self.next_ask(budget)
@@ -282,14 +299,28 @@ impl PullSource {
             if let Some(pin) = &mut self.pin {
                 pin.asked(now);
             }
-            if self.pulls.count() == 0 {
+            let is_alone = self.pulls.count() == 0;
+            if is_alone {
                 self.heard = now;
                 self.denials_seen = denials;
             }
             self.answers.asked(self.pulls.count());
-            self.pulls.sent(ask, now + self.settings.expires + GRACE);
+            self.pulls.sent(ask, now, self.settings.expires + GRACE);
+            self.throughput.sent(self.pulls.messages_left(), is_alone, now);
         }
         Ok(())
+    }
+
+    /// Tells requests how much can be ahead of their responses, and keeps the pulls while a large message arrives.
+    fn watch_link(&mut self) {
+        let (link, now) = (&self.bound.connection.link, Instant::now());
+        self.throughput.set_round_trip(link.round_trip());
+        let has_backlog = self.throughput.has_backlog();
+        link.set_backlog(if has_backlog { self.pulls.bytes_left() } else { 0 });
+        if self.congestion.sample(now, link.traffic(), self.pulls.oldest(), has_backlog) {
+            self.heard = now;
+            self.pulls.postpone(now + GRACE);
+        }
     }
 
     /// Sends a pull request. `token` is the last token of the subject of the answers.
@@ -333,6 +364,7 @@ impl PullSource {
     }
 
     fn take_silence(&mut self) -> Option<Result<Vec<Received>, SourceError>> {
+        self.watch_link();
         let now = Instant::now();
         let before = self.pulls.count();
         self.pulls.expire(now);
@@ -384,6 +416,7 @@ impl Source for PullSource {
 impl Drop for PullSource {
     /// What arrives from now on is lost.
     fn drop(&mut self) {
+        self.bound.connection.link.set_backlog(0);
         if let Some(cumulative) = &self.bound.guard.cumulative {
             cumulative.end();
         }

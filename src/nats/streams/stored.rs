@@ -1,7 +1,7 @@
 //! Reads single messages of a stream: `STREAM.MSG.GET`.
 //!
 //! The answer has headers and body in base64, so messages that the client cannot receive are readable too. Only the subject is
-//! text: the server writes U+FFFD for each byte that is not UTF-8.
+//! text: the server writes U+FFFD for each byte that is not UTF-8. Over a leaf link large messages are read in another way (`leaf`).
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -14,10 +14,10 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::leaf::Read;
 use crate::clock::Timestamp;
 use crate::envelope::{Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames};
 use crate::jetstream::{Failure, nanoseconds};
-use crate::nats::client::api::Api;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 
@@ -44,8 +44,29 @@ pub struct StreamMessage {
 /// Reads messages of one stream. Needs the permission to publish to `$JS.API.STREAM.MSG.GET.<stream>`.
 #[derive(Clone, Debug)]
 pub struct StreamReader {
-    api: Api,
+    connection: Arc<Connection>,
     stream: Arc<str>,
+}
+
+/// Which message to read.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Query<'a> {
+    Sequence(u64),
+    /// The first one from this sequence on whose subject matches the filter.
+    Next(u64, &'a str),
+    /// The newest one of this subject.
+    Last(&'a str),
+}
+
+impl Query<'_> {
+    /// The body of the request. A direct get has the same.
+    pub(super) fn body(self) -> Value {
+        match self {
+            Self::Sequence(sequence) => json!({ "seq": sequence }),
+            Self::Next(sequence, filter) => json!({ "seq": sequence, "next_by_subj": filter }),
+            Self::Last(subject) => json!({ "last_by_subj": subject }),
+        }
+    }
 }
 
 /// The answer of the server. It borrows the texts, since a body can be large.
@@ -113,7 +134,7 @@ impl StreamReader {
     /// A reader of this stream.
     #[must_use]
     pub fn new(connection: &Connection, stream: &str) -> Self {
-        Self { api: connection.api.clone(), stream: stream.into() }
+        Self { connection: Arc::new(connection.clone()), stream: stream.into() }
     }
 
     /// The message with this sequence.
@@ -122,7 +143,7 @@ impl StreamReader {
     /// [`ApiError::MessageNotFound`] when the stream does not have it. [`ApiError::Denied`] without the permission. Also every
     /// other error of the request.
     pub async fn get(&self, sequence: u64) -> Result<StreamMessage, ApiError> {
-        self.ask(&json!({ "seq": sequence })).await
+        self.ask(Query::Sequence(sequence)).await
     }
 
     /// The first message with this sequence or a higher one whose subject matches the filter (`>` for all).
@@ -130,7 +151,7 @@ impl StreamReader {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn next(&self, sequence: u64, filter: &str) -> Result<StreamMessage, ApiError> {
-        self.ask(&json!({ "seq": sequence, "next_by_subj": filter })).await
+        self.ask(Query::Next(sequence, filter)).await
     }
 
     /// The newest message of a subject.
@@ -138,7 +159,7 @@ impl StreamReader {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn last(&self, subject: &str) -> Result<StreamMessage, ApiError> {
-        self.ask(&json!({ "last_by_subj": subject })).await
+        self.ask(Query::Last(subject)).await
     }
 
     /// The messages of a range in their order, `at_once` of them read at a time. Gaps are skipped, however long they are.
@@ -207,12 +228,18 @@ impl StreamReader {
 
     /// The subject that a user must be permitted to publish to.
     pub(in crate::nats) fn subject(&self) -> String {
-        self.api.subject(&format!("STREAM.MSG.GET.{}", self.stream))
+        self.connection.api.subject(&format!("STREAM.MSG.GET.{}", self.stream))
     }
 
-    async fn ask(&self, body: &Value) -> Result<StreamMessage, ApiError> {
+    async fn ask(&self, query: Query<'_>) -> Result<StreamMessage, ApiError> {
+        let (connection, leaf) = (&*self.connection, &self.connection.leaf_reads);
+        if leaf.may_cross_leaf(connection)
+            && let Read::Done(message) = Box::pin(leaf.read(connection, &self.stream, query)).await?
+        {
+            return Ok(message);
+        }
         let operation = format!("STREAM.MSG.GET.{}", self.stream);
-        let answer = self.api.ask(&operation, body).await?;
+        let answer = connection.api.ask(&operation, &query.body()).await?;
         let malformed = |source| ApiError::Malformed { subject: self.subject(), source };
         let answer: Answer<'_> = serde_json::from_slice(&answer).map_err(malformed)?;
         match answer {

@@ -69,6 +69,8 @@ async fn it_changes_what_the_file_names_and_nothing_else() {
                 .unwrap()
                 .clone(),
         );
+        // Server 2.9 adds the name, which later servers always show.
+        expected["name"] = json!("w");
         if kind == ServerKind::New {
             expected["num_replicas"] = json!(1);
             expected["metadata"]["team"] = json!("billing");
@@ -234,7 +236,7 @@ async fn without_the_permission_to_change_a_plan_can_still_be_made() {
         .set("nats.request_timeout", "1s")
         .unset("dead_letter");
     let block = bench.run(&settings, &["permissions", "--for", "consumer"]).await.fine().text();
-    let is_create = |line: &&str| line.contains("CONSUMER.DURABLE.CREATE");
+    let is_create = |line: &&str| line.contains("CONSUMER.CREATE");
     assert_eq!(block.lines().filter(is_create).count(), 1);
     let read_only: Vec<_> = block.lines().filter(|line| !is_create(line)).collect();
     bench.durable("A", "w", json!({})).await;

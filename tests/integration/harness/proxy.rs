@@ -19,6 +19,8 @@ enum Mode {
     Open,
     /// Each piece of data arrives this much later.
     Slow(Duration),
+    /// This many bytes a second pass towards the clients.
+    Limited(u32),
     /// No bytes pass, but every connection stays open, as on a broken route.
     Silent,
     /// The bytes of the clients pass. After this many more answers, those of the server do not.
@@ -34,6 +36,10 @@ struct Network {
     mode: Mode,
     /// How often all connections were cut.
     cuts: usize,
+    /// The connections so far.
+    connections: usize,
+    /// The bytes that have passed towards the clients.
+    carried: usize,
 }
 
 /// The direction of the bytes.
@@ -56,7 +62,8 @@ impl Proxy {
     pub(crate) async fn start(target: u16) -> Self {
         let port = free_port();
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-        let network = Arc::new(watch::Sender::new(Network { mode: Mode::Open, cuts: 0 }));
+        let network =
+            Arc::new(watch::Sender::new(Network { mode: Mode::Open, cuts: 0, connections: 0, carried: 0 }));
         let accepting = tokio::spawn(accept(listener, target, Arc::clone(&network)));
         Self { port, network, accepting }
     }
@@ -90,9 +97,24 @@ impl Proxy {
         self.set(Mode::Slow(delay));
     }
 
+    /// From now on this many bytes a second pass towards the clients.
+    pub(crate) fn limit_rate(&self, bytes_per_second: u32) {
+        self.set(Mode::Limited(bytes_per_second));
+    }
+
+    /// The number of connections so far.
+    pub(crate) fn connections(&self) -> usize {
+        self.network.borrow().connections
+    }
+
+    /// The bytes that have passed towards the clients.
+    pub(crate) fn carried(&self) -> usize {
+        self.network.borrow().carried
+    }
+
     /// Closes every connection. New ones work.
     pub(crate) fn cut(&self) {
-        self.network.send_modify(|network| *network = Network { mode: Mode::Open, cuts: network.cuts + 1 });
+        self.network.send_modify(Network::cut);
     }
 
     /// Closes all connections as soon as one client has sent this many more bytes. New ones work.
@@ -125,6 +147,9 @@ async fn accept(listener: TcpListener, target: u16, network: Arc<watch::Sender<N
             continue;
         }
         let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await else { continue };
+        // Without it each small response would wait for the acknowledgement of the last one.
+        drop(near.set_nodelay(true));
+        network.send_modify(|network| network.connections += 1);
         let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
         tokio::spawn(carry(near_read, far_write, Way::ToServer, Arc::clone(&network)));
         tokio::spawn(carry(far_read, near_write, Way::ToClient, Arc::clone(&network)));
@@ -147,23 +172,30 @@ async fn carry(
             Mode::Refused => return,
             Mode::Silent => true,
             Mode::WithoutAnswers(left) => way == Way::ToClient && left == 0,
-            Mode::Open | Mode::Slow(_) | Mode::CutAfter(_) => false,
+            Mode::Open | Mode::Slow(_) | Mode::Limited(_) | Mode::CutAfter(_) => false,
         };
         if now.cuts > cuts {
             return;
         }
+        let rate = if let (Mode::Limited(rate), Way::ToClient) = (now.mode, way) { Some(rate) } else { None };
+        // A limited link passes small pieces, fifty a second.
+        let piece =
+            rate.map_or(bytes.len(), |rate| usize::try_from(rate / 50).unwrap().clamp(1, bytes.len()));
         let read = tokio::select! {
             biased;
             changed = changes.changed() => match changed {
                 Ok(()) => continue,
                 Err(_ended) => return,
             },
-            read = from.read(&mut bytes), if !stops => read,
+            read = from.read(&mut bytes[..piece]), if !stops => read,
         };
         // Bytes that were read while the network changes are on the wire: they may arrive.
         let Some(count) = read.ok().filter(|count| *count > 0) else { return };
         if let Mode::Slow(delay) = now.mode {
             sleep(delay).await;
+        }
+        if let Some(rate) = rate {
+            sleep(Duration::from_secs(u64::try_from(count).unwrap()) / rate).await;
         }
         let most = if let Mode::CutAfter(left) = now.mode { left } else { count };
         let passing = if way == Way::ToServer { count.min(most) } else { count };
@@ -172,14 +204,20 @@ async fn carry(
         }
         match way {
             Way::ToServer => network.send_if_modified(|network| network.count(passing)),
-            Way::ToClient => network.send_if_modified(Network::count_answer),
+            Way::ToClient => network.send_if_modified(|network| network.count_answer(passing)),
         };
     }
 }
 
 impl Network {
+    const fn cut(&mut self) {
+        self.mode = Mode::Open;
+        self.cuts += 1;
+    }
+
     /// Counts an answer. Returns true if no other one passes.
-    fn count_answer(&mut self) -> bool {
+    fn count_answer(&mut self, bytes: usize) -> bool {
+        self.carried += bytes;
         let Mode::WithoutAnswers(left) = &mut self.mode else { return false };
         *left = left.saturating_sub(1);
         *left == 0
@@ -191,7 +229,7 @@ impl Network {
         *left = left.saturating_sub(bytes);
         let is_used_up = *left == 0;
         if is_used_up {
-            *self = Self { mode: Mode::Open, cuts: self.cuts + 1 };
+            self.cut();
         }
         is_used_up
     }

@@ -190,6 +190,11 @@ impl Server {
         self.child.as_ref().expect("the server does not run").id()
     }
 
+    /// Everything it has logged.
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.directory.path().join("server.log")).unwrap_or_default()
+    }
+
     /// Its port.
     pub(crate) const fn port(&self) -> u16 {
         self.port
@@ -232,7 +237,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) {
 impl Drop for Server {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let log = fs::read_to_string(self.directory.path().join("server.log")).unwrap_or_default();
+            let log = self.log();
             let tail = log.lines().rev().take(15).collect::<Vec<_>>();
             eprintln!("--- server log, last lines, newest first ---\n{}", tail.join("\n"));
         }

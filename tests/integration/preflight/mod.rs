@@ -3,11 +3,13 @@
 mod account;
 pub(crate) mod bench;
 mod consumers;
+mod create_subjects;
 mod created;
 mod dead_letters;
 pub(crate) mod granted;
 mod limits;
 mod mistakes;
+mod odd_numbers;
 mod origin;
 mod permissions;
 mod retention;

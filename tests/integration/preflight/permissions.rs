@@ -52,7 +52,7 @@ async fn a_user_who_may_do_nothing_hears_everything_at_once() {
         let checked = bench.check(&settings).await;
         for subject in [
             "$JS.API.CONSUMER.INFO.A.w",
-            "$JS.API.CONSUMER.DURABLE.CREATE.A.w",
+            "$JS.API.CONSUMER.CREATE.A.w",
             "$JS.API.STREAM.INFO.A",
             "dlq.w",
             "_INBOX.>",

@@ -1,6 +1,7 @@
 //! Every way to sign in and to connect that the configuration has, with real servers. Each error must name the key and the
 //! remedy, and show no secret.
 
+mod callout;
 mod certificates;
 mod changed_secrets;
 mod contexts;
@@ -16,6 +17,7 @@ mod tls;
 mod tls_refused;
 mod tools;
 mod way;
+mod websocket;
 
 use self::certificates::{Authority, Pair};
 use self::jwts::{Account, Operator, User};

@@ -1,0 +1,53 @@
+//! Server 2.9 gives a stream a later `created` after a restart, an edit and another restart. It is still the same stream.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, small, stays};
+
+async fn change_created(rig: &mut Rig) {
+    let before = rig.client.stream_info("SRC").await;
+    // The new time must differ by more than the clocks of a cluster can.
+    stays(Duration::from_secs(1), "time passes", async || Ok(())).await;
+    let mut config = before["config"].clone();
+    config["description"] = json!("edited");
+    rig.server.stop().await;
+    rig.server.restart().await;
+    rig.client.update_stream(&config).await;
+    rig.server.stop().await;
+    rig.server.restart().await;
+    assert_ne!(rig.client.stream_info("SRC").await["created"], before["created"]);
+}
+
+#[tokio::test]
+async fn a_running_daemon_goes_on_and_reports_no_loss() {
+    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut daemon = Daemon::start(&rig.settings_with_usual_limits(), &[]);
+    rig.client.publish_many("src.a", small(3)).await;
+    rig.drained(SOON).await;
+    change_created(&mut rig).await;
+    rig.client.publish_many("src.a", small(2)).await;
+    rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+    daemon.ready().await;
+    daemon.stop().await;
+    let mut daemon = rig.daemon();
+    daemon.ready().await;
+    assert!(!daemon.log().contains("WARN jetsink::app::stream_watch"), "{}", daemon.log());
+    assert!(rig.dead_letters().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_deleted_durable_is_still_not_created_again() {
+    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut settings = rig.settings();
+    settings.set("consumer.mode", "create_if_missing");
+    let daemon = Daemon::start(&settings, &[]);
+    rig.client.publish_many("src.a", small(3)).await;
+    rig.drained(SOON).await;
+    daemon.stop().await;
+    change_created(&mut rig).await;
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+    Daemon::start(&settings, &[]).refuses().await;
+    assert!(rig.client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await.is_err());
+}
