@@ -227,7 +227,7 @@ fn is_there(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     }
 }
 
-/// Whether a missing answer is normal: without JetStream, and for a consumer that does not exist yet.
+/// Whether a missing answer is normal: without JetStream, for a consumer that does not exist yet, and for a stream without direct gets.
 /// The server still reports a denial.
 fn is_silent_by_nature(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     let own = format!("{}.{}", plan.stream, plan.durable);
@@ -236,5 +236,7 @@ fn is_silent_by_nature(plan: &Plan, facts: &Facts, subject: &str) -> bool {
         || subject.contains(".CONSUMER.RESET.")
         || subject.starts_with("$JS.ACK.");
     // The durable of the advisory stream may not exist yet. The daemon creates it.
-    facts.without_jetstream.is_some() || concerns_one && (!is_own || facts.durable == Seen::Missing)
+    facts.without_jetstream.is_some()
+        || subject.contains(".DIRECT.GET.")
+        || concerns_one && (!is_own || facts.durable == Seen::Missing)
 }

@@ -9,6 +9,7 @@ use crate::harness::{
     Client, Daemon, RawClient, Rig, RigPlan, SOON, Server, ServerPlan, Settings, dlq, eventually, free_port,
 };
 use crate::nats_wire::{connect, connection_settings};
+use crate::preflight::bench::Bench;
 
 const MAX_PAYLOAD: usize = 65_536;
 
@@ -126,4 +127,14 @@ async fn daemon_and_commands_handle_large_and_malformed_messages() {
         dlq(&site.leaf, &[command, &["-c", file.to_str().unwrap()]].concat()).await.fine();
     }
     site.has_kept_its_link();
+}
+
+#[tokio::test]
+async fn the_check_misses_no_response_of_a_stream_without_direct_gets() {
+    let site = Site::start(RigPlan::patient()).await;
+    let settings = site.settings();
+    let Site { rig, leaf: _leaf, _store } = site;
+    let checked = Bench::on(rig.server, rig.client).check(&settings).await;
+    checked.says("stream_state", "info", &["stream SRC"]);
+    assert!(!format!("{checked:?}").contains("DIRECT.GET"), "{checked:#?}");
 }

@@ -123,7 +123,7 @@ fn secrets_in_server_urls_that_are_refused() {
         "nats://u:CANARY%zz@h",
         "nats://u:%43ANARY%ff@h",
         "http://u:CANARY@h",
-        "ws://CANARY@h",
+        "ws://h/nats?token=CANARY",
         "CANARY h",
         "nats://h/CANARY",
         "u:CANARY",

@@ -96,7 +96,11 @@ impl FactsReader {
     /// Whether the API sends only the first answer to each request, since another account exports it wrongly. Tried with a direct
     /// get of a batch: it has two answers. Returns false where the stream allows no direct gets.
     pub async fn answers_once(&self, stream: &str) -> bool {
-        let Connection { client, api, .. } = &self.connection;
+        let Connection { client, api, leaf_reads, .. } = &self.connection;
+        // The size of the first message is not known, and its direct get could close a leaf link.
+        if leaf_reads.may_cross_leaf(&self.connection) {
+            return false;
+        }
         let inbox = client.new_inbox();
         let Ok(mut answers) = client.subscribe(inbox.clone()).await else { return false };
         let body = json!({ "seq": 1, "batch": 1 }).to_string();

@@ -35,7 +35,11 @@ pub async fn try_permissions(
     permissions: Vec<Permission>,
     deadline: Duration,
 ) -> Vec<Trial> {
-    let trials = join_all(permissions.into_iter().map(|permission| async {
+    // Direct gets are used only over a leaf link.
+    let is_remote = connection.leaf_reads.may_cross_leaf(connection);
+    let permissions =
+        permissions.into_iter().filter(|own| is_remote || !own.subject.contains(".DIRECT.GET."));
+    let trials = join_all(permissions.map(|permission| async {
         let mut outcome = Outcome::Granted;
         let probes = probes(plan, &permission);
         for next in join_all(probes.into_iter().map(|probe| send(connection, plan, probe, deadline))).await {

@@ -72,7 +72,7 @@ impl LeafReads {
     }
 
     /// Whether responses of JetStream can cross a leaf link. No server tells this, but the connected one tells its own JetStream.
-    pub(super) fn may_cross_leaf(&self, connection: &Connection) -> bool {
+    pub(in crate::nats) fn may_cross_leaf(&self, connection: &Connection) -> bool {
         let server = connection.client.server_info();
         let is_elsewhere = matches!(&self.settings.api, JetStreamApi::Domain(domain) if server.domain.as_ref() != Some(domain));
         is_elsewhere || !server.jetstream
