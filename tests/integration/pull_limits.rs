@@ -153,6 +153,9 @@ async fn a_raised_max_payload_stops_nothing() {
     rig.server.reload();
     // Clients that are connected already follow the old limit. A new client gets the new limit.
     let large = eventually(SOON, "the server accepts the large message", async || {
+        if !rig.server.log().contains("Reloaded server configuration") {
+            return Err("it has not reloaded".into());
+        }
         let mut raw = RawClient::connect(&rig.server).await;
         raw.publish("src.big", &[b'x'; 200_000]).await;
         let stored = rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64();
