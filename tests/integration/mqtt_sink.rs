@@ -1,5 +1,10 @@
 //! The MQTT sink with real brokers: mosquitto, and nats-server's gateway.
 
+mod hang_ups;
+mod responses;
+mod scripted_broker;
+mod transports;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,7 +18,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Daemon, Mosquitto, Proxy, RigPlan, SOON, Server, ServerPlan, Settings, Subscriber, eventually, small,
+    Daemon, Mosquitto, Proxy, Rig, RigPlan, SOON, Server, ServerPlan, Settings, Subscriber, eventually, small,
 };
 
 const OPEN: &str = "allow_anonymous true";
@@ -27,6 +32,21 @@ fn settings(port: u16, lines: &str) -> MqttSettings {
 /// A sink that publishes there.
 pub(crate) async fn open(port: u16, lines: &str) -> Arc<dyn Sink> {
     settings(port, lines).open(&SourceNames::shared("ORDERS", "sink")).await.unwrap()
+}
+
+/// config/mqtt.toml for the rig and the broker on this port, with the durable `to-<port>`.
+fn daemon_settings(rig: &Rig, port: u16) -> Settings {
+    let mut settings = Settings::parse(include_str!("../../config/mqtt.toml"));
+    settings
+        .set("nats.servers", vec![rig.server.url()])
+        .set("consumer.stream", "SRC")
+        .set("consumer.expires", "1s")
+        .set("consumer.durable", format!("to-{port}"))
+        .set("consumer.filter_subjects", vec!["src.>"])
+        .set("dead_letter.subject", "dlq.src")
+        .set("dead_letter.stream", "DLQ")
+        .set("sink.mqtt.url", format!("mqtt://127.0.0.1:{port}"));
+    settings
 }
 
 /// Writes the messages until each is stored or refused, as jetsink does. Returns the refused sequences, and how many writes of
@@ -137,7 +157,9 @@ async fn try_odd_topics(port: u16) {
     let began = Instant::now();
     let (mut refused, mut failures) = (BTreeSet::new(), 0);
     for batch in messages.chunks(500) {
-        let (own, failed) = write_all(&*sink, batch.to_vec()).await;
+        // A message at which the broker hangs up is refused only while others pass.
+        let witnesses = (10_000..10_200).map(|sequence| to_topic(sequence, "witness"));
+        let (own, failed) = write_all(&*sink, batch.iter().cloned().chain(witnesses).collect()).await;
         refused.extend(own);
         failures += failed;
     }
@@ -349,19 +371,9 @@ async fn the_daemon_brings_messages_to_subscribers() {
     let broker = Mosquitto::start(OPEN).await;
     for port in [broker.port(), gateway] {
         let subscriber = Subscriber::start(port).await;
-        let mut settings = Settings::parse(include_str!("../../config/mqtt.toml"));
-        settings
-            .set("nats.servers", vec![rig.server.url()])
-            .set("consumer.stream", "SRC")
-            .set("consumer.expires", "1s")
-            .set("consumer.durable", format!("to-{port}"))
-            .set("consumer.filter_subjects", vec!["src.>"])
-            .set("dead_letter.subject", "dlq.src")
-            .set("dead_letter.stream", "DLQ")
-            // Otherwise so many refusals would stop the daemon.
-            .set("dead_letter.breaker.rejected", 1000)
-            .set("dead_letter.breaker.of", 1000)
-            .set("sink.mqtt.url", format!("mqtt://127.0.0.1:{port}"));
+        let mut settings = daemon_settings(&rig, port);
+        // Otherwise so many refusals would stop the daemon.
+        settings.set("dead_letter.breaker.rejected", 1000).set("dead_letter.breaker.of", 1000);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(20)).await;

@@ -1,59 +1,80 @@
 //! The MQTT sink: publishes the body of each message to an MQTT broker.
 //!
-//! A message counts as stored when the broker has answered this very message: PUBACK with QoS 1, PUBCOMP with QoS 2. The broker
-//! does not answer messages of QoS 0. They count as stored when the broker has read them.
+//! A message counts as stored when the broker has acknowledged this very message: PUBACK with QoS 1, PUBCOMP with QoS 2. The broker
+//! does not acknowledge messages of QoS 0. They count as stored when the broker has read them.
 
+mod connector;
+mod error;
 mod link;
 mod packet;
+mod properties;
+mod publishing;
+mod reason;
+mod reconnects;
 mod session;
 mod settings;
-mod tls;
+mod suspects;
 mod topic;
+mod transport;
+mod unrouted;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::warn;
 
 pub use settings::{MqttSettings, MqttVersion};
 
-use self::link::{Message, State};
-use self::session::Session;
+use self::connector::Connector;
+use self::publishing::Publishing;
+use self::session::{BrokerFacts, Session};
 use self::topic::Topics;
+use super::driver::{self, Call, Grouping, Writer};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Destination, Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::reason::ReasonCode;
 
 struct MqttSink {
     topics: Topics,
-    session: Arc<Session>,
-    pings: AbortOnDropHandle<()>,
+    session: Arc<Mutex<Session>>,
+    facts: watch::Receiver<BrokerFacts>,
+    keep_alive: AbortOnDropHandle<()>,
 }
 
 impl MqttSink {
     /// Connects to the broker.
     async fn open(settings: &MqttSettings, topics: Topics, source: &SourceNames) -> Result<Self, Fault> {
-        let session = Arc::new(Session::new(settings, source));
+        let mut session = Session::new(Connector::new(settings, source));
         session.probe().await?;
-        let pinged = Arc::clone(&session);
-        let pings = AbortOnDropHandle::new(tokio::spawn(async move { pinged.stay_connected().await }));
-        Ok(Self { topics, session, pings })
+        let facts = session.facts();
+        let session = Arc::new(Mutex::new(session));
+        let keep_alive =
+            AbortOnDropHandle::new(tokio::spawn(keep_alive(Arc::clone(&session), facts.clone())));
+        Ok(Self { topics, session, facts, keep_alive })
     }
+}
 
-    fn message<'a>(&self, index: usize, envelope: &'a Envelope) -> Result<Message<'a>, Refusal> {
-        let topic = self.topics.topic_of(envelope)?;
-        // nats-server's gateway would publish the message to the subject that it came from.
-        if self.session.only_speaks_3_1_1()
-            && envelope.mqtt().and_then(|mqtt| mqtt.topic()).is_some_and(|own| own == topic)
+/// Keeps the connection alive while there is nothing to write.
+async fn keep_alive(session: Arc<Mutex<Session>>, mut facts: watch::Receiver<BrokerFacts>) {
+    let mut worked = true;
+    loop {
+        let interval = facts.borrow_and_update().ping_interval;
+        // A new connection can have a shorter interval.
+        let _elapsed_or_changed = timeout(interval, facts.changed()).await;
+        let probed = session.lock().await.probe().await;
+        if let Err(fault) = &probed
+            && worked
         {
-            return Err(refusal(
-                "the message came from an MQTT gateway with this topic, and the broker may be that gateway: the message \
-                 would come back for ever. Set sink.mqtt.topic to other topics, or, if it is another broker, \
-                 sink.mqtt.version = \"3.1.1\"",
-            ));
+            warn!(
+                detail = fault.detail(),
+                "the idle connection to the MQTT broker is lost: jetsink tries to connect again"
+            );
         }
-        Ok(Message { index, topic, envelope, state: State::Waiting })
+        worked = probed.is_ok();
     }
 }
 
@@ -61,45 +82,44 @@ fn refusal(detail: impl Into<String>) -> Refusal {
     Refusal { reason: ReasonCode::SinkRefused, detail: detail.into() }
 }
 
-impl Message<'_> {
-    fn is_stored(&self) -> bool {
-        matches!(self.state, State::Answered(reason) if reason < packet::FAILURE)
+impl Writer for MqttSink {
+    /// The topic of each message. The packets depend on the connection, so they are encoded when they are sent.
+    type Request = Vec<String>;
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Pipeline
     }
 
-    fn is_denied(&self) -> bool {
-        self.state == State::Answered(packet::NOT_AUTHORIZED)
+    fn begin(&self, messages: &[&Envelope]) -> Vec<String> {
+        Vec::with_capacity(messages.len())
     }
 
-    const fn is_blamed(&self) -> bool {
-        matches!(self.state, State::Blamed(_))
+    fn encode(&self, topics: &mut Vec<String>, envelope: &Envelope) -> Result<Destination, Refusal> {
+        let topic = self.topics.topic_of(envelope)?;
+        // nats-server's gateway would publish the message to the subject that it came from.
+        if !envelope.headers.is_empty()
+            && self.facts.borrow().refused_mqtt_5
+            && envelope.mqtt().and_then(|mqtt| mqtt.topic()).is_some_and(|original| original == topic)
+        {
+            return Err(refusal(
+                "the message came from an MQTT gateway with this topic, and the broker may be that gateway: the message \
+                 would come back for ever. Set sink.mqtt.topic to other topics, or, if it is another broker, \
+                 sink.mqtt.version = \"3.1.1\"",
+            ));
+        }
+        let destination = Destination::named(&topic);
+        topics.push(topic);
+        Ok(destination)
     }
 
-    /// What to report. `is_any_stored`: the broker took another message of the batch. Otherwise it perhaps takes none, and no
-    /// single message is to blame.
-    fn result(&self, is_any_stored: bool, down: Option<&Fault>) -> Result<(), Fault> {
-        let why = match &self.state {
-            State::Answered(reason) if *reason < packet::FAILURE => return Ok(()),
-            State::Answered(reason) => {
-                let text = format!("the broker refuses the message: {}", packet::in_words(*reason));
-                return Err(match *reason {
-                    packet::TOPIC_INVALID | packet::TOO_LARGE | packet::PAYLOAD_INVALID => {
-                        Fault::Refused(refusal(text))
-                    }
-                    packet::NOT_AUTHORIZED => Fault::PlaceDown {
-                        place: format!("subject {}", self.envelope.subject),
-                        detail: "sink.mqtt.user may not publish to the topic: allow it at the broker".into(),
-                    },
-                    packet::QUOTA_EXCEEDED => Fault::sink_down(text),
-                    _ => Fault::transient(text),
-                });
-            }
-            State::Blamed(why) => format!("the broker does not take the message. When it came alone, {why}"),
-            State::Waiting | State::Sent => "the connection to the broker was lost".to_owned(),
-        };
-        Err(match down {
-            _ if self.is_blamed() && is_any_stored => Fault::Refused(refusal(why)),
-            Some(down) => down.clone(),
-            None => Fault::transient(why),
+    fn store<'a>(
+        &'a self,
+        topics: &'a mut Vec<String>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let mut session = self.session.lock().await;
+            Publishing::new(&mut session, call, topics).run().await
         })
     }
 }
@@ -110,7 +130,7 @@ impl Sink for MqttSink {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -118,47 +138,23 @@ impl Sink for MqttSink {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(async move {
-            let mut report = WriteReport::new(batch);
-            let mut messages = Vec::with_capacity(batch.len());
-            for (index, envelope) in batch.envelopes().enumerate() {
-                match self.message(index, envelope) {
-                    Ok(message) => messages.push(message),
-                    Err(refusal) => report.refuse(index, refusal),
-                }
-            }
-            turn.wait().await;
-            let is_strict = batch.stops_at_first_failure();
-            let mut is_any_stored = false;
-            for group in messages.chunks_mut(if is_strict { 1 } else { batch.len().max(1) }) {
-                let down = self.session.publish(group).await.err();
-                is_any_stored |= group.iter().any(Message::is_stored);
-                let mut has_failed = false;
-                for message in group {
-                    match message.result(is_any_stored, down.as_ref()) {
-                        Ok(()) => report.commit(message.index),
-                        Err(fault) => {
-                            has_failed |= !matches!(fault, Fault::Refused(_));
-                            report.fail(message.index, fault);
-                        }
-                    }
-                }
-                if has_failed {
-                    break;
-                }
-            }
-            report
-        })
+        Box::pin(driver::write(self, batch, turn))
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(self.session.probe())
+        Box::pin(async move {
+            match self.session.lock().await.probe().await {
+                // A busy broker is not down.
+                Err(fault) if fault.is_throttling() => Ok(()),
+                probed => probed,
+            }
+        })
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            self.pings.abort();
-            self.session.close().await;
+            self.keep_alive.abort();
+            self.session.lock().await.close().await;
             Ok(())
         })
     }

@@ -1,40 +1,29 @@
-//! The MQTT packets of a publisher: those that jetsink writes, and the broker's answers.
+//! The MQTT packets of a publisher: those that jetsink writes, and the broker's responses.
 //!
 //! MQTT 5 has properties and reason codes, MQTT 3.1.1 has not.
 
-use std::time::Duration;
+use bytes::{Buf as _, BufMut, BytesMut};
 
-use bytes::{Buf as _, BufMut as _, BytesMut};
-
-use super::topic::is_not_allowed;
-use crate::envelope::Envelope;
+use super::reason::Reason;
+use crate::disposition::Quote;
 
 const CONNECT: u8 = 0x10;
 const PUBLISH: u8 = 0x30;
-/// The only answer of QoS 1.
+/// The only response of QoS 1.
 pub(super) const PUBACK: u8 = 0x40;
-/// The first and the last answer of QoS 2.
+/// The first and the last response of QoS 2.
 pub(super) const PUBREC: u8 = 0x50;
-const PUBCOMP: u8 = 0x70;
+pub(super) const PUBCOMP: u8 = 0x70;
 pub(super) const PINGREQ: &[u8] = &[0xc0, 0];
 pub(super) const DISCONNECT: &[u8] = &[0xe0, 0];
 
 /// Seconds without a packet after which the broker may give up the client. jetsink sends a ping much earlier.
 const KEEP_ALIVE: u16 = 30;
-/// The largest packet that jetsink reads. A publisher gets short answers only.
-const LARGEST_ANSWER: usize = 64 << 10;
+/// The largest packet that jetsink reads. A publisher gets short responses only.
+const LARGEST_RESPONSE: usize = 64 << 10;
 
-/// Reason codes from here on are failures.
-pub(super) const FAILURE: u8 = 0x80;
-pub(super) const UNSUPPORTED_VERSION: u8 = 0x84;
-pub(super) const NOT_AUTHORIZED: u8 = 0x87;
-pub(super) const TAKEN_OVER: u8 = 0x8e;
-pub(super) const TOPIC_INVALID: u8 = 0x90;
-pub(super) const TOO_LARGE: u8 = 0x95;
-pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
-pub(super) const PAYLOAD_INVALID: u8 = 0x99;
-/// No code of MQTT: the broker closed the connection instead of answering to the first packet.
-pub(super) const HUNG_UP: u8 = 0xff;
+const SERVER_REFERENCE: u8 = 0x1c;
+const REASON_STRING: u8 = 0x1f;
 
 /// The payloads of the status topic.
 pub(super) const ONLINE: &str = "online";
@@ -104,46 +93,24 @@ pub(super) struct Publish<'a> {
 
 impl Publish<'_> {
     pub(super) fn write(&self, out: &mut BytesMut) {
-        let mut head = Vec::with_capacity(self.topic.len() + 16);
-        put_text(&mut head, self.topic);
+        let id_length = if self.qos > 0 { 2 } else { 0 };
+        let properties_length =
+            self.properties.map_or(0, |properties| length_of_length(properties.len()) + properties.len());
+        out.put_u8(PUBLISH | self.qos << 1 | u8::from(self.retain));
+        put_length(
+            out,
+            2 + self.topic.len().min(u16::MAX.into()) + id_length + properties_length + self.payload.len(),
+        );
+        put_text(out, self.topic);
         if self.qos > 0 {
-            head.put_u16(self.id);
+            out.put_u16(self.id);
         }
         if let Some(properties) = self.properties {
-            put_length(&mut head, properties.len());
-            head.put_slice(properties);
+            put_length(out, properties.len());
+            out.put_slice(properties);
         }
-        out.put_u8(PUBLISH | self.qos << 1 | u8::from(self.retain));
-        put_length(out, head.len() + self.payload.len());
-        out.put_slice(&head);
         out.put_slice(self.payload);
     }
-}
-
-/// The MQTT 5 properties of a message. A subscriber that gets a message twice can recognise it by stream, sequence and time.
-pub(super) fn properties(envelope: &Envelope, expiry: Option<Duration>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(160);
-    if let Some(expiry) = expiry {
-        out.put_u8(0x02);
-        out.put_u32(u32::try_from(expiry.as_secs()).unwrap_or(u32::MAX));
-    }
-    let content_type = envelope.headers.all_ignoring_case("Content-Type").next();
-    let content_type = content_type.and_then(|value| std::str::from_utf8(value).ok());
-    // A broker may close the connection at other texts.
-    if let Some(text) = content_type.filter(|text| !text.contains(is_not_allowed)) {
-        out.put_u8(0x03);
-        put_text(&mut out, text);
-    }
-    for (name, value) in [
-        ("Jetsink-Stream", &*envelope.source.stream),
-        ("Jetsink-Stream-Sequence", &envelope.stream_sequence.to_string()),
-        ("Jetsink-Timestamp", &envelope.stored_at.rfc3339()),
-    ] {
-        out.put_u8(0x26);
-        put_text(&mut out, name);
-        put_text(&mut out, value);
-    }
-    out
 }
 
 /// The second step of QoS 2: the broker may pass the message on.
@@ -153,14 +120,14 @@ pub(super) fn put_release(out: &mut BytesMut, id: u16) {
 }
 
 /// A text with its length in front. No text of MQTT is longer than 65,535 bytes.
-fn put_text(out: &mut Vec<u8>, text: &str) {
+pub(super) fn put_text(out: &mut impl BufMut, text: &str) {
     let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
     out.put_u16(length);
     out.put_slice(text.as_bytes().get(..length.into()).unwrap_or_default());
 }
 
 /// A length of one to four bytes, seven bits in each.
-fn put_length(out: &mut impl bytes::BufMut, mut length: usize) {
+fn put_length(out: &mut impl BufMut, mut length: usize) {
     loop {
         let seven = u8::try_from(length & 0x7f).unwrap_or_default();
         length >>= 7;
@@ -171,29 +138,96 @@ fn put_length(out: &mut impl bytes::BufMut, mut length: usize) {
     }
 }
 
+/// How many bytes [`put_length`] writes.
+const fn length_of_length(length: usize) -> usize {
+    match length {
+        0..0x80 => 1,
+        0x80..0x4000 => 2,
+        0x4000..0x20_0000 => 3,
+        _ => 4,
+    }
+}
+
 /// A packet of the broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Incoming {
     /// CONNACK.
-    Connected { reason: u8, limits: Limits },
-    /// The answer to a message: PUBACK, PUBREC or PUBCOMP.
-    Answer { kind: u8, id: u16, reason: u8 },
+    Connected { response: Response, limits: Limits },
+    /// PUBACK, PUBREC or PUBCOMP.
+    Ack { kind: u8, id: u16, response: Response },
     /// PINGRESP.
     Pong,
     /// DISCONNECT, which only brokers of MQTT 5 send.
-    Disconnect { reason: u8 },
+    Disconnect(Response),
+}
+
+/// A reason code, and the broker's explanation of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Response {
+    pub(super) reason: Reason,
+    explanation: Option<Box<Explanation>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Explanation {
+    text: Option<Quote>,
+    server: Option<Quote>,
+}
+
+impl Response {
+    pub(super) const fn of(reason: Reason) -> Self {
+        Self { reason, explanation: None }
+    }
+
+    /// Properties that cannot be read are ignored: the code is what counts.
+    fn read(reason: Reason, content: &[u8]) -> Self {
+        if !reason.is_failure() {
+            return Self::of(reason);
+        }
+        let mut explanation = Explanation::default();
+        let mut properties = properties_in(content).unwrap_or_default();
+        while let Some(property) = take_property(&mut properties) {
+            match property {
+                (REASON_STRING, Value::Text(text)) => explanation.text = Quote::new(text),
+                (SERVER_REFERENCE, Value::Text(server)) => explanation.server = Quote::new(server),
+                _ => {}
+            }
+        }
+        let is_explained = explanation != Explanation::default();
+        Self { reason, explanation: is_explained.then(|| Box::new(explanation)) }
+    }
+
+    /// The Reason String. After the first message on a connection it can quote a payload.
+    pub(super) fn text(&self) -> Option<&Quote> {
+        self.explanation.as_ref()?.text.as_ref()
+    }
+
+    /// The Server Reference: the broker that the client should use instead.
+    pub(super) fn server(&self) -> Option<&Quote> {
+        self.explanation.as_ref()?.server.as_ref()
+    }
+
+    /// Drops a Reason String that quotes the password.
+    pub(super) fn without(mut self, password: Option<&str>) -> Self {
+        if let (Some(explanation), Some(password)) = (&mut self.explanation, password) {
+            explanation.text.take_if(|text| text.expose().contains(password));
+        }
+        self
+    }
 }
 
 /// What the broker takes. A broker of MQTT 3.1.1 cannot tell it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// Messages of QoS 1 and 2 without an answer.
+    /// Messages of QoS 1 and 2 without a response.
     pub(super) in_flight: Option<u32>,
     pub(super) qos: u32,
     /// Whether it keeps retained messages.
     pub(super) retains: bool,
     /// Bytes of one packet.
     pub(super) packet: u32,
+    /// Server Keep Alive: the seconds that replace those of the CONNECT.
+    pub(super) keep_alive: Option<u32>,
 }
 
 /// The bytes are not MQTT.
@@ -205,7 +239,7 @@ pub(super) fn read(bytes: &mut BytesMut) -> Result<Option<Incoming>, Malformed> 
     let mut ahead = &bytes[..];
     let Ok(first) = ahead.try_get_u8() else { return Ok(None) };
     let Some(length) = take_length(&mut ahead) else { return Ok(None) };
-    if length > LARGEST_ANSWER {
+    if length > LARGEST_RESPONSE {
         return Err(Malformed);
     }
     if ahead.len() < length {
@@ -214,30 +248,34 @@ pub(super) fn read(bytes: &mut BytesMut) -> Result<Option<Incoming>, Malformed> 
     let head = bytes.len() - ahead.len();
     let packet = bytes.split_to(head + length);
     let content = packet.get(head..).unwrap_or_default();
-    understand(first, content).map(Some).ok_or(Malformed)
+    decode(first, content).map(Some).ok_or(Malformed)
 }
 
-fn understand(kind: u8, mut content: &[u8]) -> Option<Incoming> {
+fn decode(kind: u8, mut content: &[u8]) -> Option<Incoming> {
     Some(match kind {
         0x20 => {
             let _session_present = content.try_get_u8().ok()?;
             // The codes of MQTT 3.1.1, and those of MQTT 5 with the same meaning.
             let reason = match content.try_get_u8().ok()? {
-                1 => UNSUPPORTED_VERSION,
-                2 => 0x85,
-                3 => 0x88,
-                4 => 0x86,
-                5 => NOT_AUTHORIZED,
-                reason => reason,
+                1 => Reason::UNSUPPORTED_VERSION,
+                2 => Reason::CLIENT_ID_INVALID,
+                3 => Reason::SERVER_UNAVAILABLE,
+                4 => Reason::BAD_CREDENTIALS,
+                5 => Reason::NOT_AUTHORIZED,
+                code => Reason(code),
             };
-            Incoming::Connected { reason, limits: Limits::read(content)? }
+            Incoming::Connected { response: Response::read(reason, content), limits: Limits::read(content)? }
         }
         PUBACK | PUBREC | PUBCOMP => {
             let id = content.try_get_u16().ok()?;
-            Incoming::Answer { kind, id, reason: content.try_get_u8().unwrap_or_default() }
+            let reason = Reason(content.try_get_u8().unwrap_or_default());
+            Incoming::Ack { kind, id, response: Response::read(reason, content) }
         }
         0xd0 => Incoming::Pong,
-        0xe0 => Incoming::Disconnect { reason: content.try_get_u8().unwrap_or_default() },
+        0xe0 => {
+            let reason = Reason(content.try_get_u8().unwrap_or_default());
+            Incoming::Disconnect(Response::read(reason, content))
+        }
         _ => return None,
     })
 }
@@ -256,17 +294,20 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
 }
 
 impl Limits {
+    const UNSTATED: Self =
+        Self { in_flight: None, qos: 2, retains: true, packet: u32::MAX, keep_alive: None };
+
     /// Reads the properties of a CONNACK. MQTT 3.1.1 has none.
-    fn read(mut content: &[u8]) -> Option<Self> {
-        let mut limits = Self { in_flight: None, qos: 2, retains: true, packet: u32::MAX };
-        let length = if content.is_empty() { 0 } else { take_length(&mut content)? };
-        let mut properties = content.get(..length)?;
+    fn read(content: &[u8]) -> Option<Self> {
+        let mut limits = Self::UNSTATED;
+        let mut properties = properties_in(content)?;
         while !properties.is_empty() {
             match take_property(&mut properties)? {
-                (0x21, most) => limits.in_flight = Some(most),
-                (0x24, most) => limits.qos = most,
-                (0x25, retains) => limits.retains = retains != 0,
-                (0x27, most) => limits.packet = most,
+                (0x13, Value::Number(seconds)) => limits.keep_alive = Some(seconds),
+                (0x21, Value::Number(most)) => limits.in_flight = Some(most),
+                (0x24, Value::Number(most)) => limits.qos = most,
+                (0x25, Value::Number(retains)) => limits.retains = retains != 0,
+                (0x27, Value::Number(most)) => limits.packet = most,
                 _ => {}
             }
         }
@@ -274,44 +315,39 @@ impl Limits {
     }
 }
 
-/// The identifier of a property, and its value if that is a number.
-fn take_property(bytes: &mut &[u8]) -> Option<(u8, u32)> {
-    let identifier = bytes.try_get_u8().ok()?;
-    let texts = match identifier {
-        0x24 | 0x25 | 0x28..=0x2a => return Some((identifier, bytes.try_get_u8().ok()?.into())),
-        0x13 | 0x21 | 0x22 => return Some((identifier, bytes.try_get_u16().ok()?.into())),
-        0x11 | 0x27 => return Some((identifier, bytes.try_get_u32().ok()?)),
-        0x12 | 0x15 | 0x16 | 0x1a | 0x1c | 0x1f => 1,
-        0x26 => 2,
-        _ => return None,
-    };
-    for _ in 0..texts {
-        let length = bytes.try_get_u16().ok()?;
-        *bytes = bytes.get(length.into()..)?;
-    }
-    Some((identifier, 0))
+/// The properties at the end of a packet, without their length.
+fn properties_in(mut content: &[u8]) -> Option<&[u8]> {
+    let length = if content.is_empty() { 0 } else { take_length(&mut content)? };
+    content.get(..length)
 }
 
-/// A reason code in words.
-pub(super) fn in_words(reason: u8) -> String {
-    let words = match reason {
-        0x81 | 0x82 => "it does not understand a packet",
-        UNSUPPORTED_VERSION => "it does not speak this version of MQTT",
-        0x85 => "it does not accept the client id",
-        0x86 => "wrong user or password",
-        NOT_AUTHORIZED => "not authorized",
-        0x88..=0x8b => "it is busy, shuts down, or has banned the client",
-        TAKEN_OVER => "another client has connected with the same client id",
-        TOPIC_INVALID => "it does not accept the topic",
-        0x93 => "too many messages without an answer",
-        TOO_LARGE => "the message is too large",
-        QUOTA_EXCEEDED => "a quota is exceeded",
-        PAYLOAD_INVALID => "the body does not have the stated format",
-        0x9a => "it keeps no retained messages",
-        0x9b => "it does not support this QoS",
-        _ => "no reason that MQTT names",
+enum Value<'a> {
+    Number(u32),
+    Text(&'a [u8]),
+}
+
+/// The identifier and the value of a property. A user property gives only its value.
+fn take_property<'a>(bytes: &mut &'a [u8]) -> Option<(u8, Value<'a>)> {
+    let identifier = bytes.try_get_u8().ok()?;
+    let value = match identifier {
+        0x24 | 0x25 | 0x28..=0x2a => Value::Number(bytes.try_get_u8().ok()?.into()),
+        0x13 | 0x21 | 0x22 => Value::Number(bytes.try_get_u16().ok()?.into()),
+        0x11 | 0x27 => Value::Number(bytes.try_get_u32().ok()?),
+        0x12 | 0x15 | 0x16 | 0x1a | SERVER_REFERENCE | REASON_STRING => Value::Text(take_text(bytes)?),
+        0x26 => {
+            let _name = take_text(bytes)?;
+            Value::Text(take_text(bytes)?)
+        }
+        _ => return None,
     };
-    format!("{words} (reason {reason:#04x})")
+    Some((identifier, value))
+}
+
+fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = bytes.try_get_u16().ok()?;
+    let (text, rest) = bytes.split_at_checked(length.into())?;
+    *bytes = rest;
+    Some(text)
 }
 
 #[cfg(test)]
@@ -319,7 +355,6 @@ mod tests {
     use proptest::prelude::{any, prop_assert, proptest};
 
     use super::*;
-    use crate::testing::builders::envelope;
 
     fn read_all(bytes: &[u8]) -> Vec<Incoming> {
         let mut bytes = BytesMut::from(bytes);
@@ -336,26 +371,30 @@ mod tests {
         .concat();
         let length = u8::try_from(properties.len()).unwrap();
         let packet = [&[0x20, length + 3, 0, 0, length][..], &properties].concat();
-        let limits = Limits { in_flight: Some(20), qos: 1, retains: false, packet: 300 };
-        assert_eq!(read_all(&packet), [Incoming::Connected { reason: 0, limits }]);
+        let limits =
+            Limits { in_flight: Some(20), qos: 1, retains: false, packet: 300, keep_alive: Some(60) };
+        assert_eq!(
+            read_all(&packet),
+            [Incoming::Connected { response: Response::of(Reason::SUCCESS), limits }]
+        );
         // A CONNACK of MQTT 3.1.1: the version is not supported.
-        let limits = Limits { in_flight: None, qos: 2, retains: true, packet: u32::MAX };
-        assert_eq!(read_all(&[0x20, 2, 0, 1]), [Incoming::Connected { reason: UNSUPPORTED_VERSION, limits }]);
+        let (response, limits) = (Response::of(Reason::UNSUPPORTED_VERSION), Limits::UNSTATED);
+        assert_eq!(read_all(&[0x20, 2, 0, 1]), [Incoming::Connected { response, limits }]);
     }
 
     #[test]
-    fn answers_are_read_one_after_the_other() {
-        let answer = |kind, reason| Incoming::Answer { kind, id: 258, reason };
+    fn responses_are_read_one_after_the_other() {
+        let ack = |kind, code| Incoming::Ack { kind, id: 258, response: Response::of(Reason(code)) };
         assert_eq!(
             read_all(&[
                 0x40, 2, 1, 2, 0x50, 3, 1, 2, 0x97, 0x70, 4, 1, 2, 0, 0, 0xd0, 0, 0xe0, 1, 0x8e, 0x40, 2, 1
             ]),
             [
-                answer(PUBACK, 0),
-                answer(PUBREC, 0x97),
-                answer(PUBCOMP, 0),
+                ack(PUBACK, 0),
+                ack(PUBREC, 0x97),
+                ack(PUBCOMP, 0),
                 Incoming::Pong,
-                Incoming::Disconnect { reason: TAKEN_OVER },
+                Incoming::Disconnect(Response::of(Reason(0x8e))),
             ]
         );
         for bytes in
@@ -368,18 +407,25 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_its_identity_as_properties() {
-        let message = envelope(7).header("content-type", "text/plain").build();
-        let properties = properties(&message, Some(Duration::from_secs(258)));
-        let text = String::from_utf8_lossy(&properties);
-        assert!(
-            text.starts_with("\u{2}\0\0\u{1}\u{2}\u{3}\0\u{a}text/plain&\0\u{e}Jetsink-Stream\0\u{3}SRC&"),
-            "{text:?}"
-        );
-        assert!(
-            text.contains("Jetsink-Stream-Sequence\0\u{1}7&") && text.contains("Jetsink-Timestamp"),
-            "{text:?}"
-        );
+    fn a_disconnect_has_its_reason_string_and_its_server_reference() {
+        let packet = [&[0xe0, 14, 0x9d, 12, 0x1f, 0, 5][..], b"moved", &[0x1c, 0, 1, b'b']].concat();
+        let [Incoming::Disconnect(response)] = &read_all(&packet)[..] else { panic!("no DISCONNECT") };
+        assert_eq!(response.text().map(Quote::expose), Some("moved"));
+        assert_eq!(response.server().map(Quote::expose), Some("b"));
+        assert_eq!(response.clone().without(Some("move")).text(), None);
+    }
+
+    #[test]
+    fn the_length_of_a_length_is_known_in_advance() {
+        for length in [0, 0x7f, 0x80, 0x3fff, 0x4000, 0x1f_ffff, 0x20_0000] {
+            let mut out = Vec::new();
+            put_length(&mut out, length);
+            assert_eq!(out.len(), length_of_length(length));
+        }
+    }
+
+    #[test]
+    fn a_message_is_one_publish_packet() {
         let mut out = BytesMut::new();
         let publish =
             Publish { topic: "a/b", qos: 1, retain: true, id: 258, properties: None, payload: &[b'x'; 200] };

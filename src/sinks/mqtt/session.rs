@@ -1,240 +1,275 @@
-//! Keeps the connection to the broker, and finds out why one was lost.
+//! One client of the broker over all its connections: it connects, and decides what a lost connection means.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::HashSet;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{info, warn};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::info;
 
-use super::link::{Link, Lost, Message, PING_EVERY, State};
-use super::packet::{HUNG_UP, Protocol, TAKEN_OVER, UNSUPPORTED_VERSION};
-use super::settings::{MqttSettings, MqttVersion};
-use crate::disposition::Fault;
-use crate::envelope::SourceNames;
+use super::connector::Connector;
+use super::error::LinkError;
+use super::link::{Link, PING_INTERVAL};
+use super::packet::Protocol;
+use super::reason::{Cause, Reason};
+use super::reconnects::Reconnects;
+use super::settings::MqttVersion;
+use super::suspects::Suspects;
+use super::unrouted::Unrouted;
+use crate::disposition::{Destination, Fault};
 
-/// Deadline of one attempt to connect, and of one ping.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// So many messages in a row that end the connection are no accident: the broker takes none.
-const MOST_BLAMED: usize = 3;
-/// So many lost connections within [`LATELY`] are no accident either.
-const MOST_LOSSES: usize = 3;
-const LATELY: Duration = Duration::from_secs(60);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// After a lost connection one message is in flight, and one more for each so many that are stored. The next hang-up then repeats
+/// few messages.
+const STORED_PER_STEP: usize = 8;
+/// The most topics that are remembered for having ended a connection.
+const MOST_RISKY_TOPICS: usize = 1024;
 
-/// One client of the broker, over all its connections.
-pub(super) struct Session {
-    settings: MqttSettings,
-    client_id: String,
-    current: Mutex<Current>,
-    only_speaks_3_1_1: AtomicBool,
+/// What others need to know about the broker while a write holds the session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BrokerFacts {
+    pub(super) ping_interval: Duration,
+    /// The broker refused MQTT 5, as nats-server's gateway does.
+    pub(super) refused_mqtt_5: bool,
 }
 
-#[derive(Default)]
-struct Current {
-    /// A write takes the connection out and puts it back at its end. So a write that jetsink gives up closes its connection, and
-    /// nothing of it can arrive after a later write.
-    link: Option<Link>,
-    /// The version that the broker spoke last.
+pub(super) struct Session {
+    connector: Connector,
+    /// A write takes the connection out and puts it back when nothing is in flight. So a write that jetsink gives up closes its
+    /// connection, and nothing of it can arrive after a later write.
+    idle_link: Option<Link>,
+    /// The version of the last connection. Forgotten when connecting fails: the broker may have been replaced.
     protocol: Option<Protocol>,
-    /// When connections were lost without a message to blame.
-    losses: Vec<Instant>,
-    /// The broker has just denied a message. Some brokers close the connection then.
-    has_denied: bool,
+    facts: watch::Sender<BrokerFacts>,
+    reconnects: Reconnects,
+    /// A fault that only other settings can end. Each further try would publish the same messages again.
+    permanent_fault: Option<Fault>,
+    /// Messages that were stored since the last lost connection.
+    stored_since_loss: usize,
+    /// After a hang-up: so many messages are still sent alone. If none of them ends the connection, it was lost by chance.
+    in_doubt: usize,
+    /// The last message for each of these topics ended the connection, so the next one is sent alone.
+    risky_topics: HashSet<Destination>,
+    pub(super) suspects: Suspects,
+    pub(super) unrouted: Unrouted,
 }
 
 impl Session {
-    pub(super) fn new(settings: &MqttSettings, source: &SourceNames) -> Self {
+    pub(super) fn new(connector: Connector) -> Self {
         Self {
-            settings: settings.clone(),
-            client_id: settings.client_id.replace("{durable}", &source.consumer),
-            current: Mutex::default(),
-            only_speaks_3_1_1: AtomicBool::new(false),
+            connector,
+            idle_link: None,
+            protocol: None,
+            facts: watch::Sender::new(BrokerFacts { ping_interval: PING_INTERVAL, refused_mqtt_5: false }),
+            reconnects: Reconnects::new(),
+            permanent_fault: None,
+            stored_since_loss: usize::MAX,
+            in_doubt: 0,
+            risky_topics: HashSet::new(),
+            suspects: Suspects::default(),
+            unrouted: Unrouted::default(),
         }
     }
 
-    /// Whether the broker refused MQTT 5, as nats-server's gateway does.
-    pub(super) fn only_speaks_3_1_1(&self) -> bool {
-        self.only_speaks_3_1_1.load(Ordering::Relaxed)
+    pub(super) fn facts(&self) -> watch::Receiver<BrokerFacts> {
+        self.facts.subscribe()
     }
 
-    /// Publishes the messages. If one of them ends the connection, it is found and marked, and the others are published.
-    ///
-    /// # Errors
-    /// The broker does not work. Messages without an answer must be written again.
-    pub(super) async fn publish(&self, messages: &mut [Message<'_>]) -> Result<(), Fault> {
-        let mut current = self.current.lock().await;
-        while messages.iter().any(|message| message.state == State::Waiting) {
-            let mut link = self.link(&mut current).await?;
-            match link.publish(messages).await {
-                Ok(()) => {
-                    current.link = Some(link);
-                    current.has_denied = messages.iter().any(Message::is_denied);
-                }
-                Err(lost) if lost.reason == TAKEN_OVER => return Err(self.has_twin(&lost.text)),
-                Err(_) => {
-                    drop(link);
-                    self.find_culprit(&mut current, messages).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends the messages again that were on their way when the connection was lost, one at a time. A message that ends the
-    /// connection each time is to blame. The last try has another client id, since a client with our id could also be the cause.
-    async fn find_culprit(&self, current: &mut Current, messages: &mut [Message<'_>]) -> Result<(), Fault> {
-        let blamed_before = messages.iter().filter(|message| message.is_blamed()).count();
-        let mut blamed = blamed_before;
-        let mut is_any_stored = messages.iter().any(Message::is_stored);
-        for message in messages.iter_mut().filter(|message| message.state == State::Sent) {
-            let mut why = String::new();
-            for suffix in ["", "", "-trial"] {
-                message.state = State::Waiting;
-                let mut link = match current.link.take() {
-                    Some(link) => link,
-                    None => self.connect(current, suffix).await?,
-                };
-                match link.publish(std::slice::from_mut(message)).await {
-                    Ok(()) => {
-                        current.link = Some(link).filter(|_| suffix.is_empty());
-                        break;
-                    }
-                    Err(lost) if lost.reason == TAKEN_OVER => return Err(self.has_twin(&lost.text)),
-                    Err(lost) => why = lost.text,
-                }
-            }
-            if message.state == State::Sent {
-                message.state = State::Blamed(why);
-                blamed += 1;
-            }
-            is_any_stored |= message.is_stored();
-            if blamed >= MOST_BLAMED && !is_any_stored {
-                return Err(Fault::sink_down(
-                    "the broker closes the connection at every message: check what sink.mqtt.user may publish, and the \
-                     broker's log",
-                ));
-            }
-        }
-        if blamed == blamed_before && !messages.iter().any(Message::is_denied) {
-            current.losses.push(Instant::now());
-        }
-        if current.link.is_none() {
-            current.link = Some(self.connect(current, "").await?);
-        }
-        Ok(())
-    }
-
-    /// The fault when another client seems to use the same client id.
-    fn has_twin(&self, seen: &str) -> Fault {
-        Fault::sink_down(format!(
-            "{seen}. Does another client use the client id {:?}? Each daemon needs its own JETSINK_INSTANCE or \
-             sink.mqtt.client_id. If no other client does, the broker's log may say more",
-            self.client_id
-        ))
-    }
-
-    /// The open connection, or a new one.
-    async fn link(&self, current: &mut Current) -> Result<Link, Fault> {
-        let mut open = current.link.take();
-        if let Some(Err(lost)) = open.as_mut().map(Link::listen) {
-            if lost.reason == TAKEN_OVER {
-                return Err(self.has_twin(&lost.text));
-            }
-            if !current.has_denied {
-                current.losses.push(Instant::now());
-            }
-            open = None;
-        }
-        current.losses.retain(|lost| lost.elapsed() < LATELY);
-        if current.losses.len() >= MOST_LOSSES {
-            current.losses.clear();
-            return Err(
-                self.has_twin(&format!("the connection was lost {MOST_LOSSES} times within a minute"))
-            );
-        }
-        match open {
-            Some(link) => Ok(link),
-            None => self.connect(current, "").await,
+    /// Takes the connection out, if one is open.
+    pub(super) fn take_link(&mut self) -> Result<Option<Link>, Fault> {
+        let Some(mut link) = self.idle_link.take() else { return Ok(None) };
+        match link.check_open() {
+            Ok(()) => Ok(Some(link)),
+            Err(_) if link.has_just_failed() => Ok(None),
+            Err(error) => self.note_connection_error(&error).map(|()| None),
         }
     }
 
-    /// Connects: with MQTT 5 first, unless the version is known. Only the connection with the plain client id has the will.
-    async fn connect(&self, current: &mut Current, suffix: &str) -> Result<Link, Fault> {
-        let client_id = format!("{}{suffix}", self.client_id);
-        let status_topic = self.settings.status_topic.as_deref().filter(|_| suffix.is_empty());
-        let open = async |protocol| {
-            let opened =
-                timeout(PATIENCE, Link::open(&self.settings, protocol, &client_id, status_topic)).await;
-            opened.unwrap_or_else(|_| Err(Lost::from(format!("it does not answer within {PATIENCE:?}"))))
-        };
-        let known = match self.settings.version {
-            // Forgotten when connecting fails: the broker may have been replaced.
-            MqttVersion::Auto => current.protocol.take(),
-            MqttVersion::V5 => Some(Protocol::V5),
-            MqttVersion::V311 => Some(Protocol::V311),
-        };
-        let mut opened = open(known.unwrap_or(Protocol::V5)).await;
-        let reason = opened.as_ref().map_or_else(|lost| lost.reason, |_| 0);
-        if reason == UNSUPPORTED_VERSION || reason == HUNG_UP {
-            // With a known version this is a second try: nats-server hangs up on a client that comes back too soon.
-            opened = open(known.unwrap_or(Protocol::V311)).await;
-            // A broker that was just starting hung up as well, and speaks MQTT 5.
-            if reason == HUNG_UP && known.is_none() && opened.is_ok() {
-                opened = open(Protocol::V5).await.or(opened);
-            }
+    pub(super) fn put_back(&mut self, link: Link) {
+        self.idle_link = Some(link);
+    }
+
+    pub(super) async fn connect(&mut self) -> Result<Link, Fault> {
+        if let Some(fault) = &self.permanent_fault {
+            return Err(fault.clone());
         }
-        let link = opened.map_err(|lost| {
-            Fault::sink_down(format!("no connection to {}: {}", self.settings.url, lost.text))
-        })?;
-        if known.is_none() {
+        self.reconnects.admit().await?;
+        let previous = self.protocol.take();
+        let link =
+            self.connector.connect(previous).await.map_err(|error| self.note_failed_connect(&error))?;
+        let settings = self.connector.settings();
+        if previous.is_none() {
             info!(
-                broker = %self.settings.url,
-                client_id,
+                broker = %settings.url,
+                client_id = self.connector.client_id(),
                 version = ?link.protocol(),
                 "jetsink is connected to the MQTT broker"
             );
         }
-        current.protocol = Some(link.protocol());
-        let is_fallback = self.settings.version == MqttVersion::Auto && link.protocol() == Protocol::V311;
-        self.only_speaks_3_1_1.store(is_fallback, Ordering::Relaxed);
+        self.protocol = Some(link.protocol());
+        let new = BrokerFacts {
+            ping_interval: link.ping_interval(),
+            refused_mqtt_5: settings.version == MqttVersion::Auto && link.protocol() == Protocol::V311,
+        };
+        self.facts.send_if_modified(|facts| std::mem::replace(facts, new) != new);
         Ok(link)
     }
 
-    /// Tests the connection, and connects again if it is lost.
-    pub(super) async fn probe(&self) -> Result<(), Fault> {
-        let mut current = self.current.lock().await;
-        let mut link = self.link(&mut current).await?;
-        if !matches!(timeout(PATIENCE, link.ping()).await, Ok(Ok(()))) {
-            link = self.connect(&mut current, "").await?;
+    fn note_failed_connect(&mut self, error: &LinkError) -> Fault {
+        // The outage explains the hang-up before it.
+        self.in_doubt = 0;
+        let detail = self.connector.describe(error);
+        // In a CONNACK 0x83 can be any refusal, and is no full queue.
+        let is_busy = error
+            .refusal()
+            .is_some_and(|reason| reason.cause() == Cause::Load && reason != Reason::IMPLEMENTATION_SPECIFIC);
+        self.pause(if is_busy { Fault::throttled(detail) } else { Fault::sink_down(detail) })
+    }
+
+    /// Connects no sooner than after a backoff. Returns the fault to report.
+    pub(super) fn pause(&mut self, fault: Fault) -> Fault {
+        self.suspects.note_disturbance();
+        self.reconnects.pause_after_failure(fault)
+    }
+
+    /// The connection has ended, and no single message is the cause.
+    ///
+    /// # Errors
+    /// jetsink must not connect again now.
+    pub(super) fn note_connection_error(&mut self, error: &LinkError) -> Result<(), Fault> {
+        if matches!(error, LinkError::QosDowngraded) {
+            return Err(self.permanent_fault.insert(Fault::sink_down(error.to_string())).clone());
         }
-        current.link = Some(link);
+        if matches!(error, LinkError::Malformed | LinkError::UnexpectedAck) {
+            return Err(self.pause(Fault::sink_down(error.to_string())));
+        }
+        let reason =
+            if let LinkError::Disconnected(response) = error { response.reason } else { Reason::SUCCESS };
+        match reason.cause() {
+            Cause::Load => Err(self.pause(Fault::throttled(error.to_string()))),
+            Cause::Settings => {
+                Err(self.pause(Fault::sink_down(format!("{error}; {}", reason.remedy().unwrap_or_default()))))
+            }
+            cause @ (Cause::TakenOver
+            | Cause::Connection
+            | Cause::Message
+            | Cause::Permission
+            | Cause::Unknown) => {
+                let must_pause = cause == Cause::TakenOver || self.reconnects.is_unstable();
+                self.reconnects.note_loss();
+                self.suspects.note_disturbance();
+                if must_pause { Err(self.pause_after_loss(error, cause)) } else { Ok(()) }
+            }
+        }
+    }
+
+    /// The broker hung up while so many messages were in flight. One of them may be the cause.
+    ///
+    /// # Errors
+    /// jetsink must not connect again now.
+    pub(super) fn note_unclear_loss(&mut self, error: &LinkError, in_flight: usize) -> Result<(), Fault> {
+        self.in_doubt = in_flight;
+        self.suspects.note_disturbance();
+        if self.reconnects.is_unstable() { Err(self.pause_after_loss(error, Cause::Unknown)) } else { Ok(()) }
+    }
+
+    fn pause_after_loss(&mut self, error: &LinkError, cause: Cause) -> Fault {
+        let repeated =
+            if cause == Cause::TakenOver { "" } else { "the connection is lost again and again: " };
+        let detail = if cause == Cause::Connection {
+            format!("{repeated}{error}")
+        } else {
+            format!(
+                "{repeated}{error}. Does another client use the client id {:?}? Each daemon needs its own \
+                 JETSINK_INSTANCE or sink.mqtt.client_id. If no other client does, the broker's log may say more",
+                self.connector.client_id()
+            )
+        };
+        self.reconnects.pause_after_loss(Fault::sink_down(detail))
+    }
+
+    /// Messages that were in flight at a hang-up have passed since, so they were not its cause.
+    pub(super) fn note_chance_loss(&mut self) {
+        self.reconnects.note_loss();
+        self.suspects.note_chance_loss();
+    }
+
+    /// The broker has responded to a message.
+    pub(super) fn note_response(&mut self, topic: &str, is_stored: bool) {
+        if is_stored {
+            self.reconnects.note_success();
+            self.stored_since_loss = self.stored_since_loss.saturating_add(1);
+            if !self.risky_topics.is_empty() {
+                self.risky_topics.remove(&Destination::named(topic));
+            }
+        }
+        if self.in_doubt > 0 {
+            self.in_doubt -= 1;
+            if self.in_doubt == 0 {
+                self.note_chance_loss();
+            }
+        }
+    }
+
+    /// A message for this topic has ended the connection alone, which explains the hang-up before it.
+    pub(super) fn note_culprit(&mut self, topic: &str) {
+        self.in_doubt = 0;
+        if self.risky_topics.len() >= MOST_RISKY_TOPICS {
+            self.risky_topics.clear();
+        }
+        self.risky_topics.insert(Destination::named(topic));
+    }
+
+    /// Whether the next message for this topic must be the only one in flight.
+    pub(super) fn must_send_alone(&self, topic: &str) -> bool {
+        self.in_doubt > 0
+            || (!self.risky_topics.is_empty() && self.risky_topics.contains(&Destination::named(topic)))
+    }
+
+    /// The most messages in flight, besides the limit of the broker.
+    pub(super) const fn window(&self) -> usize {
+        1 + self.stored_since_loss / STORED_PER_STEP
+    }
+
+    pub(super) const fn shrink_window(&mut self) {
+        self.stored_since_loss = 0;
+    }
+
+    /// Tests the connection, and connects again if it is lost.
+    pub(super) async fn probe(&mut self) -> Result<(), Fault> {
+        self.unrouted.warn_if_due();
+        if let Some(mut link) = self.take_link()? {
+            match timeout(PING_TIMEOUT, link.ping()).await.unwrap_or(Err(LinkError::Timeout(PING_TIMEOUT))) {
+                Ok(()) => {
+                    self.put_back(link);
+                    return Ok(());
+                }
+                Err(error) => self.note_connection_error(&error)?,
+            }
+        }
+        self.idle_link = Some(self.connect().await?);
         Ok(())
     }
 
-    /// Keeps the connection alive while there is nothing to write.
-    pub(super) async fn stay_connected(&self) {
-        let mut worked = true;
-        loop {
-            sleep(PING_EVERY).await;
-            let probed = self.probe().await;
-            if let Err(fault) = &probed
-                && worked
-            {
-                warn!(
-                    detail = fault.detail(),
-                    "the idle connection to the MQTT broker is lost: jetsink tries to connect again"
-                );
-            }
-            worked = probed.is_ok();
+    /// After a hang-up the status topic says `offline` until jetsink connects again.
+    pub(super) async fn restore_status(&mut self) {
+        if self.idle_link.is_none() && self.connector.settings().status_topic.is_some() {
+            self.idle_link = self.connect().await.ok();
         }
     }
 
+    /// Whether the broker keeps a message that has no subscriber.
+    pub(super) const fn retains(&self) -> bool {
+        self.connector.settings().retain
+    }
+
     /// Ends the connection. With a status topic the broker must publish the will, so there jetsink sends no DISCONNECT.
-    pub(super) async fn close(&self) {
-        if let Some(link) = self.current.lock().await.link.take()
-            && self.settings.status_topic.is_none()
+    pub(super) async fn close(&mut self) {
+        self.unrouted.warn();
+        if let Some(link) = self.idle_link.take()
+            && self.connector.settings().status_topic.is_none()
         {
-            link.end().await;
+            link.disconnect().await;
         }
     }
 }

@@ -3,26 +3,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::Uri;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::MqttSink;
-use super::session::Session;
+use super::connector::Connector;
+use super::error::LinkError;
+use super::reason::Reason;
 use super::topic::{Topics, fault_of};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, SourceNames};
+use crate::preflight::{Code, Finding};
 use crate::record::Template;
 use crate::secret::server_url;
 use crate::setting::{Checks, Password, Span, Url};
 use crate::sinks::tls::TlsFiles;
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
+/// The default client id, without the instance at its end.
+const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
+
 /// `[sink.mqtt]`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MqttSettings {
-    /// The broker: `mqtt://host:1883`, or `mqtts://host:8883` with TLS. Required.
+    /// The broker: `mqtt://host:1883`, `mqtts://host:8883` with TLS, or `ws://` and `wss://` for WebSocket. Required.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     /// The topic, as a template. Not set: the topic that nats-server's MQTT gateway has for the subject.
@@ -37,12 +44,18 @@ pub struct MqttSettings {
     /// How long the broker keeps a message for subscribers that are away. Only with MQTT 5.
     #[schemars(with = "Span")]
     pub expiry: Option<Span>,
+    /// Pass the headers of a message on as user properties, except credentials and commands to nats-server. Only with MQTT 5.
+    pub forward_headers: bool,
+    /// Names of further headers that are not passed on.
+    pub omit_headers: Vec<String>,
     /// The user at the broker.
     pub user: Option<String>,
     #[serde(flatten)]
     pub(super) password: Password,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
+    /// The protocol name to offer in the TLS handshake (ALPN), for a broker that shares its port with other protocols.
+    pub alpn: Option<String>,
     /// The client id at the broker, different for each daemon. `{durable}` stands for the durable, `{instance}` for
     /// `JETSINK_INSTANCE` or the host name.
     pub client_id: String,
@@ -72,6 +85,8 @@ pub(super) struct Broker {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) has_tls: bool,
+    /// The URL for the WebSocket handshake. Its query can hold a token.
+    pub(super) websocket_url: Option<String>,
 }
 
 impl Default for MqttSettings {
@@ -83,10 +98,13 @@ impl Default for MqttSettings {
             retain: false,
             delete_retained: false,
             expiry: None,
+            forward_headers: true,
+            omit_headers: Vec::new(),
             user: None,
             password: Password::default(),
             tls: TlsFiles::default(),
-            client_id: "jetsink-{durable}-{instance}".into(),
+            alpn: None,
+            client_id: format!("{DEFAULT_ID_PREFIX}{{instance}}"),
             status_topic: None,
             version: MqttVersion::default(),
         }
@@ -97,12 +115,16 @@ impl MqttSettings {
     /// Reads the URL.
     pub(super) fn broker(&self) -> Result<Broker, String> {
         let (scheme, rest) = self.url.expose().split_once("://").unwrap_or_default();
-        let (usual_port, has_tls) = match scheme {
-            "mqtt" => (1883, false),
-            "mqtts" => (8883, true),
-            _ => return Err("the scheme is neither mqtt nor mqtts".into()),
+        let (usual_port, has_tls, is_websocket) = match scheme {
+            "mqtt" => (1883, false, false),
+            "mqtts" => (8883, true, false),
+            "ws" => (80, false, true),
+            "wss" => (443, true, true),
+            _ => return Err("the scheme is none of mqtt, mqtts, ws and wss".into()),
         };
-        let server = server_url::parse(rest).map_err(|error| error.to_string())?;
+        let path_start = rest.find(['/', '?']).filter(|_| is_websocket);
+        let (authority, path) = rest.split_at(path_start.unwrap_or(rest.len()));
+        let server = server_url::parse(authority).map_err(|error| error.to_string())?;
         if server.user_info.is_some() {
             return Err("the URL holds a user or a password, which have keys of their own".into());
         }
@@ -111,25 +133,69 @@ impl MqttSettings {
             Some((host, Ok(port))) => (host, port),
             _ => (&*address, usual_port),
         };
-        Ok(Broker { host: host.trim_matches(['[', ']']).to_owned(), port, has_tls })
+        let usual_path = if path.starts_with('/') { "" } else { "/mqtt" };
+        let websocket_url = is_websocket.then(|| format!("{scheme}://{address}{usual_path}{path}"));
+        if let Some(Err(error)) = websocket_url.as_deref().map(str::parse::<Uri>) {
+            return Err(format!("is no URL: {error}"));
+        }
+        Ok(Broker { host: host.trim_matches(['[', ']']).to_owned(), port, has_tls, websocket_url })
+    }
+
+    fn check_url(&self, checks: &mut Checks<'_>) {
+        if self.url.is_not_set() {
+            return checks.missing("url", "write the broker as \"mqtt://host:1883\"");
+        }
+        match self.broker() {
+            Ok(broker) => {
+                let remedy = "write the URL as \"mqtts://host:8883\" or \"wss://host/mqtt\"";
+                self.tls.check(broker.has_tls, remedy, checks);
+                checks.require(
+                    broker.has_tls || self.alpn.is_none(),
+                    &["alpn", "url"],
+                    "is for TLS, and sink.mqtt.url asks for none",
+                    remedy,
+                );
+            }
+            Err(fault) => checks.refuse(
+                "url",
+                fault,
+                "write the broker as \"mqtt://host:1883\", \"mqtts://host:8883\" for TLS, or \"wss://host/mqtt\" for \
+                 WebSocket",
+            ),
+        }
+    }
+
+    /// Replaces `{instance}`. The durable is filled in when the sink connects.
+    fn expand_client_id(&mut self, checks: &mut Checks<'_>) {
+        let is_default = self.client_id == Self::default().client_id;
+        let parts = self.client_id.split("{durable}").map(|part| {
+            let mut part = part.to_owned();
+            checks.replace_instance("client_id", &mut part);
+            part
+        });
+        self.client_id = parts.collect::<Vec<_>>().join("{durable}");
+        if is_default {
+            // nats-server refuses dots. Host names have no underscores, so two hosts keep different ids.
+            self.client_id = self.client_id.replace('.', "_");
+        }
+    }
+
+    /// Whether the error can mean that the broker admits only the configured client id. Brokers give the same responses to a wrong
+    /// password and to a client id that they do not know.
+    fn may_be_bound_to_client_id(&self, error: &LinkError) -> bool {
+        let is_chosen = !self.client_id.starts_with(DEFAULT_ID_PREFIX);
+        let is_cut_off = matches!(error, LinkError::NoConnack(end) if matches!(**end, LinkError::Closed));
+        is_chosen
+            && (matches!(error.refusal(), Some(Reason::CLIENT_ID_INVALID | Reason::NOT_AUTHORIZED))
+                || (is_cut_off && self.tls.certificate_file.is_some()))
     }
 }
 
 impl SinkSettings for MqttSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        if self.url.is_not_set() {
-            checks.missing("url", "write the broker as \"mqtt://host:1883\"");
-        } else {
-            match self.broker() {
-                Ok(broker) => {
-                    self.tls.check(broker.has_tls, "write the URL as \"mqtts://host:8883\"", checks);
-                }
-                Err(fault) => checks.refuse(
-                    "url",
-                    fault,
-                    "write the broker as \"mqtt://host:1883\", or \"mqtts://host:8883\" for TLS",
-                ),
-            }
+        self.check_url(checks);
+        if self.alpn.as_ref().is_some_and(|name| !(1..=255).contains(&name.len())) {
+            checks.refuse("alpn", "does not have 1 to 255 bytes", "write a name such as \"mqtt\"");
         }
         checks.require(
             self.user.is_some() || self.password.source().is_none(),
@@ -137,13 +203,7 @@ impl SinkSettings for MqttSettings {
             "is a password without a user",
             "set sink.mqtt.user",
         );
-        // The durable is filled in when the sink connects.
-        let parts = self.client_id.split("{durable}").map(|part| {
-            let mut part = part.to_owned();
-            checks.replace_instance("client_id", &mut part);
-            part
-        });
-        self.client_id = parts.collect::<Vec<_>>().join("{durable}");
+        self.expand_client_id(checks);
         if let Some(topic) = &mut self.status_topic {
             checks.replace_instance("status_topic", topic);
             if let Some(fault) = fault_of(topic) {
@@ -159,7 +219,7 @@ impl SinkSettings for MqttSettings {
         checks.needs_bodies("url", "another sink.type");
     }
 
-    /// Each batch ends with a wait for the last answers, so large batches are faster.
+    /// Each batch ends with a wait for the last responses, so large batches are faster.
     fn batch_defaults(&self) -> BatchDefaults {
         BatchDefaults { batch_size: Some(2000), ..BatchDefaults::default() }
     }
@@ -177,9 +237,26 @@ impl SinkSettings for MqttSettings {
             // The same client id would end the connection of the running sink.
             let client_id = format!("{}-check", self.client_id);
             let settings = Self { client_id, status_topic: None, ..self.clone() };
-            match Session::new(&settings, source).probe().await {
-                Ok(()) => DestinationCheck::default(),
-                Err(fault) => DestinationCheck::down(&format!("the mqtt sink has {}", fault.detail())),
+            let connector = Connector::new(&settings, source);
+            match connector.connect(None).await {
+                Ok(link) => {
+                    link.disconnect().await;
+                    DestinationCheck::default()
+                }
+                Err(error) if self.may_be_bound_to_client_id(&error) => {
+                    let seen = format!(
+                        "the mqtt sink reaches {}, but its credentials are not verified: the check connects as {:?}, \
+                         so that a running daemon keeps its connection, and the broker may admit only \
+                         sink.mqtt.client_id ({error})",
+                        self.url,
+                        connector.client_id()
+                    );
+                    let findings = vec![Finding::info(Code::NotSeen, seen)];
+                    DestinationCheck { findings, ..DestinationCheck::default() }
+                }
+                Err(error) => {
+                    DestinationCheck::down(&format!("the mqtt sink has {}", connector.describe(&error)))
+                }
             }
         })
     }
@@ -220,14 +297,23 @@ mod tests {
             ("mqtt://127.0.0.1:1884", "127.0.0.1", 1884, false),
             ("mqtts://[::1]", "::1", 8883, true),
             ("mqtts://[::1]:1", "::1", 1, true),
+            ("ws://broker.example/a?b", "broker.example", 80, false),
+            ("wss://[::1]", "::1", 443, true),
         ] {
             let broker = at(url).broker().unwrap();
             assert_eq!((&*broker.host, broker.port, broker.has_tls), (host, port, has_tls), "{url}");
             assert_eq!(check(&mut at(url)), [""; 0]);
         }
-        for url in
-            ["", "broker:1883", "tcp://broker", "mqtt://me:CANARY@broker", "mqtt://broker/a", "mqtt://"]
-        {
+        for url in [
+            "",
+            "broker:1883",
+            "tcp://broker",
+            "mqtt://me:CANARY@broker",
+            "mqtt://broker/a",
+            "mqtt://",
+            "ws://me:CANARY@b/a",
+            "ws://b/a CANARY",
+        ] {
             let found = check(&mut at(url));
             assert_eq!(found.len(), 1, "{url}: {found:?}");
             assert!(!found[0].contains("CANARY"), "{found:?}");
@@ -243,6 +329,31 @@ mod tests {
     }
 
     #[test]
+    fn a_websocket_url_without_a_path_gets_the_usual_one() {
+        for (url, requested) in
+            [("ws://b:81", "ws://b:81/mqtt"), ("wss://b?t=1", "wss://b/mqtt?t=1"), ("ws://b/", "ws://b/")]
+        {
+            assert_eq!(at(url).broker().unwrap().websocket_url.as_deref(), Some(requested));
+        }
+    }
+
+    #[test]
+    fn only_the_default_client_id_loses_its_dots() {
+        for (written, expanded) in
+            [(None, "jetsink-{durable}-web1_example"), (Some("a.{instance}"), "a.web1.example")]
+        {
+            let mut settings = at("mqtt://b");
+            if let Some(written) = written {
+                settings.client_id = written.into();
+            }
+            settings.check_values(
+                &mut Checks::new("sink.mqtt", Vec::new()).for_sink(Some("web1.example"), false),
+            );
+            assert_eq!(settings.client_id, expanded);
+        }
+    }
+
+    #[test]
     fn settings_that_do_not_fit_together_are_refused() {
         let with = |change: fn(&mut MqttSettings)| {
             let mut settings = at("mqtt://b");
@@ -253,6 +364,7 @@ mod tests {
         assert_eq!(with(|own| own.tls.certificate_file = Some("a.pem".into())), 2);
         assert_eq!(with(|own| own.status_topic = Some("a/#".into())), 1);
         assert_eq!(with(|own| own.topic = Template::parse("{subject}/#").ok()), 1);
+        assert_eq!(with(|own| own.alpn = Some("mqtt".into())), 1);
         assert_eq!(with(|own| own.client_id = "{host}".into()), 1);
         assert_eq!(with(|own| own.expiry = Some(Span(Duration::ZERO))), 1);
     }

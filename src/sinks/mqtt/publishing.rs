@@ -1,0 +1,373 @@
+//! Publishes the messages of one call, and reports each. When the broker hangs up, the messages that were in flight are sent again
+//! one at a time. One that ends the connection alone is set aside as a [suspect](super::suspects), and tried again between the
+//! other messages, which serve as its witnesses.
+
+use std::collections::{HashSet, VecDeque};
+
+use super::error::LinkError;
+use super::link::{Link, TooLarge};
+use super::packet::Response;
+use super::reason::{Cause, Reason};
+use super::refusal;
+use super::session::Session;
+use crate::disposition::Fault;
+use crate::envelope::Envelope;
+use crate::sinks::driver::Call;
+
+/// The most suspects that are tried before the next witness.
+const SUSPECTS_PER_ROUND: usize = 16;
+/// The most messages between two rounds of suspects. The more there are, the surer a flaky broker shows itself on one of them.
+const LONGEST_GAP: usize = 32;
+/// After so many hang-ups without a stored message between them, the broker counts as down.
+const MOST_HANG_UPS: usize = 32;
+/// After so many throttled messages without a stored one between them, the rest is deferred.
+const MOST_THROTTLED: usize = 32;
+
+/// Messages are known by their index in the call.
+pub(super) struct Publishing<'a> {
+    session: &'a mut Session,
+    call: &'a Call<'a>,
+    messages: Vec<Message<'a>>,
+    /// The messages to send, in order.
+    queue: VecDeque<usize>,
+    /// Suspects from earlier calls that this call has not tried yet.
+    untried_suspects: VecDeque<usize>,
+    /// Suspects that hung up in this call, each with how the connection ended.
+    set_aside: VecDeque<(usize, LinkError)>,
+    /// Messages to store before the next round of suspects.
+    gap: usize,
+    /// The broker closed the connection because these topics are forbidden.
+    forbidden_topics: HashSet<&'a str>,
+    hang_ups_in_a_row: usize,
+    throttled_in_a_row: usize,
+    reported: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Message<'a> {
+    topic: &'a str,
+    envelope: &'a Envelope,
+}
+
+impl<'a> Publishing<'a> {
+    /// `topics`: those of the whole request.
+    pub(super) fn new(session: &'a mut Session, call: &'a Call<'a>, topics: &'a [String]) -> Self {
+        let topics = topics.get(call.positions()).unwrap_or_default();
+        let messages: Vec<_> =
+            topics.iter().zip(call.messages()).map(|(topic, envelope)| Message { topic, envelope }).collect();
+        let (mut queue, mut untried_suspects) = (VecDeque::with_capacity(messages.len()), VecDeque::new());
+        for (index, message) in messages.iter().enumerate() {
+            if !session.suspects.is_empty() && session.suspects.contains(message.envelope.identity()) {
+                untried_suspects.push_back(index);
+            } else {
+                queue.push_back(index);
+            }
+        }
+        Self {
+            session,
+            call,
+            messages,
+            queue,
+            untried_suspects,
+            set_aside: VecDeque::new(),
+            gap: 0,
+            forbidden_topics: HashSet::new(),
+            hang_ups_in_a_row: 0,
+            throttled_in_a_row: 0,
+            reported: 0,
+        }
+    }
+
+    /// # Errors
+    /// The fault of all messages that have no result of their own.
+    pub(super) async fn run(mut self) -> Result<(), Fault> {
+        let sent = self.send_all().await;
+        for (index, error) in std::mem::take(&mut self.set_aside) {
+            self.quote(&error);
+            self.report(index, Err(Fault::transient(format!("with only this message in flight, {error}"))));
+        }
+        self.session.unrouted.warn_if_due();
+        sent?;
+        self.session.restore_status().await;
+        if self.reported == self.messages.len() { Ok(()) } else { Err(Fault::Deferred) }
+    }
+
+    async fn send_all(&mut self) -> Result<(), Fault> {
+        loop {
+            if self.has_suspects() && self.gap == 0 {
+                self.try_suspects().await?;
+            }
+            if self.queue.is_empty() || self.throttled_in_a_row >= MOST_THROTTLED {
+                break;
+            }
+            self.send_from_queue().await?;
+        }
+        // No witness is left, but the broker may accept them now.
+        while let Some(index) = self.untried_suspects.pop_front() {
+            self.try_suspect(index).await?;
+        }
+        Ok(())
+    }
+
+    fn has_suspects(&self) -> bool {
+        !self.untried_suspects.is_empty() || !self.set_aside.is_empty()
+    }
+
+    /// One round of suspects. It leaves enough of the queue for the later rounds.
+    async fn try_suspects(&mut self) -> Result<(), Fault> {
+        for _ in 0..SUSPECTS_PER_ROUND.min(self.untried_suspects.len() + self.set_aside.len()) {
+            let next = self.untried_suspects.pop_front();
+            if let Some(index) = next.or_else(|| self.set_aside.pop_front().map(|(index, _)| index)) {
+                self.try_suspect(index).await?;
+            }
+        }
+        self.begin_gap();
+        Ok(())
+    }
+
+    fn begin_gap(&mut self) {
+        let suspects = &self.session.suspects;
+        let spare = if suspects.is_broker_flaky() { 0 } else { LONGEST_GAP.min(self.queue.len() / 4) };
+        self.gap = spare.max(suspects.witnesses_needed());
+    }
+
+    /// Sends a suspect alone on a fresh connection.
+    async fn try_suspect(&mut self, index: usize) -> Result<(), Fault> {
+        if let Some(link) = self.session.take_link()? {
+            link.disconnect().await;
+        }
+        let mut link = self.session.connect().await?;
+        let result = self.send_alone(&mut link, index).await;
+        self.finish_with(link, result, true)
+    }
+
+    /// Sends the next message alone, or as many as possible in a pipeline.
+    async fn send_from_queue(&mut self) -> Result<(), Fault> {
+        let Some(first) = self.queue.pop_front() else { return Ok(()) };
+        let Some(message) = self.message(first) else { return Ok(()) };
+        if self.forbidden_topics.contains(message.topic) {
+            self.report(first, Err(forbidden(message.envelope)));
+            return Ok(());
+        }
+        let (mut link, is_fresh) = match self.session.take_link()? {
+            Some(link) => (link, false),
+            None => (self.session.connect().await?, true),
+        };
+        let is_alone = self.session.must_send_alone(message.topic);
+        let result = if is_alone {
+            self.send_alone(&mut link, first).await
+        } else {
+            self.publish(&mut link, first).await;
+            self.send_pipelined(&mut link).await
+        };
+        self.finish_with(link, result, is_fresh && is_alone)
+    }
+
+    async fn send_alone(&mut self, link: &mut Link, index: usize) -> Result<(), LinkError> {
+        self.publish(link, index).await;
+        while link.in_flight() > 0 {
+            link.exchange(|index, response| self.take_response(index, &response)).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the window full until the queue is empty, or something else is due.
+    async fn send_pipelined(&mut self, link: &mut Link) -> Result<(), LinkError> {
+        loop {
+            while self.may_send_more(link)
+                && let Some(index) = self.queue.pop_front()
+            {
+                self.publish(link, index).await;
+            }
+            if link.in_flight() == 0 {
+                return Ok(());
+            }
+            link.exchange(|index, response| self.take_response(index, &response)).await?;
+        }
+    }
+
+    fn may_send_more(&self, link: &Link) -> bool {
+        let window = self.session.window().min(if self.has_suspects() { self.gap } else { usize::MAX });
+        let next = self.queue.front().and_then(|index| self.message(*index));
+        link.has_room()
+            && link.in_flight() < window
+            && self.throttled_in_a_row < MOST_THROTTLED
+            && next.is_some_and(|message| !self.session.must_send_alone(message.topic))
+    }
+
+    async fn publish(&mut self, link: &mut Link, index: usize) {
+        let Some(Message { topic, envelope }) = self.message(index) else { return };
+        if let Err(TooLarge(limit)) = link.publish(index, topic, envelope).await {
+            let detail = format!(
+                "the message is too large: with its topic and its properties it exceeds the {limit} bytes that the \
+                 broker accepts"
+            );
+            self.report(index, Err(Fault::Refused(refusal(detail))));
+        }
+    }
+
+    fn take_response(&mut self, index: usize, response: &Response) {
+        let Some(Message { topic, envelope }) = self.message(index) else { return };
+        let is_stored = !response.reason.is_failure();
+        let suspects = &mut self.session.suspects;
+        if !suspects.is_empty() && suspects.forget(envelope.identity()) {
+            self.session.note_chance_loss();
+        } else if is_stored {
+            self.session.suspects.note_witness();
+        } else if response.reason.cause() == Cause::Load {
+            self.session.suspects.note_disturbance();
+        }
+        self.session.note_response(topic, is_stored);
+        if !is_stored {
+            return self.report_failure(index, envelope, response);
+        }
+        if response.reason == Reason::NO_SUBSCRIBERS && !self.session.retains() {
+            self.session.unrouted.note(envelope);
+        }
+        self.gap = self.gap.saturating_sub(1);
+        self.hang_ups_in_a_row = 0;
+        self.throttled_in_a_row = 0;
+        self.report(index, Ok(()));
+    }
+
+    fn report_failure(&mut self, index: usize, envelope: &Envelope, response: &Response) {
+        let detail = format!("the broker refuses the message: {}", response.reason);
+        let fault = match response.reason.cause() {
+            Cause::Message => Fault::Refused(refusal(detail)),
+            Cause::Permission => forbidden(envelope),
+            Cause::Load => {
+                self.throttled_in_a_row += 1;
+                Fault::throttled(format!("the broker is busy, or a queue is full: {}", response.reason))
+            }
+            Cause::TakenOver | Cause::Settings | Cause::Connection | Cause::Unknown => {
+                Fault::transient(detail)
+            }
+        };
+        if let Some(text) = response.text() {
+            self.call.quote(text.clone());
+        }
+        self.report(index, Err(fault));
+    }
+
+    /// Keeps a connection that works, or deals with its end. `is_isolated`: it was opened for a single message.
+    fn finish_with(
+        &mut self,
+        link: Link,
+        result: Result<(), LinkError>,
+        is_isolated: bool,
+    ) -> Result<(), Fault> {
+        let Err(error) = result else {
+            self.session.put_back(link);
+            return Ok(());
+        };
+        let follows_failure = link.has_just_failed();
+        let in_flight = link.into_unacknowledged();
+        self.session.shrink_window();
+        match (&in_flight[..], cause_of(&error)) {
+            (&[index], Cause::Message | Cause::Permission) if is_isolated => self.note_named(index, &error),
+            (&[index], Cause::Unknown) if is_isolated => self.note_suspect(index, error),
+            (_, cause) => self.requeue(&in_flight, &error, cause, follows_failure)?,
+        }
+        self.hang_ups_in_a_row += 1;
+        if self.hang_ups_in_a_row >= MOST_HANG_UPS {
+            return Err(self.session.pause(Fault::sink_down(
+                "the broker closes the connection at every message: check what sink.mqtt.user may publish, and the \
+                 broker's log",
+            )));
+        }
+        Ok(())
+    }
+
+    /// The DISCONNECT names what is wrong with the only message of the connection.
+    fn note_named(&mut self, index: usize, error: &LinkError) {
+        let (Some(message), LinkError::Disconnected(response)) = (self.message(index), error) else { return };
+        self.session.suspects.forget(message.envelope.identity());
+        self.session.note_culprit(message.topic);
+        if response.reason.cause() == Cause::Permission {
+            self.forbidden_topics.insert(message.topic);
+        }
+        self.report_failure(index, message.envelope, response);
+    }
+
+    fn note_suspect(&mut self, index: usize, error: LinkError) {
+        let Some(message) = self.message(index) else { return };
+        self.session.note_culprit(message.topic);
+        if let Some(count) = self.session.suspects.note_hang_up(message.envelope.identity()) {
+            let detail = format!(
+                "the broker does not accept the message: {count} times, with only this message in flight, {error}. \
+                 It stored other messages in between"
+            );
+            self.quote(&error);
+            return self.report(index, Err(Fault::Refused(refusal(detail))));
+        }
+        if self.has_suspects() {
+            self.gap = self.gap.max(self.session.suspects.witnesses_needed());
+        } else {
+            self.begin_gap();
+        }
+        self.set_aside.push_back((index, error));
+    }
+
+    /// Queues the messages again whose responses were lost with the connection.
+    fn requeue(
+        &mut self,
+        in_flight: &[usize],
+        error: &LinkError,
+        cause: Cause,
+        follows_failure: bool,
+    ) -> Result<(), Fault> {
+        if cause == Cause::Load {
+            // Only the messages in flight were throttled.
+            for index in std::mem::take(&mut self.queue) {
+                self.report(index, Err(Fault::Deferred));
+            }
+        }
+        for index in in_flight.iter().rev() {
+            self.queue.push_front(*index);
+        }
+        match cause {
+            Cause::Message | Cause::Permission | Cause::Unknown if follows_failure => Ok(()),
+            Cause::Message | Cause::Permission | Cause::Unknown => {
+                self.session.note_unclear_loss(error, in_flight.len())
+            }
+            Cause::Load | Cause::TakenOver | Cause::Settings | Cause::Connection => {
+                self.session.note_connection_error(error)
+            }
+        }
+    }
+
+    fn message(&self, index: usize) -> Option<Message<'a>> {
+        self.messages.get(index).copied()
+    }
+
+    fn quote(&self, error: &LinkError) {
+        if let LinkError::Disconnected(response) = error
+            && let Some(text) = response.text()
+        {
+            self.call.quote(text.clone());
+        }
+    }
+
+    fn report(&mut self, index: usize, result: Result<(), Fault>) {
+        self.reported += 1;
+        self.call.report(self.call.positions().start + index, result);
+    }
+}
+
+/// What the end of a connection is about.
+const fn cause_of(error: &LinkError) -> Cause {
+    if let LinkError::Disconnected(response) = error {
+        response.reason.cause()
+    } else if matches!(error, LinkError::Closed | LinkError::Broken(_)) {
+        Cause::Unknown
+    } else {
+        Cause::Connection
+    }
+}
+
+fn forbidden(envelope: &Envelope) -> Fault {
+    Fault::PlaceDown {
+        place: format!("subject {}", envelope.subject),
+        detail: "sink.mqtt.user may not publish to the topic: allow it at the broker".into(),
+    }
+}
