@@ -4,6 +4,7 @@
 //! does not acknowledge messages of QoS 0. They count as stored when the broker has read them.
 
 mod connector;
+mod copies;
 mod error;
 mod link;
 mod packet;
@@ -107,7 +108,7 @@ impl Writer for MqttSink {
                  sink.mqtt.version = \"3.1.1\"",
             ));
         }
-        let destination = Destination::named(&topic);
+        let destination = self.topics.destination(&topic);
         topics.push(topic);
         Ok(destination)
     }
@@ -118,8 +119,9 @@ impl Writer for MqttSink {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let mut session = self.session.lock().await;
-            Publishing::new(&mut session, call, topics).run().await
+            let session = &mut *self.session.lock().await;
+            let copies = session.copies.besides(call.messages(), &session.suspects);
+            Publishing::new(session, call, topics, &copies).run().await
         })
     }
 }

@@ -3,7 +3,9 @@
 //! other messages, which serve as its witnesses.
 
 use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
 
+use super::copies::SuspectCopy;
 use super::error::LinkError;
 use super::link::{Link, TooLarge};
 use super::packet::Response;
@@ -23,7 +25,7 @@ const MOST_HANG_UPS: usize = 32;
 /// After so many throttled messages without a stored one between them, the rest is deferred.
 const MOST_THROTTLED: usize = 32;
 
-/// Messages are known by their index in the call.
+/// Messages are known by their index: first those of the call, then the [copies](super::copies).
 pub(super) struct Publishing<'a> {
     session: &'a mut Session,
     call: &'a Call<'a>,
@@ -34,8 +36,8 @@ pub(super) struct Publishing<'a> {
     untried_suspects: VecDeque<usize>,
     /// Suspects that hung up in this call, each with how the connection ended.
     set_aside: VecDeque<(usize, LinkError)>,
-    /// Messages to store before the next round of suspects.
-    gap: usize,
+    /// Copies of suspects that belong to other calls.
+    copies: VecDeque<usize>,
     /// The broker closed the connection because these topics are forbidden.
     forbidden_topics: HashSet<&'a str>,
     hang_ups_in_a_row: usize,
@@ -51,26 +53,23 @@ struct Message<'a> {
 
 impl<'a> Publishing<'a> {
     /// `topics`: those of the whole request.
-    pub(super) fn new(session: &'a mut Session, call: &'a Call<'a>, topics: &'a [String]) -> Self {
+    pub(super) fn new(
+        session: &'a mut Session,
+        call: &'a Call<'a>,
+        topics: &'a [String],
+        copies: &'a [Arc<SuspectCopy>],
+    ) -> Self {
         let topics = topics.get(call.positions()).unwrap_or_default();
-        let messages: Vec<_> =
-            topics.iter().zip(call.messages()).map(|(topic, envelope)| Message { topic, envelope }).collect();
-        let (mut queue, mut untried_suspects) = (VecDeque::with_capacity(messages.len()), VecDeque::new());
-        for (index, message) in messages.iter().enumerate() {
-            if !session.suspects.is_empty() && session.suspects.contains(message.envelope.identity()) {
-                untried_suspects.push_back(index);
-            } else {
-                queue.push_back(index);
-            }
-        }
+        let of_call = topics.iter().zip(call.messages()).map(|(topic, envelope)| Message { topic, envelope });
+        let of_copies = copies.iter().map(|copy| Message { topic: &copy.topic, envelope: &copy.envelope });
         Self {
             session,
             call,
-            messages,
-            queue,
-            untried_suspects,
+            messages: of_call.chain(of_copies).collect(),
+            queue: VecDeque::with_capacity(topics.len()),
+            untried_suspects: VecDeque::new(),
             set_aside: VecDeque::new(),
-            gap: 0,
+            copies: (topics.len()..topics.len() + copies.len()).collect(),
             forbidden_topics: HashSet::new(),
             hang_ups_in_a_row: 0,
             throttled_in_a_row: 0,
@@ -81,54 +80,88 @@ impl<'a> Publishing<'a> {
     /// # Errors
     /// The fault of all messages that have no result of their own.
     pub(super) async fn run(mut self) -> Result<(), Fault> {
+        self.fill_queues();
         let sent = self.send_all().await;
         for (index, error) in std::mem::take(&mut self.set_aside) {
-            self.quote(&error);
+            if let Some(Message { topic, envelope }) = self.message(index) {
+                self.session.copies.keep(topic, envelope);
+            }
+            self.quote(index, &error);
             self.report(index, Err(Fault::transient(format!("with only this message in flight, {error}"))));
         }
         self.session.unrouted.warn_if_due();
         sent?;
         self.session.restore_status().await;
-        if self.reported == self.messages.len() { Ok(()) } else { Err(Fault::Deferred) }
+        if self.reported == self.call.messages().len() { Ok(()) } else { Err(Fault::Deferred) }
+    }
+
+    fn fill_queues(&mut self) {
+        for (index, envelope) in self.call.messages().iter().enumerate() {
+            if self.session.copies.take_stored(envelope.identity()) {
+                self.report(index, Ok(()));
+            } else if !self.session.suspects.is_empty() && self.session.suspects.contains(envelope.identity())
+            {
+                self.untried_suspects.push_back(index);
+            } else {
+                self.queue.push_back(index);
+            }
+        }
     }
 
     async fn send_all(&mut self) -> Result<(), Fault> {
+        if !self.untried_suspects.is_empty() && self.session.gap > 0 {
+            // The broker may accept them by now, and they are older than the rest.
+            self.try_suspects(self.untried_suspects.len()).await?;
+        }
         loop {
-            if self.has_suspects() && self.gap == 0 {
-                self.try_suspects().await?;
+            if self.suspects() > 0 && self.session.gap == 0 {
+                self.try_suspects(self.suspects()).await?;
             }
             if self.queue.is_empty() || self.throttled_in_a_row >= MOST_THROTTLED {
                 break;
             }
             self.send_from_queue().await?;
         }
-        // No witness is left, but the broker may accept them now.
         while let Some(index) = self.untried_suspects.pop_front() {
             self.try_suspect(index).await?;
         }
         Ok(())
     }
 
-    fn has_suspects(&self) -> bool {
-        !self.untried_suspects.is_empty() || !self.set_aside.is_empty()
+    fn suspects(&self) -> usize {
+        self.untried_suspects.len() + self.set_aside.len() + self.copies.len()
     }
 
-    /// One round of suspects. It leaves enough of the queue for the later rounds.
-    async fn try_suspects(&mut self) -> Result<(), Fault> {
-        for _ in 0..SUSPECTS_PER_ROUND.min(self.untried_suspects.len() + self.set_aside.len()) {
-            let next = self.untried_suspects.pop_front();
-            if let Some(index) = next.or_else(|| self.set_aside.pop_front().map(|(index, _)| index)) {
-                self.try_suspect(index).await?;
-            }
+    /// One round of so many suspects.
+    async fn try_suspects(&mut self, count: usize) -> Result<(), Fault> {
+        let mut round = Vec::new();
+        while round.len() < count.min(SUSPECTS_PER_ROUND)
+            && let Some(index) = self.next_suspect()
+        {
+            round.push(index);
         }
         self.begin_gap();
+        for index in round {
+            self.try_suspect(index).await?;
+        }
         Ok(())
     }
 
+    fn next_suspect(&mut self) -> Option<usize> {
+        let of_call = self.untried_suspects.pop_front().or_else(|| Some(self.set_aside.pop_front()?.0));
+        of_call.or_else(|| {
+            std::iter::from_fn(|| self.copies.pop_front()).find(|index| {
+                let copy = self.messages.get(*index);
+                copy.is_some_and(|copy| self.session.suspects.needs_evidence(copy.envelope.identity()))
+            })
+        })
+    }
+
+    /// The gap leaves enough of the queue for the later rounds.
     fn begin_gap(&mut self) {
         let suspects = &self.session.suspects;
         let spare = if suspects.is_broker_flaky() { 0 } else { LONGEST_GAP.min(self.queue.len() / 4) };
-        self.gap = spare.max(suspects.witnesses_needed());
+        self.session.gap = spare.max(suspects.witnesses_needed());
     }
 
     /// Sends a suspect alone on a fresh connection.
@@ -187,7 +220,8 @@ impl<'a> Publishing<'a> {
     }
 
     fn may_send_more(&self, link: &Link) -> bool {
-        let window = self.session.window().min(if self.has_suspects() { self.gap } else { usize::MAX });
+        let window =
+            self.session.window().min(if self.suspects() > 0 { self.session.gap } else { usize::MAX });
         let next = self.queue.front().and_then(|index| self.message(*index));
         link.has_room()
             && link.in_flight() < window
@@ -224,7 +258,7 @@ impl<'a> Publishing<'a> {
         if response.reason == Reason::NO_SUBSCRIBERS && !self.session.retains() {
             self.session.unrouted.note(envelope);
         }
-        self.gap = self.gap.saturating_sub(1);
+        self.session.gap = self.session.gap.saturating_sub(1);
         self.hang_ups_in_a_row = 0;
         self.throttled_in_a_row = 0;
         self.report(index, Ok(()));
@@ -243,9 +277,7 @@ impl<'a> Publishing<'a> {
                 Fault::transient(detail)
             }
         };
-        if let Some(text) = response.text() {
-            self.call.quote(text.clone());
-        }
+        self.quote_response(index, response);
         self.report(index, Err(fault));
     }
 
@@ -297,15 +329,19 @@ impl<'a> Publishing<'a> {
                 "the broker does not accept the message: {count} times, with only this message in flight, {error}. \
                  It stored other messages in between"
             );
-            self.quote(&error);
+            self.quote(index, &error);
             return self.report(index, Err(Fault::Refused(refusal(detail))));
         }
-        if self.has_suspects() {
-            self.gap = self.gap.max(self.session.suspects.witnesses_needed());
+        if self.suspects() > 0 {
+            self.session.gap = self.session.gap.max(self.session.suspects.witnesses_needed());
         } else {
             self.begin_gap();
         }
-        self.set_aside.push_back((index, error));
+        if self.is_copy(index) {
+            self.copies.push_back(index);
+        } else {
+            self.set_aside.push_back((index, error));
+        }
     }
 
     /// Queues the messages again whose responses were lost with the connection.
@@ -322,8 +358,10 @@ impl<'a> Publishing<'a> {
                 self.report(index, Err(Fault::Deferred));
             }
         }
-        for index in in_flight.iter().rev() {
-            self.queue.push_front(*index);
+        for &index in in_flight.iter().rev() {
+            if !self.is_copy(index) {
+                self.queue.push_front(index);
+            }
         }
         match cause {
             Cause::Message | Cause::Permission | Cause::Unknown if follows_failure => Ok(()),
@@ -340,17 +378,29 @@ impl<'a> Publishing<'a> {
         self.messages.get(index).copied()
     }
 
-    fn quote(&self, error: &LinkError) {
-        if let LinkError::Disconnected(response) = error
-            && let Some(text) = response.text()
-        {
+    const fn is_copy(&self, index: usize) -> bool {
+        index >= self.call.messages().len()
+    }
+
+    fn quote(&self, index: usize, error: &LinkError) {
+        if let LinkError::Disconnected(response) = error {
+            self.quote_response(index, response);
+        }
+    }
+
+    fn quote_response(&self, index: usize, response: &Response) {
+        if let Some(text) = response.text().filter(|_| !self.is_copy(index)) {
             self.call.quote(text.clone());
         }
     }
 
     fn report(&mut self, index: usize, result: Result<(), Fault>) {
-        self.reported += 1;
-        self.call.report(self.call.positions().start + index, result);
+        if !self.is_copy(index) {
+            self.reported += 1;
+            self.call.report(self.call.positions().start + index, result);
+        } else if let (Ok(()), Some(copy)) = (result, self.message(index)) {
+            self.session.copies.note_stored(copy.envelope.identity());
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::connector::Connector;
+use super::copies::Copies;
 use super::error::LinkError;
 use super::link::{Link, PING_INTERVAL};
 use super::packet::Protocol;
@@ -51,6 +52,9 @@ pub(super) struct Session {
     /// The last message for each of these topics ended the connection, so the next one is sent alone.
     risky_topics: HashSet<Destination>,
     pub(super) suspects: Suspects,
+    pub(super) copies: Copies,
+    /// Messages to store before suspects are tried again.
+    pub(super) gap: usize,
     pub(super) unrouted: Unrouted,
 }
 
@@ -67,6 +71,8 @@ impl Session {
             in_doubt: 0,
             risky_topics: HashSet::new(),
             suspects: Suspects::default(),
+            copies: Copies::default(),
+            gap: 0,
             unrouted: Unrouted::default(),
         }
     }
@@ -238,6 +244,7 @@ impl Session {
     /// Tests the connection, and connects again if it is lost.
     pub(super) async fn probe(&mut self) -> Result<(), Fault> {
         self.unrouted.warn_if_due();
+        self.copies.drop_expired();
         if let Some(mut link) = self.take_link()? {
             match timeout(PING_TIMEOUT, link.ping()).await.unwrap_or(Err(LinkError::Timeout(PING_TIMEOUT))) {
                 Ok(()) => {

@@ -51,6 +51,15 @@ impl Suspects {
         self.last_chance_loss.is_some_and(|loss| loss.elapsed() < FLAKY_FOR)
     }
 
+    fn confirmations_needed(&self) -> u32 {
+        if self.is_broker_flaky() { CONFIRMATIONS_IF_FLAKY } else { CONFIRMATIONS }
+    }
+
+    /// Whether the message is a suspect that the next hang-up would not refuse yet.
+    pub(super) fn needs_evidence(&self, message: Identity) -> bool {
+        self.confirmed.get(&message).is_some_and(|confirmed| *confirmed < self.confirmations_needed())
+    }
+
     /// The message ended a fresh connection alone. Returns how often it has done so, if that proves it to be the cause.
     pub(super) fn note_hang_up(&mut self, message: Identity) -> Option<u32> {
         if self.witnesses_seen > 0 || !self.contains(message) {
@@ -59,9 +68,9 @@ impl Suspects {
         if self.confirmed.len() >= MOST_SUSPECTS && !self.contains(message) {
             self.confirmed.clear();
         }
-        let needed = if self.is_broker_flaky() { CONFIRMATIONS_IF_FLAKY } else { CONFIRMATIONS };
+
         let confirmed = *self.confirmed.entry(message).or_default();
-        if confirmed >= needed {
+        if confirmed >= self.confirmations_needed() {
             self.forget(message);
             return Some(confirmed + 1);
         }

@@ -1,13 +1,16 @@
 //! The topic of a message, and the messages that jetsink refuses before it sends them.
 
 use super::settings::MqttSettings;
-use crate::disposition::Refusal;
+use crate::disposition::{Destination, Refusal};
 use crate::envelope::{Envelope, subject_to_topic};
 use crate::reason::ReasonCode;
 use crate::record::Template;
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const LONGEST: usize = 65_535;
+
+/// Fields of a template whose values differ for each message.
+const UNIQUE_FIELDS: [&str; 4] = ["{stream_sequence}", "{idempotency_key}", "{message_id}", "{timestamp}"];
 
 /// Finds the topics of messages.
 pub(super) struct Topics {
@@ -16,6 +19,8 @@ pub(super) struct Topics {
     may_begin_with_dollar: bool,
     /// An empty body would delete a retained message, and the operator has not allowed it.
     needs_body: bool,
+    /// The template gives each message a topic of its own.
+    are_unique: bool,
 }
 
 impl Topics {
@@ -27,7 +32,16 @@ impl Topics {
                 .as_ref()
                 .is_some_and(|topic| topic.prefix().starts_with('$')),
             needs_body: settings.retain && !settings.delete_retained,
+            are_unique: settings.topic.as_ref().is_some_and(|template| {
+                let text = template.to_string();
+                UNIQUE_FIELDS.iter().any(|field| text.contains(field))
+            }),
         }
+    }
+
+    /// Where other messages show whether the broker works: at the same topic, unless no two messages share one.
+    pub(super) fn destination(&self, topic: &str) -> Destination {
+        if self.are_unique { Destination::default() } else { Destination::named(topic) }
     }
 
     pub(super) fn topic_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
@@ -120,6 +134,17 @@ mod tests {
         let long = format!(r#"{{"topic":"{}"}}"#, "x".repeat(LONGEST + 1));
         let refused = Topics::new(&of_body).topic_of(&envelope(1).payload(long).build());
         assert_eq!(refused.unwrap_err().reason, ReasonCode::NameTooLong);
+    }
+
+    #[test]
+    fn topics_are_separate_destinations_unless_each_message_has_its_own() {
+        for (template, are_separate) in [("a/{tokens[1]}", true), ("a/{stream_sequence}", false)] {
+            let topics = Topics::new(&MqttSettings {
+                topic: Template::parse(template).ok(),
+                ..MqttSettings::default()
+            });
+            assert_eq!(topics.destination("a/1") != topics.destination("a/2"), are_separate, "{template}");
+        }
     }
 
     #[test]

@@ -32,10 +32,30 @@ async fn a_bad_message_waits_until_later_messages_pass() {
     for _ in 0..10 {
         assert!(matches!(try_bad().await, Fault::Transient { .. }));
     }
-    for round in 1..=4 {
-        assert_eq!(write_now(&*sink, messages([round * 2, round * 2 + 1])).await, []);
-        assert_eq!(matches!(try_bad().await, Fault::Refused(_)), round == 4, "round {round}");
+    for number in 1..=6 {
+        assert_eq!(write_now(&*sink, messages([number])).await, []);
     }
+    assert!(matches!(try_bad().await, Fault::Refused(_)));
+}
+
+#[tokio::test]
+async fn the_next_batch_alone_has_enough_witnesses() {
+    let broker = ScriptedBroker::start(hang_up_at(&[0])).await;
+    let sink = open(broker.port(), "").await;
+    assert!(matches!(write_now(&*sink, messages([0])).await[..], [(0, Fault::Transient { .. })]));
+    assert_eq!(write_now(&*sink, messages(1..=6)).await, []);
+    assert!(matches!(write_now(&*sink, messages([0])).await[..], [(0, Fault::Refused(_))]));
+}
+
+#[tokio::test]
+async fn a_suspect_that_passes_between_other_messages_is_published_once() {
+    let broker = ScriptedBroker::start(|_| Reply::HangUp).await;
+    let sink = open(broker.port(), "").await;
+    assert_eq!(write_now(&*sink, messages([0])).await.len(), 1);
+    broker.script().on_publish = Box::new(|_| Reply::Ack(0));
+    assert_eq!(write_now(&*sink, messages(1..=3)).await, []);
+    assert_eq!(write_now(&*sink, messages([0])).await, []);
+    assert_eq!(broker.script().seen.stored, [1, 0, 2, 3]);
 }
 
 #[tokio::test]
