@@ -1,5 +1,6 @@
 //! The MQTT sink with real brokers: mosquitto, and nats-server's gateway.
 
+mod blame;
 mod hang_ups;
 mod responses;
 mod scripted_broker;
