@@ -148,17 +148,29 @@ impl Template {
     /// Splits the template at the separators in its own text. Separators in values do not count.
     #[must_use]
     pub fn split(&self, separator: char) -> Vec<Self> {
+        self.split_parts(separator, false)
+    }
+
+    /// As [`split`](Self::split), but separators in the format of a time count too.
+    pub(crate) fn split_with_time_formats(&self, separator: char) -> Vec<Self> {
+        self.split_parts(separator, true)
+    }
+
+    fn split_parts(&self, separator: char, splits_time_formats: bool) -> Vec<Self> {
         let mut found = vec![Self::default()];
         for part in &self.parts {
             let pieces = match part {
                 Part::Text(text) => text.split(separator).map(|piece| Part::Text(piece.to_owned())).collect(),
+                Part::Time(format) if splits_time_formats => {
+                    format.split(separator).map(|piece| Part::Time(piece.to_owned())).collect()
+                }
                 Part::Value(_) | Part::Time(_) => vec![part.clone()],
             };
             for (index, piece) in pieces.into_iter().enumerate() {
                 if index > 0 {
                     found.push(Self::default());
                 }
-                if piece != Part::Text(String::new()) {
+                if !matches!(&piece, Part::Text(text) | Part::Time(text) if text.is_empty()) {
                     found.last_mut().into_iter().for_each(|last| last.parts.push(piece.clone()));
                 }
             }

@@ -1,5 +1,9 @@
 //! The object_store sink with a real S3 server. DuckDB reads the objects as a table.
 
+mod mock;
+mod requests;
+pub(crate) mod upgrade;
+
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use percent_encoding::percent_decode_str;
+
 use crate::envelope::Identity;
 
 /// Longest name a file system takes, in bytes.
@@ -35,6 +37,11 @@ pub(in crate::sinks) fn escape(name: &str) -> String {
         out.push('%');
     }
     out
+}
+
+/// The name from which [`escape`] made this one.
+pub(super) fn unescape(name: &str) -> String {
+    if name == "%" { String::new() } else { percent_decode_str(name).decode_utf8_lossy().into_owned() }
 }
 
 /// The name of a segment without its ending: stream, first sequence, and when that message was stored.
@@ -73,23 +80,6 @@ mod tests {
 
     use super::*;
     use crate::clock::Timestamp;
-
-    fn unescape(name: &str) -> String {
-        if name == "%" {
-            return String::new();
-        }
-        let mut bytes = Vec::new();
-        let mut rest = name.bytes();
-        while let Some(byte) = rest.next() {
-            if byte == b'%' {
-                let digits = [rest.next().unwrap(), rest.next().unwrap()];
-                bytes.push(u8::from_str_radix(std::str::from_utf8(&digits).unwrap(), 16).unwrap());
-            } else {
-                bytes.push(byte);
-            }
-        }
-        String::from_utf8(bytes).unwrap()
-    }
 
     #[test]
     fn a_hostile_name_is_one_harmless_component() {

@@ -1,11 +1,14 @@
 //! How records are spread over folders.
+//!
+//! Version 0.1.0 named some folders differently: it escaped each `/` in the format of a time, and in a bucket it kept the `_` at the
+//! start of a value. Sinks that recognize a message by its folder also look in that *former* folder.
 
 use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::name::{MAX_NAME_BYTES, escape};
+use super::name::{MAX_NAME_BYTES, escape, unescape};
 #[cfg(feature = "object_store")]
 use crate::clock::Timestamp;
 use crate::disposition::Refusal;
@@ -27,11 +30,13 @@ pub struct Partition {
     text: String,
     /// One template for each level of folders.
     levels: Vec<Template>,
+    /// The levels of the former folders.
+    former_levels: Vec<Template>,
 }
 
 impl Default for Partition {
     fn default() -> Self {
-        Self { text: "none".into(), levels: Vec::new() }
+        Self { text: "none".into(), levels: Vec::new(), former_levels: Vec::new() }
     }
 }
 
@@ -42,8 +47,10 @@ impl Partition {
     /// See [`TemplateError`].
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
         let template = SHORT.iter().find(|(name, _)| *name == text).map_or(text, |(_, template)| template);
-        let levels = if template.is_empty() { Vec::new() } else { Template::parse(template)?.split('/') };
-        Ok(Self { text: text.to_owned(), levels })
+        let former_levels =
+            if template.is_empty() { Vec::new() } else { Template::parse(template)?.split('/') };
+        let levels = former_levels.iter().flat_map(split_dates).collect();
+        Ok(Self { text: text.to_owned(), levels, former_levels })
     }
 
     /// Refuses a text that names no folders.
@@ -84,18 +91,32 @@ impl Partition {
     /// # Errors
     /// The message lacks a value of the template, or a name would be too long.
     pub(in crate::sinks) fn folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        self.path_of(envelope, |_, text| escape(text))
+        self.path_of(&self.levels, envelope, |_, text| escape(text))
+    }
+
+    /// The former folder for the messages of this one, if it is another.
+    pub(in crate::sinks) fn former_folder(&self, path: &str) -> Option<String> {
+        if self.levels.len() == self.former_levels.len() {
+            return None;
+        }
+        let mut texts = path.split('/').map(unescape);
+        let names = self.former_levels.iter().map(|level| {
+            let name = escape(&texts.by_ref().take(split_dates(level).len()).collect::<Vec<_>>().join("/"));
+            (name.len() <= MAX_NAME_BYTES).then_some(name)
+        });
+        Some(names.collect::<Option<Vec<_>>>()?.join("/"))
     }
 
     /// Joins the levels. `name_of` turns the text of a level into the name of its folder.
     fn path_of(
         &self,
+        levels: &[Template],
         envelope: &Envelope,
         name_of: fn(&Template, &str) -> String,
     ) -> Result<String, Refusal> {
         let mut path = String::new();
         let mut level_text = String::new();
-        for level in &self.levels {
+        for level in levels {
             level_text.clear();
             level.write(envelope, &mut level_text).map_err(|missing| Refusal {
                 reason: ReasonCode::SinkRefused,
@@ -120,15 +141,47 @@ impl Partition {
     }
 }
 
+/// The levels that a format such as `%Y/%m/%d` stands for. `dt=2026/12/26` stays one folder, since tools for tables read it as one
+/// value. So does a format that would make a folder without a name.
+fn split_dates(level: &Template) -> Vec<Template> {
+    let levels = level.split_with_time_formats('/');
+    let is_column = |level: &Template| level.to_string().contains('=');
+    let is_one_value = levels.first().is_some_and(is_column) && !levels.iter().all(is_column);
+    if is_one_value || levels.iter().any(Template::is_empty) { vec![level.clone()] } else { levels }
+}
+
+/// Escapes the text of a level, and each `=` that can come from a message.
+#[cfg(feature = "object_store")]
+fn escape_for_table(level: &Template, text: &str) -> String {
+    let kept = if level.names_messages() { level.prefix() } else { text }.matches('=').count();
+    escape(text).replace('=', "%3D").replacen("%3D", "=", kept)
+}
+
+/// The folders for messages of this time, up to the first one that needs more than the time. Says whether others follow.
+#[cfg(feature = "object_store")]
+fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
+    let names: Vec<_> =
+        levels.iter().map_while(|level| level.at(stored_at)).map(|name| escape(&name)).collect();
+    (names.join("/"), names.len() < levels.len())
+}
+
 #[cfg(feature = "object_store")]
 impl Partition {
-    /// As [`folder_of`](Self::folder_of), for folders that tools read as a table. They take `name=value` for a column, so a `=` from a
-    /// message is escaped.
+    /// As [`folder_of`](Self::folder_of), for folders that tools read as a table. They take `name=value` for a column, and skip a folder
+    /// that begins with `_`. So a message can cause neither.
     pub(in crate::sinks) fn table_folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        self.path_of(envelope, |level, text| {
-            let kept = if level.names_messages() { level.prefix() } else { text }.matches('=').count();
-            escape(text).replace('=', "%3D").replacen("%3D", "=", kept)
+        self.path_of(&self.levels, envelope, |level, text| {
+            let name = escape_for_table(level, text);
+            match name.strip_prefix('_') {
+                Some(rest) if level.names_messages() && level.prefix().is_empty() => format!("%5F{rest}"),
+                Some(_) | None => name,
+            }
         })
+    }
+
+    /// The former folder of a table for a message. Mostly it is the same as today.
+    pub(in crate::sinks) fn former_table_folder_of(&self, envelope: &Envelope) -> Option<String> {
+        self.path_of(&self.former_levels, envelope, escape_for_table).ok()
     }
 
     /// The names of the levels with the form `name=value`.
@@ -136,16 +189,16 @@ impl Partition {
         self.levels.iter().filter_map(|level| Some(level.prefix().split_once('=')?.0))
     }
 
-    /// The folders for messages of this time, up to the first one that needs more than the time. Says whether others follow.
-    pub(in crate::sinks) fn folder_at(&self, stored_at: Timestamp) -> (String, bool) {
-        let names = self.levels.iter().map_while(|level| level.at(stored_at));
-        let names: Vec<_> = names.map(|name| escape(&name)).collect();
-        (names.join("/"), names.len() < self.levels.len())
+    /// The folders that can have a message of this time, each with whether the message is in a folder below it.
+    pub(in crate::sinks) fn folders_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
+        let mut folders = vec![folder_at(&self.levels, stored_at), folder_at(&self.former_levels, stored_at)];
+        folders.dedup();
+        folders
     }
 
     /// Whether all messages of one second have the same folder.
     pub(in crate::sinks) fn keeps_seconds_together(&self) -> bool {
-        !self.separates_messages() && self.folder_at(Timestamp(0)) == self.folder_at(Timestamp(999_999_999))
+        !self.separates_messages() && self.folders_at(Timestamp(0)) == self.folders_at(Timestamp(999_999_999))
     }
 }
 
@@ -191,6 +244,32 @@ mod tests {
         assert_eq!(folder("{tokens[0]}/region={payload.region}", ".a"), Ok("%/region=..%2F..%2Fetc".into()));
         assert_eq!(folder("{payload.zone}", "a"), Err(ReasonCode::SinkRefused));
         assert_eq!(folder("{subject}", &"a".repeat(300)), Err(ReasonCode::NameTooLong));
+    }
+
+    #[test]
+    fn a_slash_in_the_format_of_a_time_separates_folders() {
+        let mut message = envelope(1).subject(".a/b").build();
+        message.stored_at = crate::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
+        for (template, folder, former) in [
+            ("{timestamp:%Y/%m/%d}", "2026/12/26", Some("2026%2F12%2F26")),
+            (
+                "{subject}/{timestamp:%Y/.%m}{subject}",
+                "%2Ea%2Fb/2026/%2E12.a%2Fb",
+                Some("%2Ea%2Fb/2026%2F.12.a%2Fb"),
+            ),
+            ("{timestamp:y=%Y/m=%m}", "y=2026/m=12", Some("y=2026%2Fm=12")),
+            ("{timestamp:%Y/../..}", "2026/%2E./%2E.", Some("2026%2F..%2F..")),
+            ("dt={timestamp:%Y/%m/%d}", "dt=2026%2F12%2F26", None),
+            ("{timestamp:%Y/}", "2026%2F", None),
+            ("{timestamp:%Y}/{timestamp:%m}", "2026/12", None),
+        ] {
+            let partition = Partition::parse(template).unwrap();
+            assert_eq!(partition.folder_of(&message).unwrap(), folder);
+            assert_eq!(partition.former_folder(folder).as_deref(), former, "{template}");
+            let mut checks = Checks::default();
+            partition.check(&mut checks);
+            assert_eq!(checks.into_findings().0, [], "{template}");
+        }
     }
 
     #[test]

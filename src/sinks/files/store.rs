@@ -97,14 +97,26 @@ impl FilesStore {
         self.base.durable_partition(partition, self.partition.most_folders())
     }
 
+    /// The folder in which version 0.1.0 stored the messages of this partition, if it is another and still there.
+    fn former_folder(&self, partition: &str) -> Result<Option<Arc<Folder>>, FileFailure> {
+        let Some(former) = self.partition.former_folder(partition) else { return Ok(None) };
+        match self.base.partition(&former) {
+            Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => Ok(None),
+            folder => folder.map(Some),
+        }
+    }
+
     /// Writes the files of one folder. Reports either all of them as stored, or none.
     fn commit_part(&mut self, part: Part, folder: &Arc<Folder>) -> Result<(), FileFailure> {
+        let former = self.former_folder(&part.partition)?;
         let mut files = Vec::new();
         let mut start = 0;
         for line in &part.lines {
             let name = message_file(&self.stream_part, line.identity, self.ending);
             let record = part.data.get(start..line.end).unwrap_or_default();
-            if self.unproven.contains(&name) || !holds_record(folder, &name, record)? {
+            let is_in_former =
+                former.as_ref().map_or(Ok(false), |former| holds_record(former, &name, record))?;
+            if !is_in_former && (self.unproven.contains(&name) || !holds_record(folder, &name, record)?) {
                 files.push(Content { name, start, line: *line });
             }
             start = line.end;

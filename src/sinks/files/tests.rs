@@ -90,3 +90,17 @@ async fn a_planted_link_is_no_commit() {
     assert_eq!(sequences(folder.path()), [1]);
     assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
 }
+
+#[tokio::test]
+async fn files_in_the_date_folders_of_version_0_1_are_recognized() {
+    let folder = TempDir::new().unwrap();
+    let with = |template| FilesSettings {
+        partition: Partition::parse(template).unwrap(),
+        ..settings(folder.path())
+    };
+    // %D is a date with slashes, and it still names one folder.
+    write_ok(&open(&with("{timestamp:%D}")), messages(1..=2)).await;
+    write_ok(&open(&with("{timestamp:%m/%d/%y}")), messages(1..=3)).await;
+    let count = |path| fs::read_dir(folder.path().join(path)).unwrap().count();
+    assert_eq!((count("11%2F30%2F26"), count("11/30/26")), (2, 1));
+}

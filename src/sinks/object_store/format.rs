@@ -1,5 +1,6 @@
 //! The forms of an object.
 
+use std::borrow::Cow;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 
 use bytes::Bytes;
@@ -100,10 +101,19 @@ impl Object {
 struct Line<'line> {
     stream_sequence: u64,
     timestamp: &'line str,
+    #[serde(borrow)]
+    subject: Cow<'line, str>,
+}
+
+/// A message in an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) identity: Identity,
+    pub(super) subject: String,
 }
 
 /// The messages of an object with this extension. Blocks.
-pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Identity>, String> {
+pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, String> {
     let text = |error: std::io::Error| error.to_string();
     let lines: Box<dyn Read> = match extension {
         "parquet" => return super::parquet::read(bytes).map_err(|error| error.to_string()),
@@ -114,10 +124,10 @@ pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Identity>, Strin
     };
     let (mut lines, mut line, mut messages) = (BufReader::new(lines), String::new(), Vec::new());
     while lines.read_line(&mut line).map_err(text)? > 0 {
-        let Line { stream_sequence: sequence, timestamp } = serde_json::from_str(&line)
+        let Line { stream_sequence: sequence, timestamp, subject } = serde_json::from_str(&line)
             .map_err(|error| format!("line {}, column {}", messages.len() + 1, error.column()))?;
         let stored_at = Timestamp::from_rfc3339(timestamp).ok_or("a line without a time")?;
-        messages.push(Identity { sequence, stored_at });
+        messages.push(Entry { identity: Identity { sequence, stored_at }, subject: subject.into_owned() });
         line.clear();
     }
     Ok(messages)

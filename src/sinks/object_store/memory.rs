@@ -1,19 +1,20 @@
 //! What the bucket has. jetsink reads an object only if its name says that it can have a message of the batch, which happens after
 //! crashes and beside other daemons.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt as _};
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 use tokio::task::spawn_blocking;
 
-use super::format::read;
+use super::fault::{fault, is_archived};
+use super::format::{Entry, read};
 use super::name::{Name, StreamTag};
-use super::provider::fault;
 use crate::clock::Timestamp;
 use crate::disposition::Fault;
 use crate::envelope::Identity;
@@ -22,6 +23,8 @@ use crate::envelope::Identity;
 const MOST: usize = 1000;
 /// Objects that are read at the same time.
 const READS: usize = 8;
+/// The clocks of the store and of NATS differ by less than this.
+const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3600);
 
 /// The messages of one object.
 #[derive(Clone, Debug)]
@@ -62,6 +65,14 @@ pub(super) struct Place<'a> {
     pub(super) stream: StreamTag,
 }
 
+/// A message to look for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted<'a> {
+    pub(super) identity: Identity,
+    /// `None`: not known.
+    pub(super) subject: Option<&'a str>,
+}
+
 impl Memory {
     /// Notes what a new object has.
     pub(super) fn note(&self, object: Path, content: Arc<Content>) {
@@ -72,51 +83,92 @@ impl Memory {
         }
     }
 
-    /// Which of these messages the bucket has, in their order.
-    pub(super) async fn find(&self, place: Place<'_>, messages: &[Identity]) -> Result<Vec<bool>, Fault> {
-        let mut found = vec![false; messages.len()];
-        let sequences = || messages.iter().map(|message| message.sequence);
-        let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return Ok(found) };
+    /// The positions of those messages that the place has.
+    pub(super) async fn find(&self, place: Place<'_>, messages: &[Wanted<'_>]) -> Result<Vec<usize>, Fault> {
+        let sequences = || messages.iter().map(|message| message.identity.sequence);
+        let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return Ok(Vec::new()) };
         let mut listed = if place.and_below {
             place.store.list(Some(place.folder))
         } else {
             place.store.list_with_offset(Some(place.folder), &place.folder.clone().join(Name::before(first)))
         };
-        let mut objects = Vec::new();
+        let mut searches = Vec::new();
         while let Some(object) = listed.next().await {
-            let object = object.map_err(|error| fault(&error))?.location;
-            let name = object.filename().and_then(Name::parse);
-            if name.is_some_and(|name| name.overlaps(place.stream, first, last)) {
-                objects.push(self.content(&*place.store, object));
+            let object = object.map_err(|error| fault(&error))?;
+            let name = object.location.filename().and_then(Name::parse);
+            if let Some(name) = name.filter(|name| name.overlaps(first, last)) {
+                searches.push(self.search(&*place.store, object, name.stream() == place.stream, messages));
             }
         }
-        let mut contents = stream::iter(objects).buffer_unordered(READS);
-        while let Some(content) = contents.next().await {
-            let content = content?;
-            for (message, found) in messages.iter().zip(&mut found) {
-                *found |= content.has(message);
-            }
+        let mut searches = stream::iter(searches).buffer_unordered(READS);
+        let mut found = Vec::new();
+        while let Some(positions) = searches.next().await {
+            found.extend(positions?);
         }
         Ok(found)
     }
 
-    async fn content(&self, store: &dyn ObjectStore, object: Path) -> Result<Arc<Content>, Fault> {
-        if let Some(known) = self.0.lock().get(&object) {
-            return Ok(Arc::clone(known));
+    /// The positions of those messages that one object has.
+    async fn search(
+        &self,
+        store: &dyn ObjectStore,
+        object: ObjectMeta,
+        has_same_tag: bool,
+        messages: &[Wanted<'_>],
+    ) -> Result<Vec<usize>, Fault> {
+        let known = self.0.lock().get(&object.location).cloned();
+        if let Some(content) = known {
+            let found = positions(messages, |message| content.has(&message.identity));
+            if has_same_tag || found.is_empty() {
+                return Ok(found);
+            }
         }
-        let answer = store.get(&object).await.map_err(|error| fault(&error))?;
-        let bytes = answer.bytes().await.map_err(|error| fault(&error))?;
-        let extension =
-            object.filename().and_then(|name| name.split_once('.')).map_or("", |(_, rest)| rest).to_owned();
-        let messages = spawn_blocking(move || read(&extension, bytes)).await;
-        let messages = messages.map_err(|error| error.to_string()).and_then(|messages| messages);
-        let messages = messages.map_err(|error| {
-            Fault::sink_down(format!(
-                "object {object} cannot be read, so jetsink does not know which messages it has: {error}; move it away, or restore it"
-            ))
-        })?;
-        let content = Arc::new(Content::of(&messages));
-        self.note(object, Arc::clone(&content));
-        Ok(content)
+        let entries = match download(store, &object.location).await {
+            Ok(entries) => entries,
+            // The objects of a deleted stream may be archived by now, and must not stop its successor.
+            Err(_) if !has_same_tag && predates(&object, messages) => return Ok(Vec::new()),
+            Err(fault) => return Err(fault),
+        };
+        let identities: Vec<_> = entries.iter().map(|entry| entry.identity).collect();
+        self.note(object.location, Arc::new(Content::of(&identities)));
+        // Another stream can have the same sequences in the same period, even in the same nanosecond, but not the same subjects.
+        let subjects: HashMap<_, _> = entries.iter().map(|entry| (entry.identity, &*entry.subject)).collect();
+        Ok(positions(messages, |message| {
+            let stored = subjects.get(&message.identity);
+            stored.is_some_and(|stored| {
+                has_same_tag || message.subject.is_none_or(|subject| subject == *stored)
+            })
+        }))
     }
+}
+
+fn positions(messages: &[Wanted<'_>], is_stored: impl Fn(&Wanted<'_>) -> bool) -> Vec<usize> {
+    messages
+        .iter()
+        .enumerate()
+        .filter(|(_, message)| is_stored(message))
+        .map(|(position, _)| position)
+        .collect()
+}
+
+/// Whether the object was written before the stream stored any of these messages.
+fn predates(object: &ObjectMeta, messages: &[Wanted<'_>]) -> bool {
+    let written = object.last_modified.timestamp_nanos_opt().map(|time| Timestamp(time).plus(CLOCK_SKEW));
+    written.is_some_and(|written| messages.iter().all(|message| written < message.identity.stored_at))
+}
+
+async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, Fault> {
+    let unreadable = |cause: &str| {
+        Fault::sink_down(format!(
+            "object {object} cannot be read, so jetsink does not know which messages it has: {cause}; move it away, or restore it"
+        ))
+    };
+    let failed = |error: Error| {
+        if is_archived(&error) { unreadable("it is in an archive storage class") } else { fault(&error) }
+    };
+    let bytes = store.get(object).await.map_err(failed)?.bytes().await.map_err(failed)?;
+    let extension =
+        object.filename().and_then(|name| name.split_once('.')).map_or("", |(_, rest)| rest).to_owned();
+    let entries = spawn_blocking(move || read(&extension, bytes)).await;
+    entries.map_err(|error| error.to_string()).and_then(|entries| entries).map_err(|cause| unreadable(&cause))
 }

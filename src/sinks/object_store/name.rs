@@ -7,12 +7,13 @@ use sha2::{Digest as _, Sha256};
 use crate::clock::Timestamp;
 use crate::envelope::Identity;
 
-/// A stream, told from others of the same name.
+/// A stream, told from others of the same name. Objects with the same tag are from the same stream. Those with another tag can
+/// be too, since some servers change the creation time of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StreamTag(u32);
 
 impl StreamTag {
-    /// `created`: when the stream was created, in nanoseconds since 1970.
+    /// `created`: when the stream was created, in nanoseconds since 1970; 0 = not known.
     pub(super) fn of(stream: &str, created: i64) -> Self {
         let digest = Sha256::new().chain_update(created.to_be_bytes()).chain_update(stream).finalize();
         Self(digest.iter().take(4).fold(0, |number, byte| number << 8 | u32::from(*byte)))
@@ -58,9 +59,13 @@ impl Name {
         (name.to_string() == stem).then_some(name)
     }
 
-    /// Whether the object can have messages of this stream between these sequences.
-    pub(super) fn overlaps(&self, stream: StreamTag, first: u64, last: u64) -> bool {
-        self.stream == stream && self.first <= last && first <= self.last
+    /// Whether the object can have messages between these sequences.
+    pub(super) const fn overlaps(&self, first: u64, last: u64) -> bool {
+        self.first <= last && first <= self.last
+    }
+
+    pub(super) const fn stream(&self) -> StreamTag {
+        self.stream
     }
 
     /// The names of all objects with this sequence, or a later one, come after this text.
@@ -107,11 +112,10 @@ mod tests {
         let stream = StreamTag::of("ORDERS", 7);
         let name = Name::of(stream, &messages(&[5, 9], 1)).unwrap();
         assert!(name.to_string() > Name::before(9) && name.to_string() < Name::before(10));
-        let overlaps = |first, last| name.overlaps(stream, first, last);
+        let overlaps = |first, last| name.overlaps(first, last);
         assert_eq!(
             [overlaps(1, 4), overlaps(1, 5), overlaps(9, 20), overlaps(10, 20)],
             [false, true, true, false]
         );
-        assert!(!name.overlaps(StreamTag::of("OTHERS", 7), 5, 9));
     }
 }

@@ -20,6 +20,7 @@ use parquet::schema::parser::parse_message_type;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::format::Entry;
 use crate::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::envelope::{Body, Envelope, Identity};
@@ -30,6 +31,9 @@ use crate::record::{FieldPath, PayloadMode, Record, RecordEncoder};
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
     REQUIRED BINARY subject (STRING); OPTIONAL BINARY message_id (STRING); REQUIRED BINARY headers (STRING); \
     OPTIONAL BINARY payload (STRING); OPTIONAL BINARY payload_base64 (STRING);";
+
+/// The position of the column `subject`.
+const SUBJECT: usize = 3;
 
 /// Subjects, ids and headers share blocks of this size, which saves an allocation for each.
 const BLOCK_BYTES: usize = 16 << 10;
@@ -260,25 +264,35 @@ impl Values {
 }
 
 /// The messages of an object.
-pub(super) fn read(bytes: Bytes) -> Result<Vec<Identity>> {
+pub(super) fn read(bytes: Bytes) -> Result<Vec<Entry>> {
     let file = SerializedFileReader::new(bytes)?;
     let mut messages = Vec::new();
     for group in 0..file.num_row_groups() {
         let rows = file.get_row_group(group)?;
         let count = usize::try_from(rows.metadata().num_rows()).unwrap_or(0);
+        let other_columns = || ParquetError::General("it has other columns than jetsink writes".into());
+        if rows.num_columns() <= SUBJECT {
+            return Err(other_columns());
+        }
         let column = |number| {
             let ColumnReader::Int64ColumnReader(mut column) = rows.get_column_reader(number)? else {
-                return Err(ParquetError::General("it has other columns than jetsink writes".into()));
+                return Err(other_columns());
             };
             let mut values = Vec::with_capacity(count);
             column.read_records(count, None, None, &mut values)?;
             Ok(values)
         };
         let (sequences, times) = (column(0)?, column(1)?);
-        messages.extend(sequences.into_iter().zip(times).map(|(sequence, stored_at)| Identity {
-            sequence: u64::try_from(sequence).unwrap_or(0),
-            stored_at: Timestamp(stored_at),
-        }));
+        let ColumnReader::ByteArrayColumnReader(mut column) = rows.get_column_reader(SUBJECT)? else {
+            return Err(other_columns());
+        };
+        let mut subjects = Vec::with_capacity(count);
+        column.read_records(count, None, None, &mut subjects)?;
+        for ((sequence, stored_at), subject) in sequences.into_iter().zip(times).zip(subjects) {
+            let identity =
+                Identity { sequence: u64::try_from(sequence).unwrap_or(0), stored_at: Timestamp(stored_at) };
+            messages.push(Entry { identity, subject: subject.as_utf8()?.to_owned() });
+        }
     }
     Ok(messages)
 }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::Bucket;
 use super::format::{Format, Object};
 use super::parquet::Column;
-use super::provider::{self, Provider};
+use super::provider::Provider;
+use super::store::Store;
 use super::trial::{Access, is_new};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
@@ -28,7 +29,7 @@ use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Partition, SinkSe
 /// The folders of a table for DuckDB, Athena, Trino and Spark.
 const HOURS: &str = "dt={timestamp:%Y-%m-%d}/hour={timestamp:%H}";
 /// How long the store can take for all requests of a check.
-const PATIENCE: Duration = Duration::from_secs(15);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bytes for the URL and the folders. A key can have 1,024 bytes, and the name of an object needs 80 of them.
 const LONGEST_PATH: usize = 940;
 /// Columns that each Parquet object has.
@@ -41,6 +42,17 @@ const OWN_COLUMNS: [&str; 8] = [
     "headers",
     "payload",
     "payload_base64",
+];
+/// Fields that each line of JSON has.
+const RECORD_FIELDS: [&str; 8] = [
+    "subject",
+    "stream",
+    "stream_sequence",
+    "timestamp",
+    "message_id",
+    "idempotency_key",
+    "headers",
+    "payload",
 ];
 
 /// `[sink.object_store]`.
@@ -62,6 +74,8 @@ pub struct ObjectStoreSettings {
     pub access_key_id: Option<String>,
     #[serde(flatten)]
     secret_access_key: SecretAccessKey,
+    /// A proxy. Not set: jetsink connects directly, also if the environment names a proxy.
+    pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// How a line contains a payload that is not JSON.
@@ -86,6 +100,7 @@ impl Default for ObjectStoreSettings {
             region: None,
             access_key_id: None,
             secret_access_key: SecretAccessKey::default(),
+            proxy: None,
             tls: TlsFiles::default(),
             payload_mode: PayloadMode::default(),
             columns: BTreeMap::new(),
@@ -107,6 +122,20 @@ impl ObjectStoreSettings {
         Ok(folder)
     }
 
+    /// Tools for tables take a folder such as `subject=…` for a column, which then collides with the one in the objects.
+    fn warn_of_hidden_columns(&self, checks: &mut Checks<'_>) {
+        let taken: &[&str] = if self.format == Format::Parquet { &OWN_COLUMNS } else { &RECORD_FIELDS };
+        for name in self.partition.columns() {
+            if taken.iter().any(|column| column.eq_ignore_ascii_case(name)) {
+                checks.warn(format!(
+                    "{key} has the folder {name}=…, and each object has a column of that name: pyarrow and pandas cannot read such a \
+                     table, and DuckDB and polars show the folder in place of the column; give the folder another name, such as {name}_key=…",
+                    key = checks.path_of("partition")
+                ));
+            }
+        }
+    }
+
     /// Reads the secret of the access key.
     pub(super) fn secret_access_key(&self) -> Result<Option<Secret>, String> {
         self.secret_access_key
@@ -119,8 +148,8 @@ impl ObjectStoreSettings {
 
 /// Ends a check that the store does not answer. The HTTP client has no deadline, since an upload can take long.
 async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Result<T, Fault> {
-    let late = |_| Err(Fault::sink_down(format!("the store does not answer within {PATIENCE:?}")));
-    tokio::time::timeout(PATIENCE, check).await.unwrap_or_else(late)
+    let late = |_| Err(Fault::sink_down(format!("the store does not answer within {CHECK_TIMEOUT:?}")));
+    tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(late)
 }
 
 impl SinkSettings for ObjectStoreSettings {
@@ -133,6 +162,9 @@ impl SinkSettings for ObjectStoreSettings {
         }
         if let Some(endpoint) = &self.endpoint {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);
+        }
+        if let Some(proxy) = &self.proxy {
+            web::check_url("proxy", proxy, "http://proxy.example:3128", checks);
         }
         let is_s3 = self.url.is_not_set() || self.url.expose().starts_with("s3://");
         checks.require(
@@ -171,6 +203,7 @@ impl SinkSettings for ObjectStoreSettings {
             "set format = \"parquet\"",
         );
         self.partition.check(checks);
+        self.warn_of_hidden_columns(checks);
     }
 
     fn destination(&self) -> String {
@@ -194,13 +227,13 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let (store, root) = match provider::open(self) {
-                Ok(opened) => opened,
+            let store = match Store::open(self) {
+                Ok(store) => store,
                 Err(wrong) => return DestinationCheck::refused(&wrong),
             };
             let check = async {
-                let access = Access::try_out(&*store, &root).await?;
-                let is_new = access == Access::ReadAndWrite && is_new(&*store, &root).await?;
+                let access = Access::try_out(&store).await?;
+                let is_new = access == Access::ReadAndWrite && is_new(&store).await?;
                 let past = if is_new { Past::New { empty_directory: None } } else { Past::Unknown };
                 Ok(DestinationCheck { past, findings: vec![access.finding(&self.url)], remembers_for: None })
             };
@@ -210,7 +243,8 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let bucket = Bucket::open(self, source).map_err(|wrong| OpenError::Refused(wrong.into()))?;
+            let store = Store::open(self).map_err(|wrong| OpenError::Refused(wrong.into()))?;
+            let bucket = Bucket::new(store, source);
             in_time(bucket.try_out()).await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)
         })

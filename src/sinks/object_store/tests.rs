@@ -1,9 +1,13 @@
 //! The sink with a store in memory. tests/integration/object_store.rs has a real one.
 
+use futures_util::StreamExt as _;
 use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt as _};
 
 use super::format::read;
 use super::*;
+use crate::envelope::Envelope;
 use crate::reason::ReasonCode;
 use crate::setting::Checks;
 use crate::sinks::SinkSettings as _;
@@ -11,15 +15,9 @@ use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, mess
 
 fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
     let settings: ObjectStoreSettings = toml::from_str(settings).unwrap();
-    Bucket {
-        store: Mutex::new(Arc::clone(store) as Arc<dyn ObjectStore>),
-        root: Path::from("archive"),
-        settings,
-        source: SourceNames::shared("ORDERS", "sink"),
-        created: AtomicI64::new(EPOCH - 1),
-        may_read: AtomicBool::new(true),
-        memory: Memory::default(),
-    }
+    let store = Store::new(&settings, Path::from("archive"), Arc::clone(store) as Arc<dyn ObjectStore>);
+    let bucket = Bucket::new(store, &SourceNames::shared("ORDERS", "sink"));
+    Bucket { created: AtomicI64::new(EPOCH - 1), may_read: AtomicBool::new(true), ..bucket }
 }
 
 /// The name and the messages of each object.
@@ -30,7 +28,8 @@ async fn objects(store: &InMemory) -> Vec<(String, Vec<Identity>)> {
         let path = object.unwrap().location;
         let bytes = store.get(&path).await.unwrap().bytes().await.unwrap();
         let extension = path.filename().unwrap().split_once('.').unwrap().1;
-        found.push((path.to_string(), read(extension, bytes).unwrap()));
+        let messages = read(extension, bytes).unwrap().into_iter().map(|entry| entry.identity);
+        found.push((path.to_string(), messages.collect()));
     }
     found
 }
@@ -136,4 +135,112 @@ async fn a_value_without_the_type_of_its_column_refuses_its_message_alone() {
     assert_eq!(refusal.reason, ReasonCode::SinkRefused);
     assert_eq!(refusal.detail, "the value for column n is not a whole number in plain digits (type integer)");
     assert_eq!(objects(&store).await[0].1.len(), 2);
+}
+
+/// The sequences in all objects, sorted.
+async fn sequences(store: &InMemory) -> Vec<u64> {
+    let mut sequences: Vec<_> =
+        objects(store).await.iter().flat_map(|(_, all)| all).map(|one| one.sequence).collect();
+    sequences.sort_unstable();
+    sequences
+}
+
+#[tokio::test]
+async fn an_object_has_each_message_once_and_in_order() {
+    let store = Arc::new(InMemory::new());
+    assert_eq!(write_now(&bucket(&store, ""), messages([3, 1, 2, 1])).await, []);
+    assert_eq!(objects(&store).await[0].1, [1, 2, 3].map(|sequence| message(sequence).identity()));
+}
+
+#[tokio::test]
+async fn another_creation_time_of_the_stream_doubles_no_message() {
+    for settings in ["format = 'ndjson.zst'", "format = 'parquet'"] {
+        let store = Arc::new(InMemory::new());
+        let sink = bucket(&store, settings);
+        assert_eq!(write_now(&sink, messages(1..=3)).await, []);
+        sink.note_stream(EPOCH + 1).await;
+        assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
+        assert_eq!(write_now(&sink, messages(2..=4)).await, []);
+        // A daemon that may not read the stream knows no time at all.
+        let other = bucket(&store, settings);
+        other.note_stream(0).await;
+        assert_eq!(write_now(&other, messages(1..=5)).await, []);
+        assert_eq!(sequences(&store).await, [1, 2, 3, 4, 5]);
+    }
+}
+
+#[tokio::test]
+async fn the_messages_of_another_stream_in_the_folder_are_not_mistaken_for_stored() {
+    for settings in ["format = 'ndjson.zst'", "format = 'parquet'"] {
+        let store = Arc::new(InMemory::new());
+        assert_eq!(write_now(&bucket(&store, settings), messages(1..=3)).await, []);
+        let other = Bucket { source: SourceNames::shared("INVOICES", "sink"), ..bucket(&store, settings) };
+        let a_little_later = message(2).stored_at.plus(Duration::from_nanos(1));
+        for message in [
+            Envelope { subject: "invoices.1".into(), ..message(1) },
+            Envelope { stored_at: a_little_later, ..message(2) },
+        ] {
+            assert_eq!(write_now(&other, vec![message]).await, []);
+        }
+        assert_eq!(sequences(&store).await, [1, 1, 2, 2, 3]);
+    }
+}
+
+#[tokio::test]
+async fn an_unreadable_object_stops_only_messages_that_it_can_have() {
+    let store = Arc::new(InMemory::new());
+    let name = "archive/00000000000000000009-00000000000000000001-00000000-0000000000000000.parquet";
+    store.put(&name.into(), "damaged".into()).await.unwrap();
+    let now = crate::clock::Clock::now(&crate::clock::SystemClock);
+    let sink = bucket(&store, "partition = 'none'");
+    let failed = write_now(&sink, vec![Envelope { stored_at: now, ..message(1) }]).await;
+    assert!(matches!(&failed[..], [(1, Fault::PlaceDown { .. })]), "{failed:?}");
+    let next_month = now.plus(Duration::from_secs(30 * 86_400));
+    assert_eq!(write_now(&sink, vec![Envelope { stored_at: next_month, ..message(1) }]).await, []);
+}
+
+#[tokio::test]
+async fn no_message_hides_its_folder_from_readers() {
+    let store = Arc::new(InMemory::new());
+    let sink = bucket(&store, "partition = '_raw/{subject}/s={subject}'");
+    assert_eq!(write_now(&sink, vec![Envelope { subject: "_sys".into(), ..message(1) }]).await, []);
+    let (name, _) = &objects(&store).await[0];
+    assert!(name.starts_with("archive/_raw/%5Fsys/s=_sys/0"), "{name}");
+}
+
+#[test]
+fn a_folder_with_the_name_of_a_column_gets_a_warning() {
+    for (format, name, warnings) in [
+        ("parquet", "Subject", 1),
+        ("parquet", "stream", 0),
+        ("ndjson", "stream", 1),
+        ("ndjson", "region", 0),
+    ] {
+        let text = format!("url = 's3://events'\nformat = '{format}'\npartition = '{name}={{tokens[1]}}'");
+        let mut checks = Checks::new("sink.object_store", Vec::new());
+        toml::from_str::<ObjectStoreSettings>(&text).unwrap().check_values(&mut checks);
+        let findings = checks.into_findings();
+        assert_eq!((findings.0.len(), findings.1.len()), (0, warnings), "{name}");
+    }
+}
+
+/// The names are those that version 0.1.0 gives these messages.
+#[tokio::test]
+async fn objects_in_the_former_folders_are_recognized() {
+    for (partition, former, folder) in
+        [("{timestamp:%Y/%m/%d}", "2026%2F11%2F30", "2026/11/30"), ("{subject}", "_sys", "%5Fsys")]
+    {
+        let hidden = |sequence| Envelope { subject: "_sys".into(), ..message(sequence) };
+        let store = Arc::new(InMemory::new());
+        let settings = format!("partition = '{partition}'");
+        assert_eq!(write_now(&bucket(&store, &settings), vec![hidden(1)]).await, []);
+        let name = objects(&store).await.remove(0).0;
+        let moved = name.replace(folder, former);
+        store.rename(&Path::parse(&name).unwrap(), &Path::parse(&moved).unwrap()).await.unwrap();
+        let sink = bucket(&store, &settings);
+        assert_eq!(sink.remembers(hidden(1).identity()).await, Some(true));
+        assert_eq!(write_now(&sink, vec![hidden(1), hidden(2)]).await, []);
+        assert_eq!(sequences(&store).await, [1, 2], "{moved}");
+        assert!(moved.starts_with(&format!("archive/{former}/0")), "{moved}");
+    }
 }

@@ -1,17 +1,20 @@
 //! Tries what the key may do in the bucket. The guarantee of the sink follows from that.
 
 use futures_util::StreamExt as _;
-use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _};
+use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutPayload};
 
+use super::fault::{fault, is_denied};
 use super::name::Name;
-use super::provider::fault;
+use super::store::Store;
 use crate::disposition::Fault;
 use crate::preflight::{Code, Finding};
 use crate::setting::Url;
 
-/// The object with which jetsink tries whether it can write. Tools for tables ignore names that begin with a dot.
+/// The object with which jetsink tries whether it can write. It stays if the key may not delete. Most tools for tables ignore a
+/// name that begins with a dot, and polars ignores an empty object.
 const TRIAL: &str = ".jetsink-trial";
+/// A folder that does not exist, so listing it is cheap.
+const EMPTY_FOLDER: &str = ".jetsink-probe";
 
 /// What the key may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,27 +26,39 @@ pub(super) enum Access {
 }
 
 impl Access {
-    /// Writes, reads and removes an object below `root`.
-    pub(super) async fn try_out(store: &dyn ObjectStore, root: &Path) -> Result<Self, Fault> {
-        let trial = root.clone().join(TRIAL);
-        store.put(&trial, TRIAL.into()).await.map_err(|error| fault(&error))?;
-        let read = store.get(&trial).await;
+    /// Writes, reads and removes an object. A bucket with versions keeps each trial, so jetsink does this only at the start and
+    /// after a failed upload.
+    pub(super) async fn try_out(store: &Store) -> Result<Self, Fault> {
+        let trial = store.folder(TRIAL);
+        store.put(&trial, PutPayload::new()).await?;
+        let client = store.client();
+        let read = client.get(&trial).await;
         // jetsink does not need the permission to remove objects.
-        let _removed = store.delete(&trial).await;
+        let _removed = client.delete(&trial).await;
         match read {
             // Another daemon can remove the object at any time.
             Ok(_) | Err(Error::NotFound { .. }) => {}
             Err(Error::PermissionDenied { .. }) => return Ok(Self::WriteOnly),
             Err(error) => return Err(fault(&error)),
         }
-        // The client gives a denied list the same type of error as an outage. So both stop the sink.
-        if let Some(Err(error)) = store.list(Some(root)).next().await {
-            return Err(Fault::sink_down(format!(
-                "jetsink cannot list objects: {}; check that the key may list the bucket",
+        match list_nothing(store).await {
+            Ok(()) => Ok(Self::ReadAndWrite),
+            Err(error) if is_denied(&error) => Err(Fault::sink_down(format!(
+                "jetsink cannot list objects; check that the key may list the bucket: {}",
                 fault(&error).detail()
-            )));
+            ))),
+            Err(error) => Err(fault(&error)),
         }
-        Ok(Self::ReadAndWrite)
+    }
+
+    /// Checks without writing that the store still accepts a key with this access. Passes if the response does not tell.
+    pub(super) async fn probe(self, store: &Store) -> Result<(), Fault> {
+        let Err(error) = list_nothing(store).await else { return Ok(()) };
+        if self == Self::WriteOnly && is_denied(&error) {
+            return Ok(());
+        }
+        let fault = fault(&error);
+        if matches!(fault, Fault::SinkDown { .. }) { Err(fault) } else { Ok(()) }
     }
 
     /// Tells the operator which guarantee the bucket gives.
@@ -65,9 +80,13 @@ impl Access {
     }
 }
 
-/// Whether jetsink has written nothing below `root` yet, as far as the first thousand objects show.
-pub(super) async fn is_new(store: &dyn ObjectStore, root: &Path) -> Result<bool, Fault> {
-    let mut listed = store.list(Some(root)).take(1000);
+async fn list_nothing(store: &Store) -> Result<(), Error> {
+    store.client().list(Some(&store.folder(EMPTY_FOLDER))).next().await.transpose().map(drop)
+}
+
+/// Whether jetsink has written nothing below the URL yet, as far as the first thousand objects show.
+pub(super) async fn is_new(store: &Store) -> Result<bool, Fault> {
+    let mut listed = store.client().list(Some(&store.root)).take(1000);
     while let Some(object) = listed.next().await {
         let path = object.map_err(|error| fault(&error))?.location;
         if path.filename().and_then(Name::parse).is_some() {

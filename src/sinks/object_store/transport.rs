@@ -1,0 +1,124 @@
+//! HTTP for the object_store library. Requests use the client that all sinks have, and responses are corrected where the library
+//! would lose something: it drops `Retry-After`, and it fails a whole listing because of one odd key.
+
+use std::error::Error as StdError;
+use std::time::Duration;
+
+use object_store::ClientConfigKey;
+use object_store::client::{
+    ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpService,
+};
+use reqwest::header::RETRY_AFTER;
+use reqwest::{Client, StatusCode, redirect};
+
+use super::listing::without_invalid_keys;
+use super::settings::ObjectStoreSettings;
+use crate::delivery::BoxFuture;
+use crate::sinks::tls::Proof;
+use crate::sinks::web;
+
+/// The credential service of a machine is on its own link. Outside a cloud nothing responds at that address.
+const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The store responded with 429 or 503, which S3 calls `SlowDown` and Azure `ServerBusy`.
+#[derive(Debug, thiserror::Error)]
+#[error("the store is busy ({status})")]
+pub(super) struct Busy {
+    status: StatusCode,
+    pub(super) retry_after: Option<Duration>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} (through sink.object_store.proxy)")]
+struct ProxyFailure(String);
+
+/// Makes the HTTP clients of one store.
+#[derive(Debug)]
+pub(super) struct Connector {
+    remote: Transport,
+    /// For the credential service of the machine or the container. A proxy would respond with its own identity.
+    local: Transport,
+}
+
+impl Connector {
+    /// # Errors
+    /// A file for TLS or the proxy cannot be used.
+    pub(super) fn new(settings: &ObjectStoreSettings) -> Result<Self, String> {
+        let remote = web::client("object_store", &settings.tls, settings.proxy.as_ref())?;
+        let local = Client::builder()
+            .tls_backend_preconfigured(settings.tls.client("object_store", Proof::Host)?)
+            .redirect(redirect::Policy::none())
+            .connect_timeout(LOCAL_CONNECT_TIMEOUT)
+            .no_proxy()
+            .build()
+            .map_err(|error| error.to_string())?;
+        Ok(Self {
+            remote: Transport { client: remote, has_proxy: settings.proxy.is_some() },
+            local: Transport { client: local, has_proxy: false },
+        })
+    }
+
+    /// The options that a store needs for this connector. The library allows plain HTTP for local credential services by itself.
+    /// With these options it does so for nothing else, which tells them apart. The scheme of the endpoint decides about TLS.
+    pub(super) fn options() -> ClientOptions {
+        ClientOptions::new().with_allow_http(false)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let is_local = options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true");
+        Ok(HttpClient::new(if is_local { self.local.clone() } else { self.remote.clone() }))
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Transport {
+    client: Client,
+    has_proxy: bool,
+}
+
+impl Transport {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let is_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
+        let response = self.client.call(request).await.map_err(|error| self.name_proxy(error))?;
+        let status = response.status();
+        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+            let seconds =
+                response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+            let busy = Busy { status, retry_after: seconds.map(Duration::from_secs) };
+            return Err(HttpError::new(HttpErrorKind::Unknown, busy));
+        }
+        if !is_listing || !status.is_success() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let listing = without_invalid_keys(&String::from_utf8_lossy(&body.bytes().await?));
+        Ok(HttpResponse::from_parts(head, listing.into_bytes().into()))
+    }
+
+    /// Without this, a proxy that is down would look like a store that is down.
+    fn name_proxy(&self, error: HttpError) -> HttpError {
+        if !self.has_proxy || error.kind() != HttpErrorKind::Connect {
+            return error;
+        }
+        let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+        HttpError::new(error.kind(), ProxyFailure(cause.map(ToString::to_string).unwrap_or_default()))
+    }
+}
+
+impl HttpService for Transport {
+    // The signature that `async_trait` gives the method.
+    fn call<'this, 'future>(
+        &'this self,
+        request: HttpRequest,
+    ) -> BoxFuture<'future, Result<HttpResponse, HttpError>>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        Box::pin(self.send(request))
+    }
+}

@@ -1,0 +1,200 @@
+//! Turns the messages of each folder into one object.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::Bucket;
+use super::format::Object;
+use super::memory::{Content, Wanted};
+use super::name::Name;
+use super::settings::ObjectStoreSettings;
+use crate::delivery::{BoxFuture, WriteBatch};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::{Envelope, Identity};
+use crate::sinks::driver::{Call, Grouping, Writer};
+
+/// Uploads at the same time, over all batches.
+const UPLOADS: usize = 24;
+/// The longest time for one folder. The runner ends a write after five minutes.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(290);
+
+/// Writes one batch.
+pub(super) struct BatchWriter<'a> {
+    bucket: &'a Bucket,
+    settings: &'a ObjectStoreSettings,
+    timeout: Duration,
+    keeps_seconds_together: bool,
+    /// The second of the previous message, and its folder. Formatting a time is slow.
+    previous: Mutex<Option<(i64, Arc<str>)>>,
+    /// Whether the bucket works. jetsink tries that once for a batch, after its first failure.
+    trial: OnceCell<Result<(), Fault>>,
+}
+
+/// The messages of a batch for one folder.
+pub(super) struct Upload {
+    /// The path below the URL.
+    folder: Arc<str>,
+    destination: Destination,
+    /// All messages in the order of the batch. `None` after the first call.
+    object: Option<Object>,
+}
+
+impl<'a> BatchWriter<'a> {
+    pub(super) fn new(bucket: &'a Bucket, batch: &WriteBatch) -> Self {
+        let settings = &bucket.store.settings;
+        Self {
+            bucket,
+            settings,
+            // Shorter than the deadline of the driver, whose timeouts can count against a message.
+            timeout: UPLOAD_TIMEOUT.min(batch.pacing().request_timeout.mul_f64(0.95)),
+            keeps_seconds_together: settings.partition.keeps_seconds_together(),
+            previous: Mutex::default(),
+            trial: OnceCell::new(),
+        }
+    }
+
+    /// Writes the messages that the folder does not have yet into one object.
+    async fn write(&self, upload: &mut Upload, call: &Call<'_>) -> Result<(), Fault> {
+        let mut messages = self.missing(&upload.folder, call).await?;
+        let is_unchanged = messages.len() == call.messages().len()
+            && messages.is_sorted_by(|one, next| one.identity() < next.identity());
+        let encoded = upload.object.take().filter(|_| is_unchanged);
+        if encoded.is_none() {
+            // One name must always mean the same content, whatever the order of the deliveries was.
+            messages.sort_by_key(|message| message.identity());
+            messages.dedup_by_key(|message| message.identity());
+        }
+        let identities: Vec<Identity> = messages.iter().map(|message| message.identity()).collect();
+        let Some(name) = Name::of(self.bucket.stream(), &identities) else { return Ok(()) };
+        let object = match encoded {
+            Some(object) => object,
+            None => self.encode_again(&messages).await?,
+        };
+        let bytes =
+            spawn_blocking(move || object.finish()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let bytes = bytes.map_err(|error| cannot_encode(&error))?;
+        let store = &self.bucket.store;
+        let path = store.folder(&upload.folder).join(format!("{name}.{}", self.settings.format.extension()));
+        #[cfg(feature = "testing")]
+        crate::failpoint::hit("object_store.before_upload");
+        store.put(&path, bytes.into()).await?;
+        self.bucket.memory.note(path, Arc::new(Content::of(&identities)));
+        Ok(())
+    }
+
+    /// Reports the messages that the bucket has as stored, and returns the others.
+    async fn missing<'m>(&self, folder: &str, call: &Call<'m>) -> Result<Vec<&'m Envelope>, Fault> {
+        let messages = call.messages();
+        let wanted = messages
+            .iter()
+            .map(|message| Wanted { identity: message.identity(), subject: Some(&message.subject) });
+        let wanted: Vec<_> = wanted.collect();
+        let mut found = self.bucket.find(folder, false, &wanted).await?;
+        let former = messages.first().and_then(|first| self.settings.partition.former_table_folder_of(first));
+        if let Some(former) = former.filter(|former| former != folder) {
+            found.extend(self.bucket.find(&former, false, &wanted).await?);
+        }
+        found.sort_unstable();
+        let mut missing = Vec::with_capacity(messages.len());
+        for (index, (position, message)) in call.positions().zip(messages).enumerate() {
+            if found.binary_search(&index).is_ok() {
+                call.report(position, Ok(()));
+            } else {
+                missing.push(*message);
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Encodes messages that were encoded before, so none is refused.
+    async fn encode_again(&self, messages: &[&Envelope]) -> Result<Object, Fault> {
+        let mut object = Object::new(self.settings, messages.iter().copied());
+        for message in messages {
+            object.add(message).map_err(|refusal| cannot_encode(&refusal.detail))?;
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(object)
+    }
+
+    /// Finds out what is to blame for a failure. A store does not read objects, so it is never a message: if the trial passes, the
+    /// folder is down.
+    async fn diagnose(&self, folder: &str, fault: Fault) -> Fault {
+        if fault.is_throttling() {
+            return fault;
+        }
+        match self.trial.get_or_init(|| self.bucket.try_out()).await {
+            Ok(()) => folder_down(folder, fault.detail()),
+            Err(busy) if busy.is_throttling() => busy.clone(),
+            Err(down) => {
+                self.bucket.has_failed.store(true, Ordering::Relaxed);
+                Fault::sink_down(down.detail())
+            }
+        }
+    }
+}
+
+impl Writer for BatchWriter<'_> {
+    type Request = Upload;
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Partition
+    }
+
+    fn concurrency(&self) -> usize {
+        UPLOADS
+    }
+
+    fn partition(&self, envelope: &Envelope) -> Result<Arc<str>, Refusal> {
+        if !self.keeps_seconds_together {
+            return self.settings.folder_of(envelope).map(Arc::from);
+        }
+        let second = envelope.stored_at.0.div_euclid(1_000_000_000);
+        let mut previous = self.previous.lock();
+        if let Some((_, folder)) = previous.as_ref().filter(|(known, _)| *known == second) {
+            return Ok(Arc::clone(folder));
+        }
+        let folder = Arc::from(self.settings.folder_of(envelope)?);
+        *previous = Some((second, Arc::clone(&folder)));
+        Ok(folder)
+    }
+
+    fn begin(&self, messages: &[&Envelope]) -> Upload {
+        let folder = messages.first().and_then(|first| self.partition(first).ok()).unwrap_or_default();
+        let object = Some(Object::new(self.settings, messages.iter().copied()));
+        Upload { destination: Destination::named(&folder), folder, object }
+    }
+
+    fn encode(&self, upload: &mut Upload, envelope: &Envelope) -> Result<Destination, Refusal> {
+        if let Some(object) = &mut upload.object {
+            object.add(envelope)?;
+        }
+        Ok(upload.destination)
+    }
+
+    fn store<'a>(&'a self, upload: &'a mut Upload, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let folder = Arc::clone(&upload.folder);
+            let stored = async {
+                let Err(fault) = self.write(upload, call).await else { return Ok(()) };
+                Err(self.diagnose(&folder, fault).await)
+            };
+            timeout(self.timeout, stored).await.unwrap_or_else(|_| {
+                Err(folder_down(&folder, &format!("the upload did not end within {:.0?}", self.timeout)))
+            })
+        })
+    }
+}
+
+fn folder_down(folder: &str, detail: &str) -> Fault {
+    Fault::PlaceDown { place: format!("folder /{folder}"), detail: detail.into() }
+}
+
+fn cannot_encode(cause: &str) -> Fault {
+    Fault::transient(format!("the object cannot be encoded: {cause}"))
+}

@@ -1,0 +1,61 @@
+//! The sink continues a bucket of version 0.1.0, whose folders had other names, after the server has changed the creation time of the
+//! stream: tests/vectors/0.1.0-created-changed.
+
+use std::path::{Path, PathBuf};
+
+use async_nats::ConnectOptions;
+
+use super::{WITHOUT_SERVER, settings};
+use crate::harness::{Bucket, Client, Daemon, Rig, RigPlan, SOON, Server, ServerPlan, copy_folder, skipped};
+
+/// A file or folder of the vector.
+pub(crate) fn written(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/0.1.0-created-changed").join(name)
+}
+
+/// A server with the five messages of the vector. The durable is new, so the server delivers each of them again.
+pub(crate) async fn server_with_changed_creation_time() -> Rig {
+    let mut server = Server::start(&ServerPlan::default()).await;
+    server.stop().await;
+    server.set_back("", written("server"));
+    server.restart().await;
+    let client = Client::connect(&server, ConnectOptions::new()).await;
+    let created = client.stream_info("SRC").await["created"].to_string();
+    assert!(created.contains("T04:03:11.89"), "{created}");
+    let plan = RigPlan::patient();
+    client.create_stream(&plan.dead_letters).await;
+    client.create_consumer("SRC", &plan.durable).await;
+    Rig::on(server, client)
+}
+
+#[tokio::test]
+async fn no_message_is_in_the_bucket_twice() {
+    if !Bucket::is_installed() {
+        return skipped(WITHOUT_SERVER);
+    }
+    for (folder, format, partition) in [
+        ("hours", "parquet", None),
+        ("dates", "ndjson", Some("{timestamp:%Y/%m/%d}")),
+        ("tokens", "ndjson.zst", Some("{tokens[1]}")),
+    ] {
+        let (rig, bucket) = (server_with_changed_creation_time().await, Bucket::start().await);
+        copy_folder(&written("bucket").join(folder), &bucket.folder().join("archive"));
+        let mut settings = settings(&rig, &bucket, format);
+        if let Some(partition) = partition {
+            settings.set("sink.object_store.partition", partition);
+        }
+        rig.client.publish("src._a", "{\"n\":6}").await;
+        let mut daemon = Daemon::start(&settings, &[]);
+        rig.drained(SOON).await;
+        assert_eq!(bucket.counts(format), (6, 6), "{folder}");
+
+        // A stream that really was created again has new messages.
+        daemon.kill();
+        rig.client.api("STREAM.DELETE.SRC", &serde_json::Value::Null).await;
+        RigPlan::patient().make(&rig.client).await;
+        rig.client.publish("src._a", "{\"n\":1}").await;
+        let _daemon = Daemon::start(&settings, &[]);
+        rig.drained(SOON).await;
+        assert_eq!(bucket.counts(format), (7, 7), "{folder}");
+    }
+}
