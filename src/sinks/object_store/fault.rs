@@ -83,7 +83,7 @@ fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
 }
 
 /// What the store says, on one line: the message of an XML response, else the last cause.
-fn one_line(error: &Error) -> String {
+pub(super) fn one_line(error: &Error) -> String {
     let text = causes(error).last().map_or_else(|| error.to_string(), ToString::to_string);
     let message = |text: &str| Some(text.split_once("<Message>")?.1.split_once("</Message>")?.0.to_owned());
     let text = message(&text).or_else(|| message(&error.to_string())).unwrap_or(text);

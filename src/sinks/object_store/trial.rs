@@ -3,7 +3,7 @@
 use futures_util::StreamExt as _;
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutPayload};
 
-use super::fault::{fault, is_denied};
+use super::fault::{fault, is_denied, one_line};
 use super::name::Name;
 use super::store::Store;
 use crate::disposition::Fault;
@@ -44,8 +44,8 @@ impl Access {
         match list_nothing(store).await {
             Ok(()) => Ok(Self::ReadAndWrite),
             Err(error) if is_denied(&error) => Err(Fault::sink_down(format!(
-                "jetsink cannot list objects; check that the key may list the bucket: {}",
-                fault(&error).detail()
+                "jetsink cannot list objects: {}; check that the key may list the bucket",
+                one_line(&error)
             ))),
             Err(error) => Err(fault(&error)),
         }
@@ -54,11 +54,16 @@ impl Access {
     /// Checks without writing that the store still accepts a key with this access. Passes if the response does not tell.
     pub(super) async fn probe(self, store: &Store) -> Result<(), Fault> {
         let Err(error) = list_nothing(store).await else { return Ok(()) };
-        if self == Self::WriteOnly && is_denied(&error) {
-            return Ok(());
+        match (self, fault(&error)) {
+            (Self::WriteOnly, _) if is_denied(&error) => Ok(()),
+            (Self::ReadAndWrite, _) if is_denied(&error) => Err(Fault::sink_down(format!(
+                "the store denies the request: {}; check the key and the clock. If the key may no longer get objects or list them, \
+                 allow that again, or restart jetsink to store each message at least once",
+                one_line(&error)
+            ))),
+            (_, down @ Fault::SinkDown { .. }) => Err(down),
+            _ => Ok(()),
         }
-        let fault = fault(&error);
-        if matches!(fault, Fault::SinkDown { .. }) { Err(fault) } else { Ok(()) }
     }
 
     /// Tells the operator which guarantee the bucket gives.

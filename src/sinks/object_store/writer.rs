@@ -21,8 +21,6 @@ use crate::sinks::driver::{Call, Grouping, Writer};
 
 /// Uploads at the same time, over all batches.
 const UPLOADS: usize = 24;
-/// The longest time for one folder. The runner ends a write after five minutes.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(290);
 
 /// Writes one batch.
 pub(super) struct BatchWriter<'a> {
@@ -52,7 +50,7 @@ impl<'a> BatchWriter<'a> {
             bucket,
             settings,
             // Shorter than the deadline of the driver, whose timeouts can count against a message.
-            timeout: UPLOAD_TIMEOUT.min(batch.pacing().request_timeout.mul_f64(0.95)),
+            timeout: batch.pacing().request_timeout.mul_f64(0.95),
             keeps_seconds_together: settings.partition.keeps_seconds_together(),
             previous: Mutex::default(),
             trial: OnceCell::new(),
