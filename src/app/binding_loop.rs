@@ -304,7 +304,7 @@ impl App {
         };
         let bound = Box::pin(self.bind(&connection, last)).await?;
         if let Some(stream) = &bound.stream {
-            last.sink.note_stream(stream.created_at()).await;
+            connection.describe_stream(&*last.sink, stream, Some(&bound.info)).await;
         }
         let mut beside = JoinSet::new();
         let publisher = self.publisher(&bound, last, &mut beside).await?;

@@ -31,7 +31,7 @@ pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError, DeadLetterPublisher,
     Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled, Sink, SinkLimits, Source, SourceError,
-    Verdict,
+    StreamAge, StreamEnd, Verdict,
 };
 pub use received::{Marker, Recalled, Received};
 pub use rejected::{DeadLetterProof, DeadLettered, Rejected, Rejection};

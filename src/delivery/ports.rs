@@ -4,6 +4,7 @@ use std::fmt;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::batch::{WriteBatch, WriteReport};
@@ -258,6 +259,11 @@ pub trait Sink: Send + Sync {
         Box::pin(std::future::ready(()))
     }
 
+    /// Takes the place of [`note_stream`](Self::note_stream) if the stream is older than the server says.
+    fn note_older_stream(&self, age: StreamAge, _end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
+        self.note_stream(age.created.0)
+    }
+
     /// Learns that everything up to this stream sequence is settled. The sink can forget these messages some minutes later.
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
@@ -268,6 +274,24 @@ pub trait Sink: Send + Sync {
     /// # Errors
     /// What the sink could not finish. Every record that it reported as stored stays stored.
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>>;
+}
+
+/// Shows that the server has changed the creation time of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamAge {
+    /// When the server says that the stream was created.
+    pub created: Timestamp,
+    /// An earlier time at which the stream existed.
+    pub existed_at: Timestamp,
+    /// Whether the durable shows it. Otherwise only messages do, which expire.
+    pub is_proof_lasting: bool,
+}
+
+/// Reads how far a stream is.
+pub trait StreamEnd: Send + Sync {
+    /// The sequence of its newest message. `None`: the server does not say it now.
+    fn last_sequence(&self) -> BoxFuture<'_, Option<u64>>;
 }
 
 /// Publishes dead letters.

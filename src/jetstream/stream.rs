@@ -132,12 +132,17 @@ impl StreamInfo {
         nanoseconds(&self.created)
     }
 
+    /// When the stream received its first message. The messages of a mirror have the times of their origin.
+    pub(crate) fn first_received_at(&self) -> Option<i64> {
+        (self.state.messages > 0 && self.config.mirror.is_none()).then(|| nanoseconds(&self.state.first_ts))
+    }
+
     /// The earliest time at which it is known to have existed. After a restart, an edit and another restart some servers state a
     /// later `created`. The first message then shows that the stream is older. A mirror has the times of another stream.
     pub(crate) fn exists_since(&self) -> i64 {
-        let (created, first) = (self.created_at(), nanoseconds(&self.state.first_ts));
-        let has_own_message = self.state.messages > 0 && self.config.mirror.is_none() && first > 0;
-        if has_own_message && first < created.saturating_sub(CLOCK_SKEW) { first } else { created }
+        let created = self.created_at();
+        let is_older = |first: &i64| (1..created.saturating_sub(CLOCK_SKEW)).contains(first);
+        self.first_received_at().filter(is_older).unwrap_or(created)
     }
 
     /// Whether this is the stream that had this `created` earlier, and not a new one of the same name.

@@ -26,6 +26,7 @@ mod look;
 mod pulls;
 mod reply;
 mod settings;
+mod stream_age;
 mod streams;
 
 pub use ack::NatsAcker;

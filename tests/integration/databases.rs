@@ -1,5 +1,7 @@
 //! The daemon with a database: crashes, outages and bad rows, counted in the table.
 
+mod creation_time;
+
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, Rows};
+use crate::sinks::table::{Database, EpochQuery, Rows};
 
 /// jetsink forgets an insert that ClickHouse has not answered after this time.
 const LONGEST_INSERT: Duration = Duration::from_secs(300);
@@ -126,6 +126,22 @@ impl Database for Clickhouse {
 
     fn time(text: &str) -> String {
         format!("parseDateTime64BestEffort('{text}', 6, 'UTC')")
+    }
+
+    fn microseconds(time: &str) -> String {
+        format!("toUnixTimestamp64Micro({time})")
+    }
+
+    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move {
+            let session = self.session().await?;
+            let response =
+                session.ask(query.sql(&session.table)).await.map_err(|failure| self.fault(failure))?;
+            Ok(response
+                .lines()
+                .map(|row| row.split('\t').map(|value| value.parse().ok()).collect())
+                .collect())
+        })
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

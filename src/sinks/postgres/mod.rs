@@ -23,7 +23,7 @@ use self::session::{Session, Way};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, Rows};
+use crate::sinks::table::{Database, EpochQuery, Rows};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -102,6 +102,20 @@ impl Database for Postgres {
                 Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => Some(false),
                 Err(_) => None,
             }
+        })
+    }
+
+    fn microseconds(time: &str) -> String {
+        format!("(extract(epoch FROM {time}) * 1000000)::bigint")
+    }
+
+    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move {
+            let mut slot = self.session.lock().await;
+            let (session, _) = self.take(&mut slot).await?;
+            let rows = session.epochs(&query).await.map_err(Failure::into_fault)?;
+            *slot = Some(session);
+            Ok(rows)
         })
     }
 

@@ -14,7 +14,7 @@ use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{Schema, create};
 use super::server::Server;
 use crate::disposition::Fault;
-use crate::sinks::table::{Layout, list, qualified};
+use crate::sinks::table::{EpochQuery, Layout, list, qualified};
 use crate::sinks::tls::Proof;
 
 /// The temporary table for rows that may be there already.
@@ -146,6 +146,17 @@ impl Session {
         let mut sink = pin!(self.client.copy_in::<_, Bytes>(&sql).await?);
         sink.send(lines).await?;
         sink.finish().await.map(drop)
+    }
+
+    /// The rows of the query. A value that is no integer counts as NULL.
+    pub(super) async fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+        let response = self.client.simple_query(&query.sql(&self.table)).await;
+        let response = response.map_err(|error| self.judge.failure(&error, Way::Staged))?;
+        let rows = response.iter().filter_map(|message| {
+            let SimpleQueryMessage::Row(row) = message else { return None };
+            Some((0..row.len()).map(|column| row.try_get(column).ok()??.parse().ok()).collect())
+        });
+        Ok(rows.collect())
     }
 
     /// How many rows match the condition.

@@ -12,7 +12,7 @@ use rusqlite::{OpenFlags, Statement, TransactionBehavior, ffi, params_from_iter}
 use super::SqliteSettings;
 use super::faults::{cannot_use, fault_of, is_code, is_conflict};
 use crate::disposition::Fault;
-use crate::sinks::table::{Layout, Rows, Table, TableColumn, quoted};
+use crate::sinks::table::{EpochQuery, Layout, Rows, Table, TableColumn, quoted};
 
 /// How long SQLite waits for another program that writes.
 const BUSY: Duration = Duration::from_secs(5);
@@ -137,6 +137,15 @@ impl Connection {
                 "{place} was removed: put it back; or put {place}-wal beside the file, then restart jetsink to begin a new one"
             ))),
         }
+    }
+
+    /// The rows of the query. A value that is no integer counts as NULL.
+    pub(super) fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+        let mut statement = self.inner.prepare(&query.sql(&self.table)).map_err(fault_of)?;
+        let columns = statement.column_count();
+        let rows =
+            statement.query_map([], |row| Ok((0..columns).map(|column| row.get(column).ok()).collect()));
+        rows.and_then(Iterator::collect).map_err(fault_of)
     }
 
     /// How many rows match the condition.

@@ -14,7 +14,7 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, Rows};
+use crate::sinks::table::{Database, EpochQuery, Rows};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -81,6 +81,15 @@ impl Database for Sqlite {
         let row = Arc::clone(row);
         let rehearsed = self.run(move |connection| connection.rehearse(&row));
         Box::pin(async { rehearsed.await.ok().flatten() })
+    }
+
+    fn microseconds(time: &str) -> String {
+        // The fraction is read apart, since SQLite rounds times to milliseconds.
+        format!("unixepoch(substr({time}, 1, 19)) * 1000000 + CAST(substr({time}, 21, 6) AS INTEGER)")
+    }
+
+    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        self.run(move |connection| connection.epochs(&query))
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use super::epochs::Epochs;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
 use crate::clock::Timestamp;
@@ -48,11 +49,11 @@ pub(super) enum Source {
     Other(FieldPath),
 }
 
-/// Some messages of one stream, and when that stream was created.
+/// Some messages of one stream, and the creation times in its rows.
 #[derive(Clone, Debug)]
 pub(in crate::sinks) struct Scope<'a> {
     pub(in crate::sinks) stream: &'a str,
-    pub(in crate::sinks) created: Timestamp,
+    pub(in crate::sinks) created: RangeInclusive<Timestamp>,
     pub(in crate::sinks) sequences: RangeInclusive<u64>,
     pub(in crate::sinks) stored_at: RangeInclusive<Timestamp>,
 }
@@ -135,7 +136,9 @@ impl Layout {
         let parts = self.columns.iter().filter_map(|column| {
             let value = match column.source {
                 Source::Stream => format!("= {}", literal(scope.stream)),
-                Source::StreamCreated => format!("= {}", at(scope.created)),
+                Source::StreamCreated => {
+                    format!("BETWEEN {} AND {}", at(*scope.created.start()), at(*scope.created.end()))
+                }
                 Source::StreamSequence => {
                     format!("BETWEEN '{}' AND '{}'", scope.sequences.start(), scope.sequences.end())
                 }
@@ -158,21 +161,22 @@ impl Layout {
     pub(super) fn version_of(
         &self,
         envelope: &Envelope,
-        created: Timestamp,
+        epochs: &Epochs,
     ) -> Result<(Timestamp, u64), Refusal> {
-        let own = (created, envelope.stream_sequence);
+        let version = |sequence| (epochs.created_for(sequence), sequence);
+        let own = version(envelope.stream_sequence);
         let redriven = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
         // No durable has delivered a message that `dlq redrive --through-pipeline` writes.
         let replayed = (envelope.consumer_sequence == 0).then_some((envelope.stored_at, own.1));
         let original = redriven.map(|origin| (origin.stored_at, origin.sequence)).or(replayed);
         match original.filter(|_| !self.key.is_empty()) {
-            Some((stored_at, _)) if stored_at < created => Err(Refusal {
+            Some((stored_at, _)) if stored_at < epochs.began => Err(Refusal {
                 reason: ReasonCode::SinkRefused,
                 detail: "the message is from an earlier stream of this name, so jetsink cannot tell whether the row of its key is newer; \
                          publish it as a new message, or write the row yourself"
                     .into(),
             }),
-            Some((_, sequence)) => Ok((created, sequence.min(own.1))),
+            Some((_, sequence)) => Ok(version(sequence.min(own.1))),
             None => Ok(own),
         }
     }
@@ -211,7 +215,7 @@ mod tests {
         );
         let scope = Scope {
             stream: "O'S",
-            created: Timestamp(0),
+            created: Timestamp(0)..=Timestamp(0),
             sequences: 1..=2,
             stored_at: Timestamp(0)..=Timestamp(1_999_999_999),
         };

@@ -6,6 +6,7 @@
     allow(dead_code, unused_imports, reason = "each database uses a part")
 )]
 
+mod epochs;
 mod layout;
 mod rows;
 mod settings;
@@ -14,6 +15,7 @@ mod sql;
 
 pub use settings::TableSettings;
 
+pub(in crate::sinks) use epochs::EpochQuery;
 pub(in crate::sinks) use layout::Layout;
 pub(in crate::sinks) use rows::Rows;
 pub(in crate::sinks) use sink::{Database, TableSink};

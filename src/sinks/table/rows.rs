@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::fmt;
 
+use super::epochs::Epochs;
 use super::layout::{Layout, Source, write_time};
-use crate::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::envelope::{Body, Envelope};
 use crate::json;
@@ -37,8 +37,7 @@ struct Value {
 /// Turns messages into rows.
 pub(super) struct RowEncoder<'a> {
     layout: &'a Layout,
-    /// When the stream was created.
-    created: Timestamp,
+    epochs: &'a Epochs,
     payload: PayloadWriter,
     /// For payloads with a NUL character.
     bytes: PayloadWriter,
@@ -92,10 +91,10 @@ impl Rows {
 }
 
 impl<'a> RowEncoder<'a> {
-    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, created: Timestamp) -> Self {
+    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, epochs: &'a Epochs) -> Self {
         Self {
             layout,
-            created,
+            epochs,
             payload: PayloadWriter::new(mode),
             bytes: PayloadWriter::new(PayloadMode::BytesEnvelope),
             record: RecordEncoder::new(Record::Full, mode),
@@ -121,7 +120,7 @@ impl<'a> RowEncoder<'a> {
     }
 
     fn write_values(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
-        let (created, sequence) = self.layout.version_of(envelope, self.created)?;
+        let (created, sequence) = self.layout.version_of(envelope, self.epochs)?;
         let json = OnceCell::new();
         for column in &self.layout.columns {
             let out = &mut rows.text;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::epochs::Epochs;
 use super::layout::Layout;
 use super::rows::{RowEncoder, Rows};
-use crate::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::envelope::Envelope;
 use crate::record::{FieldPath, PayloadMode};
@@ -56,7 +56,7 @@ impl TableSettings {
     /// Why the table cannot have a row for this message.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let layout = Layout::new(self);
-        RowEncoder::new(&layout, self.payload_mode, Timestamp(0))
+        RowEncoder::new(&layout, self.payload_mode, &Epochs::default())
             .write(envelope, &mut Rows::new(&layout))
             .err()
     }

@@ -3,18 +3,21 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
+use super::epochs::{Epoch, EpochQuery, Epochs};
 use super::layout::{Layout, Scope};
 use super::rows::{RowEncoder, Rows};
 use super::settings::TableSettings;
 use super::sql::literal;
 use crate::clock::Timestamp;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, StreamAge, StreamEnd, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::envelope::{Envelope, Identity, SourceNames};
 use crate::record::PayloadMode;
@@ -42,6 +45,12 @@ pub(in crate::sinks) trait Database: Send + Sync {
         literal(text)
     }
 
+    /// The SQL for the time that this SQL gives, as an integer of microseconds since 1970.
+    fn microseconds(time: &str) -> String;
+
+    /// The rows of this query. `None` is NULL.
+    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
+
     /// How many rows match the SQL condition.
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>>;
 
@@ -58,10 +67,19 @@ pub(in crate::sinks) struct TableSink<D> {
     layout: Layout,
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
-    /// When the stream was created, in nanoseconds since 1970; 0 = not known yet.
-    stream_created: AtomicI64,
+    stream: Mutex<Arc<Stream>>,
     /// A row like one that the database has stored.
     known_good: Mutex<Option<Arc<Rows>>>,
+}
+
+/// What the last bind has found out about the stream.
+#[derive(Default)]
+struct Stream {
+    /// When the server says that it was created; 0 = not known yet.
+    created: Timestamp,
+    /// Set if that time is wrong.
+    correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
+    epochs: OnceCell<Epochs>,
 }
 
 impl<D: Database> TableSink<D> {
@@ -71,14 +89,37 @@ impl<D: Database> TableSink<D> {
             layout: Layout::new(settings),
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),
-            stream_created: AtomicI64::new(0),
+            stream: Mutex::default(),
             known_good: Mutex::default(),
         }
     }
 
-    fn created(&self) -> Timestamp {
-        Timestamp(self.stream_created.load(Ordering::Relaxed))
+    fn stream(&self) -> Arc<Stream> {
+        Arc::clone(&self.stream.lock())
     }
+
+    /// The creation times in the rows of the stream. If the server's time is wrong, the first call reads the whole table.
+    async fn epochs<'a>(&self, stream: &'a Stream) -> Result<&'a Epochs, Fault> {
+        let read = async || {
+            let Some((age, end)) = stream.correction.as_ref().filter(|_| !self.layout.key.is_empty()) else {
+                return Ok(Epochs::since(stream.created));
+            };
+            let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
+            let rows = self.database.epochs(query).await.map_err(|fault| Fault::sink_down(fault.detail()))?;
+            let last_sequence = end.last_sequence().await.ok_or_else(|| {
+                Fault::sink_down("jetsink cannot read the stream, so it cannot tell which rows are from it")
+            })?;
+            let in_table = rows.iter().filter_map(|row| Epoch::read(row)).collect();
+            Ok(Epochs::recover(in_table, *age, last_sequence))
+        };
+        stream.epochs.get_or_try_init(read).await
+    }
+}
+
+/// Writes one batch.
+struct BatchWriter<'a, D> {
+    sink: &'a TableSink<D>,
+    epochs: &'a Epochs,
 }
 
 /// The rows of one batch.
@@ -89,7 +130,7 @@ pub(in crate::sinks) struct Insert<'a> {
     shared: Option<Arc<Rows>>,
 }
 
-impl<'sink, D: Database> Writer for &'sink TableSink<D> {
+impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
     type Request = Insert<'sink>;
 
     fn grouping(&self) -> Grouping {
@@ -101,8 +142,8 @@ impl<'sink, D: Database> Writer for &'sink TableSink<D> {
     }
 
     fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
-        let encoder = RowEncoder::new(&self.layout, self.payload_mode, self.created());
-        Insert { encoder, rows: Rows::new(&self.layout), shared: None }
+        let encoder = RowEncoder::new(&self.sink.layout, self.sink.payload_mode, self.epochs);
+        Insert { encoder, rows: Rows::new(&self.sink.layout), shared: None }
     }
 
     fn encode(&self, insert: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
@@ -115,12 +156,13 @@ impl<'sink, D: Database> Writer for &'sink TableSink<D> {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         let Insert { rows, shared, .. } = insert;
-        let rows = &*shared.get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.layout))));
+        let rows =
+            &*shared.get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.sink.layout))));
         Box::pin(async move {
-            self.database.store(rows, call).await?;
+            self.sink.database.store(rows, call).await?;
             let stored = call.positions().find(|position| !call.has_failed(*position));
-            if let Some(row) = stored.and_then(|row| rows.as_new_message(row, &self.layout)) {
-                *self.known_good.lock() = Some(Arc::new(row));
+            if let Some(row) = stored.and_then(|row| rows.as_new_message(row, &self.sink.layout)) {
+                *self.sink.known_good.lock() = Some(Arc::new(row));
             }
             Ok(())
         })
@@ -142,7 +184,8 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
-            if !self.layout.key.is_empty() && self.created() == Timestamp(0) {
+            let stream = self.stream();
+            if !self.layout.key.is_empty() && stream.created == Timestamp(0) {
                 let detail = format!(
                     "jetsink does not know when stream {0} was created, so it cannot tell which message of a key is newer; let it publish \
                      to $JS.API.STREAM.INFO.{0}",
@@ -150,7 +193,10 @@ impl<D: Database> Sink for TableSink<D> {
                 );
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
-            driver::write(&self, batch, turn).await
+            match self.epochs(&stream).await {
+                Ok(epochs) => driver::write(&BatchWriter { sink: self, epochs }, batch, turn).await,
+                Err(fault) => WriteReport::all(batch, &fault),
+            }
         })
     }
 
@@ -178,13 +224,23 @@ impl<D: Database> Sink for TableSink<D> {
         sequences: RangeInclusive<u64>,
         stored_at: RangeInclusive<Timestamp>,
     ) -> BoxFuture<'_, Option<u64>> {
-        let scope = Scope { stream: &self.source.stream, created: self.created(), sequences, stored_at };
-        let condition = self.layout.condition(&scope, D::time);
-        Box::pin(async move { self.database.count(condition).await.ok() })
+        Box::pin(async move {
+            let stream = self.stream();
+            let epochs = self.epochs(&stream).await.ok()?;
+            let created = epochs.created_for(*sequences.start())..=epochs.current;
+            let scope = Scope { stream: &self.source.stream, created, sequences, stored_at };
+            self.database.count(self.layout.condition(&scope, D::time)).await.ok()
+        })
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        self.stream_created.store(created, Ordering::Relaxed);
+        *self.stream.lock() = Arc::new(Stream { created: Timestamp(created), ..Stream::default() });
+        Box::pin(std::future::ready(()))
+    }
+
+    fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
+        *self.stream.lock() =
+            Arc::new(Stream { created: age.created, correction: Some((age, end)), ..Stream::default() });
         Box::pin(std::future::ready(()))
     }
 

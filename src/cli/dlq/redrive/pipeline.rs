@@ -53,10 +53,9 @@ impl Pipeline {
         };
         let gate = Gate::open(settings.gate.clone()).map_err(|error| Failure::refused(chain(&error)))?;
         let sink = if is_dry_run { None } else { Some(open(&settings).await?) };
-        if let Some(sink) = &sink
-            && let Ok(stream) = session.connection.stream(&settings.consumer.stream).await
-        {
-            sink.note_stream(stream.created_at()).await;
+        if let Some(sink) = &sink {
+            let consumer = &settings.consumer;
+            session.connection.read_and_describe_stream(&**sink, &consumer.stream, &consumer.durable).await;
         }
         let originals = Originals::new(&session.connection);
         Ok(Self { settings, gate, originals, sink, batch: Vec::new(), bytes: 0 })

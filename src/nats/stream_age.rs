@@ -1,0 +1,59 @@
+//! Tells a sink when its stream was created. Servers before August 2026 can move that time forward: after a restart, an edit of the
+//! stream and another restart, or in a cluster when a client creates the existing stream again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Connection;
+use crate::clock::Timestamp;
+use crate::delivery::{BoxFuture, Sink, StreamAge, StreamEnd};
+use crate::jetstream::{ConsumerInfo, StreamInfo, nanoseconds};
+
+/// The clocks of the servers of a cluster can differ by this time.
+const SKEW: Duration = Duration::from_secs(2);
+
+impl Connection {
+    /// Tells the sink about the stream of this durable.
+    pub(crate) async fn describe_stream(
+        &self,
+        sink: &dyn Sink,
+        stream: &StreamInfo,
+        durable: Option<&ConsumerInfo>,
+    ) {
+        let created = Timestamp(stream.created_at());
+        let is_earlier = |time: &Timestamp| self.is_before(*time, created);
+        let by_durable = durable.map(|durable| Timestamp(nanoseconds(&durable.created))).filter(is_earlier);
+        let by_message = stream.first_received_at().map(Timestamp).filter(is_earlier);
+        let Some(existed_at) = by_durable.into_iter().chain(by_message).min() else {
+            return sink.note_stream(created.0).await;
+        };
+        let age = StreamAge { created, existed_at, is_proof_lasting: by_durable.is_some() };
+        let end = End { connection: self.clone(), stream: stream.config.name.clone() };
+        sink.note_older_stream(age, Arc::new(end)).await;
+    }
+
+    /// The same for a command that has not bound the durable.
+    pub(crate) async fn read_and_describe_stream(&self, sink: &dyn Sink, stream: &str, durable: &str) {
+        if let Ok(info) = self.stream(stream).await {
+            let durable = self.api.consumer(stream, durable).await.ok();
+            self.describe_stream(sink, &info, durable.as_ref()).await;
+        }
+    }
+
+    /// Whether one time of the servers is certainly before another. 0 is not known.
+    fn is_before(&self, one: Timestamp, other: Timestamp) -> bool {
+        let (_, is_clustered) = self.server();
+        one.0 > 0 && one.plus(if is_clustered { SKEW } else { Duration::ZERO }) < other
+    }
+}
+
+struct End {
+    connection: Connection,
+    stream: String,
+}
+
+impl StreamEnd for End {
+    fn last_sequence(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async { Some(self.connection.stream(&self.stream).await.ok()?.state.last_seq) })
+    }
+}
