@@ -12,10 +12,11 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
-use crate::envelope::SourceNames;
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::envelope::{Envelope, SourceNames};
 use crate::record::{PayloadMode, Record, RecordEncoder};
 use crate::setting::{Checks, is_not_set};
+use crate::sinks::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{OpenError, SinkSettings};
 
 /// `[sink.append]`.
@@ -74,13 +75,43 @@ impl AppendSink {
     }
 }
 
+impl Writer for AppendSink {
+    type Request = (RecordEncoder, Vec<u8>);
+
+    fn grouping(&self) -> Grouping {
+        Grouping::Batch
+    }
+
+    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+        (RecordEncoder::new(Record::Full, PayloadMode::JsonOnly), Vec::new())
+    }
+
+    /// A record that can never be stored is refused, and becomes a dead letter.
+    fn encode(
+        &self,
+        (encoder, lines): &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
+        encoder.write_line(envelope, lines).map(|()| Destination::default())
+    }
+
+    /// Returns only when a power cut can lose nothing.
+    fn store<'a>(
+        &'a self,
+        (_, lines): &'a mut Self::Request,
+        _call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(self.append(lines))
+    }
+}
+
 impl Sink for AppendSink {
     fn name(&self) -> &'static str {
         "append"
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 10_000, max_bytes: 256 << 20 }
+        driver::LIMITS
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -88,30 +119,7 @@ impl Sink for AppendSink {
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
-        Box::pin(async move {
-            let mut report = WriteReport::new(batch);
-            // 1. Encode. A record that can never be stored is refused, and becomes a dead letter.
-            let mut encoder = RecordEncoder::new(Record::Full, PayloadMode::JsonOnly);
-            let (mut lines, mut encoded) = (Vec::new(), Vec::new());
-            for (index, envelope) in batch.envelopes().enumerate() {
-                match encoder.write_line(envelope, &mut lines) {
-                    Ok(()) => encoded.push(index),
-                    Err(refusal) => report.refuse(index, refusal),
-                }
-            }
-            // 2. Wait until the batches before this one are written.
-            turn.wait().await;
-            // 3. Write, until a power cut can lose nothing.
-            let written = if encoded.is_empty() { Ok(()) } else { self.append(&lines).await };
-            // 4. Report each record. jetsink writes a record again if the report lacks it.
-            for index in encoded {
-                match &written {
-                    Ok(()) => report.commit(index),
-                    Err(fault) => report.fail(index, fault.clone()),
-                }
-            }
-            report
-        })
+        Box::pin(driver::write(self, batch, turn))
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
@@ -126,7 +134,6 @@ impl Sink for AppendSink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::envelope::Envelope;
     use crate::testing::conformance::{self, Rig, large_message, message};
 
     /// The sequences in the file, line by line.

@@ -46,3 +46,17 @@ tests:
       - eval_time: 80m
         alertname: JetsinkFallsBehind
         exp_alerts: [{ exp_labels: { instance: a, severity: ticket }, exp_annotations: { summary: "More messages arrive than jetsink stores.", remedy: "Find out what is slow: docs/guides/troubleshooting.md, It is too slow." } }]
+  - interval: 1m
+    input_series:
+      - { series: 'jetsink_waiting_age_seconds{instance="a"}', values: '0+60x60' }
+      - { series: 'jetsink_throttled_total{instance="a"}', values: '0+90x60' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a"}', values: '5000x60' }
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: JetsinkMessagesWait
+      - eval_time: 12m
+        alertname: JetsinkMessagesWait
+        exp_alerts: [{ exp_labels: { instance: a, severity: ticket }, exp_annotations: { summary: "A message has failed for ten minutes, and is neither stored nor a dead letter.", remedy: "jetsink status names it. See docs/guides/troubleshooting.md, A message waits." } }]
+      - eval_time: 45m
+        alertname: JetsinkThrottled
+        exp_alerts: [{ exp_labels: { instance: a, severity: ticket }, exp_annotations: { summary: "The destination throttles jetsink, and messages pile up.", remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts." } }]

@@ -44,3 +44,16 @@ groups:
         annotations:
           summary: "More messages arrive than jetsink stores."
           remedy: "Find out what is slow: docs/guides/troubleshooting.md, It is too slow."
+      - alert: JetsinkMessagesWait
+        expr: jetsink_waiting_age_seconds > 600
+        labels: { severity: ticket }
+        annotations:
+          summary: "A message has failed for ten minutes, and is neither stored nor a dead letter."
+          remedy: "jetsink status names it. See docs/guides/troubleshooting.md, A message waits."
+      - alert: JetsinkThrottled
+        expr: rate(jetsink_throttled_total[10m]) > 0 and on (instance) jetsink_consumer_pending_messages > 1000
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The destination throttles jetsink, and messages pile up."
+          remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts."

@@ -74,7 +74,7 @@ impl Admitted {
 
     /// Rejects the record: the sink refused it, or its attempts are used up.
     pub fn reject(self, mut rejection: Rejection) -> Rejected {
-        rejection.quote = rejection.quote.or(self.last_failure.and_then(|failure| failure.1.quote));
+        rejection.quote = rejection.quote.or_else(|| self.last_failure.and_then(|failure| failure.1.quote));
         Rejected::new(self.envelope, self.handle, rejection)
     }
 

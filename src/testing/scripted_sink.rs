@@ -300,21 +300,10 @@ impl ScriptedSink {
             .envelopes()
             .map(|envelope| contents.faults.get(&envelope.stream_sequence).copied())
             .collect();
-        let everybody = match contents.conduct {
-            Conduct::Hangs => return (Ending::Hang, 0),
-            Conduct::Transient { .. } => Some(Fault::transient("scripted: connection lost")),
-            Conduct::Down | Conduct::DownToWrites => Some(Fault::sink_down("scripted: disk full")),
-            Conduct::FailsAtRandom { percent, is_individual: false } => {
-                contents.fails_at_random(percent).or_else(|| spoiled(&faults))
-            }
-            Conduct::Works
-            | Conduct::StoresHalf
-            | Conduct::LosesAnswer
-            | Conduct::HangsAfterStoring
-            | Conduct::FailsAtRandom { .. }
-            | Conduct::Throttles { .. } => spoiled(&faults),
-        };
-        if let Some(fault) = everybody {
+        if contents.conduct == Conduct::Hangs {
+            return (Ending::Hang, 0);
+        }
+        if let Some(fault) = contents.fault_of_all(&faults) {
             return (Ending::Answer(WriteReport::all(batch, &fault)), 0);
         }
         let mut report = WriteReport::new(batch);
@@ -418,6 +407,24 @@ impl ScriptedSink {
 }
 
 impl Contents {
+    /// The fault of a whole write whose records have these faults of their own.
+    fn fault_of_all(&mut self, faults: &[Option<RecordFault>]) -> Option<Fault> {
+        match self.conduct {
+            Conduct::Transient { .. } => Some(Fault::transient("scripted: connection lost")),
+            Conduct::Down | Conduct::DownToWrites => Some(Fault::sink_down("scripted: disk full")),
+            Conduct::FailsAtRandom { percent, is_individual: false } => {
+                self.fails_at_random(percent).or_else(|| spoiled(faults))
+            }
+            Conduct::Works
+            | Conduct::Hangs
+            | Conduct::StoresHalf
+            | Conduct::LosesAnswer
+            | Conduct::HangsAfterStoring
+            | Conduct::FailsAtRandom { .. }
+            | Conduct::Throttles { .. } => spoiled(faults),
+        }
+    }
+
     fn fails_at_random(&mut self, percent: u8) -> Option<Fault> {
         (self.rng.below(100) < u64::from(percent)).then(|| Fault::transient("scripted: bad luck"))
     }

@@ -176,8 +176,13 @@ fn written(directory: &Path) -> Vec<u64> {
 }
 
 /// Starts the daemon again when it has died, as a service manager does, until nothing is left. Returns the last daemon and the
-/// number of starts.
-async fn keep_running(rig: &Rig, settings: &Settings, letters: usize) -> (Daemon, usize) {
+/// number of starts. Adds to the `good` messages while others wait, since only stored messages show that the sink is not to blame.
+async fn keep_running(
+    rig: &Rig,
+    settings: &Settings,
+    letters: usize,
+    good: &mut Vec<u64>,
+) -> (Daemon, usize) {
     let environment = [
         ("JETSINK_FAILPOINT", "gate.boom"),
         ("TEST_SIGNING_KEY", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
@@ -194,6 +199,9 @@ async fn keep_running(rig: &Rig, settings: &Settings, letters: usize) -> (Daemon
         let stored = rig.client.stream_info("DLQ").await["state"]["messages"].as_u64().unwrap();
         let left = [&info, &advisories]
             .map(|info| info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap());
+        if info["num_pending"] == 0 && stored < letters as u64 {
+            good.push(rig.client.publish("src.good", "{}").await);
+        }
         let is_done = left == [0, 0] && stored >= letters as u64;
         if is_done { Ok(()) } else { Err(format!("{left:?} left, {stored} letters, {lives} starts")) }
     })
@@ -214,9 +222,9 @@ async fn poison_messages_of_ten_kinds_cost_none_of_the_good_ones() {
         poison.extend(sequences.into_iter().map(|sequence| (sequence, reason)));
     }
     spend_and_terminate(&rig, &poison).await;
-    let good = publish_the_rest(&rig, &mut poison).await;
+    let mut good = publish_the_rest(&rig, &mut poison).await;
     assert_eq!((good.len(), poison.len()), (times(GOOD), times(POISON)));
-    let (daemon, lives) = keep_running(&rig, &settings(&rig), poison.len()).await;
+    let (daemon, lives) = keep_running(&rig, &settings(&rig), poison.len(), &mut good).await;
     daemon.stop().await;
     println!("{lives} starts");
     let mut found = Vec::new();

@@ -18,7 +18,7 @@ use crate::subject::SubjectPattern;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConnectionSettings {
-    /// Servers: `host`, `host:port`, `nats://host:port` or `tls://host:port`. Required, unless `context` is given.
+    /// Servers: `host`, `host:port`, or a URL with `nats://`, `tls://`, `ws://` or `wss://`. Required, unless `context` is given.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<Server>")]
     pub servers: Vec<String>,

@@ -11,7 +11,7 @@ use crate::setting::Checks;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct BodyRule {
-    /// A field of the JSON body of a 2xx response that reports an error, unless it is absent, null, false, 0 or empty. Dots lead
+    /// A field of the JSON body of a 2xx response that reports an error, unless it is absent, false, 0 or empty. Dots lead
     /// into objects.
     error_field: Option<String>,
     /// A field of the JSON body of a 2xx response that must have `success_value`.

@@ -390,7 +390,7 @@ impl<'a> Publishing<'a> {
 
     fn quote_response(&self, index: usize, response: &Response) {
         if let Some(text) = response.text().filter(|_| !self.is_copy(index)) {
-            self.call.quote(text.clone());
+            self.call.quote_for(self.call.positions().start + index, text.clone());
         }
     }
 

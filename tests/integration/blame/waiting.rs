@@ -72,7 +72,7 @@ async fn on_a_quiet_stream_a_message_is_named_and_waits_for_the_operator() {
     assert!(metrics.sum("jetsink_waiting_age_seconds", &[]) >= 5.0);
     assert_eq!(rig.dead_letters().await, [0; 0]);
 
-    settings.set("delivery.dead_letter_sequences", vec![bad]);
+    settings.set("delivery.dead_letter_sequences", vec![i64::try_from(bad).unwrap()]);
     daemon.configure(&settings);
     daemon.signal(Signal::HUP);
     rig.drained(SOON).await;
