@@ -342,7 +342,7 @@ impl InHand {
 
     /// Takes the leases that were not extended for `period`, and counts them as extended now. Leaves out a message
     /// that has been in memory for `cap`, if `may_lapse` allows it for its number of deliveries. A message that waits
-    /// for its dead letter is never left out.
+    /// for its dead letter or for a verdict is never left out: another daemon would decide about it too.
     pub(super) fn due_leases(
         &self,
         now: Instant,
@@ -351,10 +351,12 @@ impl InHand {
         may_lapse: impl Fn(u64) -> bool,
     ) -> Vec<Lease> {
         let mut due = Vec::new();
-        for entry in self.lock().entries.values_mut() {
+        let Contents { entries, waiting, .. } = &mut *self.lock();
+        for (identity, entry) in entries {
             if now.duration_since(entry.extended) >= period
                 && (entry.rejected.is_some()
                     || now.duration_since(entry.since) < cap
+                    || waiting.has_failed_again(identity)
                     || !may_lapse(entry.deliveries))
             {
                 entry.extended = now;

@@ -49,8 +49,8 @@ pub struct DeliverySettings {
     pub strict: bool,
     /// Send in-progress for messages in memory, so that the server does not deliver them again.
     pub in_progress: bool,
-    /// The longest time for which jetsink sends in-progress for one message. There is no limit for rejected messages and for
-    /// those near the crash limit.
+    /// The longest time for which jetsink sends in-progress for one message. There is no limit for rejected messages, for those that
+    /// keep failing and for those near the crash limit.
     #[serde(with = "Span")]
     pub in_progress_cap: Duration,
     /// Confirmation of acknowledgements.

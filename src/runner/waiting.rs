@@ -70,6 +70,11 @@ impl Waiting {
         }
     }
 
+    /// Whether the message has failed more than once.
+    pub(super) fn has_failed_again(&self, identity: &Identity) -> bool {
+        self.0.get(identity).is_some_and(|wait| wait.failures >= 2)
+    }
+
     /// The last error of a message.
     pub(super) fn error_of(&self, identity: &Identity) -> Option<Arc<str>> {
         self.0.get(identity).map(|wait| Arc::clone(&wait.error))

@@ -10,6 +10,7 @@ mod ack_wait;
 mod advisories;
 #[cfg(test)]
 mod blame;
+#[cfg(test)]
 mod canaries;
 #[cfg(test)]
 mod changed_durable;

@@ -87,8 +87,12 @@ async fn the_gateway_makes_the_subjects_that_we_say_it_makes() {
     for topic in &topics {
         device.publish(&MqttPublish::new(topic, 1, b"")).await;
     }
-    let stored = rig.client.messages("SRC").await;
-    assert_eq!(stored.len(), topics.len());
+    // The gateway confirms a message before the stream has stored it.
+    let stored = eventually(SOON, "the stream has all messages", async || {
+        let stored = rig.client.messages("SRC").await;
+        if stored.len() == topics.len() { Ok(stored) } else { Err(stored.len().to_string()) }
+    })
+    .await;
     for (message, topic) in stored.iter().zip(&topics) {
         assert_eq!(subject_to_topic(&message.subject).as_ref(), Some(topic));
     }

@@ -111,7 +111,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     // The customer may come a moment later.
     let early = order(8, r#"{"id":11,"customer":2}"#);
     let failed = write_now(&*sink, vec![early.clone()]).await;
-    assert!(matches!(&failed[..], [(8, Fault::Transient { .. })]), "{failed:?}");
+    assert!(matches!(&failed[..], [(8, Fault::MissingReference { .. })]), "{failed:?}");
     server.sql("INSERT INTO customers VALUES (2)").await;
     assert_eq!(write_now(&*sink, vec![early]).await, []);
 }
@@ -165,11 +165,10 @@ async fn a_missing_partition_stops_the_sink_and_refuses_nothing() {
     let failed = write_now(&*sink, messages(1..=10)).await;
     assert_eq!(failed.len(), 10);
     assert!(failed.iter().all(|(_, fault)| matches!(fault, Fault::SinkDown { .. })), "{failed:?}");
-    assert!(sink.probe().await.unwrap_err().detail().contains("has no partition"));
+    assert!(failed[0].1.detail().contains("has no partition"), "{failed:?}");
     server
         .sql("CREATE TABLE orders_new PARTITION OF orders FOR VALUES FROM ('2010-01-01') TO ('2100-01-01')")
         .await;
-    sink.probe().await.unwrap();
     assert_eq!(write_now(&*sink, messages(1..=20)).await, []);
     assert_eq!(server.sql("SELECT count(*) FROM orders").await, ["20"]);
 }

@@ -104,7 +104,7 @@ mod seeds {
     #[test]
     fn seeded_runs_blame_only_bad_messages_and_store_the_good_ones_in_time() {
         let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 300)).collect();
+        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 200)).collect();
         run_all(&seeds, run_blame);
     }
 

@@ -85,7 +85,13 @@ impl Clickhouse {
             return Ok(());
         }
         let Err(failure) = self.send(&session, session.lines(rows, &new)).await else { return Ok(()) };
-        let Some(&blamed) = failure.line.and_then(|line| new.get(line)).filter(|_| new.len() > 1) else {
+        if let [only] = new.as_slice() {
+            if failure.is_refusal() {
+                call.aborted_by(*only);
+            }
+            return Err(self.fault(failure));
+        }
+        let Some(&blamed) = failure.line.and_then(|line| new.get(line)) else {
             return Err(self.fault(failure));
         };
         // The error contains text of publishers, who could blame any line. So jetsink refuses only a row that ClickHouse refuses alone.

@@ -46,13 +46,14 @@ async fn on_a_quiet_stream_bad_messages_wait_are_named_and_delay_nobody() {
         publish(&world, 1);
         world.pass(SECOND).await;
     }
-    world.pass(HOUR).await;
+    world.pass(2 * HOUR).await;
     assert_eq!(dead_letter_sequences(&world), [0; 0]);
     assert_eq!(waiting(&world), "stream sequences 2, 3 wait; the first: scripted: this record only");
     let metrics = &world.daemons[0].as_ref().unwrap().metrics;
     assert_eq!(metrics.waiting_messages.value(), 2);
-    assert!(metrics.waiting_age.value() >= 3_600);
-    assert!(world.warehouses[0].writes() < 400, "{} writes", world.warehouses[0].writes());
+    assert!(metrics.waiting_age.value() >= 7_200);
+    assert_eq!(metrics.redeliveries_received.value(), 0, "waiting messages keep their lease");
+    assert!(world.warehouses[0].writes() < 800, "{} writes", world.warehouses[0].writes());
 
     publish(&world, 5);
     until(&mut world, SECOND, "the good messages are stored", |world| world.warehouses[0].len() == 6).await;
