@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::http_settings;
 use super::nginx::Nginx;
-use crate::harness::{Daemon, Endpoint, RigPlan, SOON, eventually, small};
+use crate::harness::{Daemon, Endpoint, RigPlan, SOON, dlq, eventually, oversized, small};
 use crate::http_sink::numbers;
 
 /// `JETSINK_RATE_MESSAGES=3000` also checks the rate, which needs an idle machine.
@@ -31,6 +31,25 @@ async fn behind_a_rate_limit_every_message_arrives_and_few_requests_are_refused(
     assert_eq!(metrics.sum("jetsink_attempts_counted_total", &[]), 0.0);
     assert_eq!(metrics.sum("jetsink_throttled_total", &[]), f64::from(u32::try_from(refused).unwrap()));
     daemon.stop().await;
+}
+
+#[tokio::test]
+async fn a_redrive_through_the_pipeline_passes_a_rate_limit() {
+    let endpoint = Endpoint::start();
+    let rig = RigPlan::patient().start().await;
+    rig.client.publish_many("src.a", oversized(100)).await;
+    let mut settings = http_settings(&rig, &endpoint.url());
+    settings.set("size_policy.max_payload_bytes", "1 KiB");
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    daemon.stop().await;
+
+    let nginx = Nginx::start(&endpoint, "limit_req zone=api burst=10 nodelay;").await;
+    let file = rig.folder().join("limited.toml");
+    std::fs::write(&file, http_settings(&rig, &nginx.url()).text()).unwrap();
+    dlq(&rig.server, &["redrive", "-c", file.to_str().unwrap(), "--through-pipeline", "--yes"]).await.fine();
+    assert!(nginx.requests("POST 429") > 0);
+    assert_eq!((numbers(&endpoint).len(), rig.dead_letters().await), (100, vec![]));
 }
 
 #[tokio::test]

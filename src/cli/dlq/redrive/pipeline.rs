@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Confirmed, Destination, Pass};
 use crate::app::open_sink;
+use crate::backpressure::{Pacer, Pacing};
 use crate::checks::Gate;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::{Found, Letter};
@@ -19,7 +20,9 @@ use crate::cli::dlq::original::Originals;
 use crate::cli::dlq::session::Session;
 use crate::config::Settings;
 use crate::dead_letter::Recovered;
-use crate::delivery::{Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, write};
+use crate::delivery::{
+    Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, WriteOutcome, write_paced,
+};
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::nats::{chain, replayed};
@@ -29,6 +32,8 @@ use crate::telemetry::Health;
 const OPEN: Duration = Duration::from_secs(10);
 const WRITE: Duration = Duration::from_secs(60);
 const CLOSE: Duration = Duration::from_secs(10);
+/// How often a throttled message is sent again before the command stops. The pause grows by a second each time.
+const THROTTLED_RETRIES: u64 = 8;
 const BATCH: usize = 200;
 const BATCH_BYTES: usize = 4 << 20;
 
@@ -39,6 +44,7 @@ pub(super) struct Pipeline {
     originals: Originals,
     /// `None` in a dry run: the daemon may have it open.
     sink: Option<Arc<dyn Sink>>,
+    pacer: Arc<Pacer>,
     /// Messages that passed the checks, each with its dead letter.
     batch: Vec<(Admitted, Letter)>,
     bytes: usize,
@@ -58,7 +64,8 @@ impl Pipeline {
             session.connection.read_and_describe_stream(&**sink, &consumer.stream, &consumer.durable).await;
         }
         let originals = Originals::new(&session.connection);
-        Ok(Self { settings, gate, originals, sink, batch: Vec::new(), bytes: 0 })
+        let pacer = Arc::new(Pacer::new(settings.delivery.rate_limit));
+        Ok(Self { settings, gate, originals, sink, pacer, batch: Vec::new(), bytes: 0 })
     }
 
     /// Whether the sink writes to standard output, so that the result must go to standard error.
@@ -143,11 +150,11 @@ impl Pipeline {
         let Some(sink) = self.sink.clone().filter(|_| !batch.is_empty()) else { return Ok(()) };
         let (records, letters): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
-        let outcome = write(records, &*sink, Turn::now(), WRITE, BatchOrder::Kept).await;
+        let outcome = write(&*sink, &self.pacer, records).await;
         let (mut committed, mut refused, mut ended) = (outcome.committed, Vec::new(), Ok(()));
         for (record, _) in outcome.failed {
             let identity = record.identity();
-            match write_alone(&*sink, record).await {
+            match write_alone(&*sink, &self.pacer, record).await {
                 Ok(Ok(proof)) => committed.push(proof),
                 Ok(Err(why)) => refused.push((identity, why)),
                 Err(failure) => {
@@ -177,13 +184,29 @@ impl Pipeline {
     }
 }
 
+/// Writes the records at a rate that the destination accepts.
+async fn write(sink: &dyn Sink, pacer: &Arc<Pacer>, records: Vec<Admitted>) -> WriteOutcome {
+    let pacing = Arc::new(Pacing::new(Arc::clone(pacer), WRITE, None, true));
+    let deadline = pacing.write_deadline(WRITE);
+    write_paced(records, sink, Turn::now(), deadline, BatchOrder::Kept, Arc::clone(&pacing)).await
+}
+
 /// Writes a failed record again, alone. The sink may not have said which record of the batch it refuses, or it may have failed
 /// only for a moment. Returns the proof or the refusal.
 ///
 /// # Errors
 /// The sink does not work, so the other dead letters stay too.
-async fn write_alone(sink: &dyn Sink, record: Admitted) -> Result<Result<Committed, String>, Failure> {
-    let mut outcome = write(vec![record], sink, Turn::now(), WRITE, BatchOrder::Kept).await;
+async fn write_alone(
+    sink: &dyn Sink,
+    pacer: &Arc<Pacer>,
+    record: Admitted,
+) -> Result<Result<Committed, String>, Failure> {
+    let mut outcome = write(sink, pacer, vec![record]).await;
+    for pause in 1..=THROTTLED_RETRIES {
+        let Some((record, _)) = outcome.failed.pop_if(|(_, fault)| fault.is_throttling()) else { break };
+        sleep(Duration::from_secs(pause)).await;
+        outcome = write(sink, pacer, vec![record]).await;
+    }
     if let Some(proof) = outcome.committed.pop() {
         return Ok(Ok(proof));
     }
