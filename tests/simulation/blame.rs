@@ -20,6 +20,8 @@ use crate::world::{Setup, World};
 const LONGEST_DELAY: Duration = Duration::from_secs(3);
 /// After the planned messages a good one comes this often at most, until all planned ones are settled.
 const TRICKLE: Duration = Duration::from_millis(500);
+/// Good messages keep coming, as the invariants require: the next one comes after this time also if the last one still waits.
+const SLOWEST_TRICKLE: Duration = Duration::from_secs(15);
 
 /// Everything that a seed decides.
 #[derive(Debug)]
@@ -60,8 +62,8 @@ impl Case {
             pick(rng, &[RecordFault::Transient, RecordFault::SpoilsBatch])
         };
         let setup = setup(seed, bad, rng);
-        // A message that was left unacknowledged comes back after the ack wait, twice at most.
-        let bound = LONGEST_DELAY * delays_of_a_good_message(conduct) + 2 * setup.durable.ack_wait;
+        let bound = LONGEST_DELAY * delays_of_a_good_message(conduct)
+            + time_at_the_server(&setup, conduct, messages.len(), bad);
         Self { seed, setup, conduct, outage, bad_fault, bound, messages }
     }
 
@@ -99,13 +101,17 @@ impl Case {
         self.verdict(&world, bad)
     }
 
-    /// Keeps good messages coming, no faster than the sink takes them, until `is_reached`.
+    /// Keeps good messages coming, slowly if the sink does not take them, until `is_reached`.
     async fn trickle(&self, world: &mut World, start: Instant, is_reached: impl Fn(&World) -> bool) {
         let deadline = Instant::now() + self.outage.end + 10 * self.bound;
-        let mut latest = None;
+        let mut latest: Option<(Identity, Instant)> = None;
         while !is_reached(world) && Instant::now() < deadline {
-            if latest.is_none_or(|latest| world.warehouses[0].holds(latest)) {
-                latest = Some(world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false));
+            let is_due = latest.is_none_or(|(message, published)| {
+                world.warehouses[0].holds(message) || published.elapsed() >= SLOWEST_TRICKLE
+            });
+            if is_due {
+                let message = world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false);
+                latest = Some((message, Instant::now()));
             }
             self.pass(world, start, TRICKLE).await;
         }
@@ -155,6 +161,20 @@ const fn delays_of_a_good_message(conduct: Conduct) -> u32 {
     } else {
         40
     }
+}
+
+/// How long the backlog can keep a good message at the server. A message that is given back stays in `max_ack_pending` until it
+/// returns, so with a sink that fails or throttles, each full window of the backlog can cost the ack wait twice.
+fn time_at_the_server(setup: &Setup, conduct: Conduct, messages: usize, bad: usize) -> Duration {
+    let gives_back = setup.delivery.temporary_failure_action != TemporaryFailureAction::HoldBatch;
+    let windows = match conduct {
+        Conduct::FailsAtRandom { .. } | Conduct::Throttles { .. } if gives_back => {
+            messages.div_ceil(setup.durable.max_ack_pending - bad)
+        }
+        _ => 1,
+    };
+    // A message that was left unacknowledged comes back after the ack wait, twice at most.
+    2 * setup.durable.ack_wait * u32::try_from(windows).unwrap()
 }
 
 /// Settings whose window has room for the `bad` messages, sometimes for no more.
