@@ -167,12 +167,9 @@ const fn delays_of_a_good_message(conduct: Conduct) -> u32 {
 /// returns, so with a sink that fails or throttles, each full window of the backlog can cost the ack wait twice.
 fn time_at_the_server(setup: &Setup, conduct: Conduct, messages: usize, bad: usize) -> Duration {
     let gives_back = setup.delivery.temporary_failure_action != TemporaryFailureAction::HoldBatch;
-    let windows = match conduct {
-        Conduct::FailsAtRandom { .. } | Conduct::Throttles { .. } if gives_back => {
-            messages.div_ceil(setup.durable.max_ack_pending - bad)
-        }
-        _ => 1,
-    };
+    let fails = matches!(conduct, Conduct::FailsAtRandom { .. } | Conduct::Throttles { .. });
+    let windows =
+        if gives_back && fails { messages.div_ceil(setup.durable.max_ack_pending - bad) } else { 1 };
     // A message that was left unacknowledged comes back after the ack wait, twice at most.
     2 * setup.durable.ack_wait * u32::try_from(windows).unwrap()
 }
