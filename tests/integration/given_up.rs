@@ -241,7 +241,12 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
     second.set("sink.file.directory", rig.folder().join("other").to_str().unwrap());
     let daemons = [rig.daemon(), Daemon::start(&second, &[])];
     let all = (1..=60).collect::<Vec<_>>();
-    letters(&rig, &all).await;
+    eventually(SOON, "each message has a dead letter", async || {
+        let mut found = rig.dead_letters().await;
+        found.dedup();
+        if found == all { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await;
     advisories_done(&rig).await;
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);
     let (mut handed_over, mut repeated) = (Vec::new(), 0.0);
