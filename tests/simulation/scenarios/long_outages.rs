@@ -11,7 +11,7 @@ use jetsink::testing::model_stream::DurableConfig;
 
 use tokio::time::Instant;
 
-use super::{is_ready, publish, settle_and_check};
+use super::{is_ready, publish, settle_and_check, until};
 use crate::world::{Setup, World};
 
 fn setup(daemons: usize, temporary_failure_action: TemporaryFailureAction) -> Setup {
@@ -49,7 +49,9 @@ async fn flapping(daemons: usize, action: TemporaryFailureAction) {
     world.warehouses[0].set_latency(Duration::from_millis(1));
     settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
     assert_eq!(world.server.dead_letters(), []);
-    assert!((0..daemons).all(|slot| is_ready(&world, slot)));
+    // One daemon can store everything while the other still waits for its next probe.
+    let all_are_ready = |world: &World| (0..daemons).all(|slot| is_ready(world, slot));
+    until(&mut world, Duration::from_secs(5), "all daemons are ready", all_are_ready).await;
 }
 
 #[tokio::test(start_paused = true)]
