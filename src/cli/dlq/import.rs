@@ -151,7 +151,8 @@ impl Import<'_> {
 
     /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
     async fn may_capture(&self, subject: &str) -> bool {
-        let captures = |own: &String| SubjectPattern::parse(own).is_ok_and(|own| own.matches(subject));
+        let captures =
+            |filter: &String| SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject));
         self.session.state.subjects.iter().any(captures)
             || matches!(find_capturing_stream(&self.session.connection, subject).await, Ok(None))
     }

@@ -141,7 +141,7 @@ impl Context {
         Ok(())
     }
 
-    /// The sign-in without the token. If there are several, the same one wins as in the `nats` command.
+    /// The authentication method besides the token. If there are several, the same one wins as in the `nats` command.
     fn sign_in(&self) -> Result<Option<SignIn>, String> {
         if let Some(user) = plain("user", &self.user)? {
             let password = source("password", &self.password, inline)?;

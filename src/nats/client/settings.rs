@@ -288,7 +288,7 @@ pub enum SignIn {
         /// The seed.
         seed: Option<SecretSource>,
     },
-    /// Another sign-in together with a token, as an auth callout needs it.
+    /// Another authentication method together with a token, as an auth callout needs it.
     WithToken {
         /// The user, or the sentinel credentials.
         base: Box<Self>,

@@ -135,7 +135,7 @@ fn refused(settings: &ConnectionSettings) -> String {
     }
 }
 
-/// The settings with each part of a sign-in that has a token.
+/// The settings with each part of an authentication method that includes a token.
 fn apart(settings: &ConnectionSettings, base: &SignIn, token: &SecretSource) -> [ConnectionSettings; 2] {
     [base.clone(), SignIn::Token(token.clone())]
         .map(|sign_in| ConnectionSettings { sign_in, ..settings.clone() })
