@@ -34,6 +34,9 @@ pub(super) struct Experiment {
     /// When a trial is due that has a message which has not failed yet. This comes sooner, so that a series of bad messages does
     /// not delay the good ones behind it for long.
     next_new_message: Instant,
+    /// How many untried messages a narrowed flow holds. Each trial with an unclear failure doubles it, so that the newest message
+    /// soon lies behind a long series of bad ones.
+    lookahead: usize,
     /// The log has said that nothing succeeds.
     is_announced: bool,
 }
@@ -47,8 +50,14 @@ impl Experiment {
             is_probing: false,
             next_trial: now,
             next_new_message: now,
+            lookahead: 1,
             is_announced: false,
         }
+    }
+
+    /// Other daemons can store what this one would pull ahead.
+    pub(super) const fn reset_lookahead(&mut self) {
+        self.lookahead = 1;
     }
 
     /// When a trial can become due.
@@ -100,9 +109,15 @@ impl Runner {
         self.core.track_record.lock().last_error.clone()
     }
 
+    /// How many more messages the next trial wants to choose from. `None`: the flow is not narrowed.
+    pub(super) fn wanted_for_trial(&self) -> Option<usize> {
+        self.is_narrowed().then(|| self.experiment.lookahead.saturating_sub(self.lanes.len()))
+    }
+
     /// Whether a narrowed flow needs no further message now.
     pub(super) fn has_enough_for_trial(&self) -> bool {
-        self.is_about_to_release() || (self.is_narrowed() && (self.running > 0 || !self.lanes.is_empty()))
+        self.is_about_to_release()
+            || self.wanted_for_trial().is_some_and(|wanted| self.running > 0 || wanted == 0)
     }
 
     /// Whether waiting messages can only be decided if another message comes.
@@ -143,6 +158,9 @@ impl Runner {
         let experiment = &mut self.experiment;
         experiment.failed_trials =
             experiment.failed_trials.saturating_add((was_trial && last_error.is_some()).into());
+        if was_trial && outcome.is_unclear && failures >= FAILURES_OF_AN_OUTAGE {
+            experiment.lookahead = experiment.lookahead.saturating_mul(2);
+        }
         experiment.next_trial = now + self.core.delay(experiment.failed_trials + 1);
         experiment.next_new_message = now + self.core.delay(failures / FAILURES_OF_AN_OUTAGE);
         if failures >= FAILURES_OF_AN_OUTAGE

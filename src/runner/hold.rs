@@ -143,6 +143,7 @@ impl Runner {
         self.next_release = Some(Instant::now() + self.ack_wait);
         let Some(why) = self.why_messages_wait() else { return };
         if facts.is_some_and(|facts| facts.waiting_pulls > 0) && self.source.open_pulls() == 0 {
+            self.experiment.reset_lookahead();
             let released = self.give_back_where(|core, identity| core.may_give_back(identity));
             if released > 0 {
                 info!(

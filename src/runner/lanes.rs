@@ -193,6 +193,11 @@ impl Lanes {
         })
     }
 
+    /// How many messages wait.
+    pub(super) fn len(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.queue.len()).sum()
+    }
+
     /// Whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
         self.lanes.iter().all(|lane| lane.queue.is_empty())

@@ -52,7 +52,7 @@ impl Runner {
                 bytes: self.core.settings.batch_bytes,
             };
         }
-        let most = if self.is_narrowed() { 1 } else { usize::MAX };
+        let most = self.wanted_for_trial().unwrap_or(usize::MAX);
         Budget { messages: free.messages.min(self.room(free.messages)).min(most), ..free }
     }
 

@@ -106,6 +106,23 @@ async fn bad_messages_that_fill_the_window_leave_room_for_witnesses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_series_of_bad_messages_delays_the_good_ones_behind_it_only_briefly() {
+    for fault in [RecordFault::Individual, RecordFault::SpoilsBatch] {
+        // The good messages are on the stream already, or come when the trials have reached their longest delay.
+        for pause in [Duration::ZERO, 600 * SECOND] {
+            let mut world = world(DeliverySettings::default(), (1..=400).map(|sequence| (sequence, fault)));
+            publish(&world, 400);
+            world.pass(pause).await;
+            publish(&world, 20);
+            until(&mut world, 60 * SECOND, "the good messages are stored", |world| {
+                world.warehouses[0].len() == 20
+            })
+            .await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_with_an_unclear_error_gets_few_requests_and_keeps_the_order() {
     let mut world = world(DeliverySettings::default(), []);
     publish(&world, 3_000);
