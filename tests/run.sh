@@ -89,6 +89,11 @@ for name in "$@"; do
     esac
 done
 
+if [[ " $* " == *" tests "* ]] && skips=$(grep -o 'SKIPPED .*' target/tests.log | sort -u); then
+    banner "skipped on this machine; with CI=true they fail"
+    printf '%s\n' "${skips//SKIPPED /}"
+fi
+
 if [ ${#failed[@]} -gt 0 ]; then
     banner "FAILED: ${failed[*]}"
     exit 1

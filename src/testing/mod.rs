@@ -10,8 +10,10 @@ mod fault_plan;
 mod journal;
 pub mod model_stream;
 mod scripted_sink;
+mod skip;
 
 pub use clock::ModelClock;
 pub use fault_plan::{Disturbance, FaultPlan, PlannedFault};
 pub use journal::{Entry, Journal, Step};
 pub use scripted_sink::{Conduct, RecordFault, ScriptedSink, StoredRecord, Warehouse};
+pub use skip::skipped;

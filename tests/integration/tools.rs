@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use toml::Table;
 
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually};
+use crate::harness::{Daemon, Rig, SOON, Settings, eventually, skipped};
 
 const BODY: &str = r#"{"order":17,"note":"it's {braces} and \"quotes\""}"#;
 
@@ -184,7 +184,7 @@ fn publish_with(nats: &Path, folder: &Path, server: &str) {
 
 /// Signs the same two messages, and publishes them without the nats command.
 async fn publish_without_nats(rig: &Rig, folder: &Path) {
-    eprintln!("target/tools/nats is missing: skipped the shell lines of docs/guides/signing.md");
+    skipped("the nats command is missing, so the shell lines of docs/guides/signing.md do not run");
     let arguments =
         ["sign", "-c", "jetsink.toml", "--key-id", "k1", "--key-file", "k1.key", "--format", "json"];
     for id in [&["-H", "Nats-Msg-Id: order-17"][..], &[]] {
@@ -380,8 +380,7 @@ fn a_message_signed_by_python_verifies() {
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides/signing.md")).unwrap();
     let program = page.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
     if Command::new("python3").arg("--version").output().is_err() {
-        eprintln!("python3 is not installed: skipped the example of docs/guides/signing.md");
-        return;
+        return skipped("python3 is not installed");
     }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -1,7 +1,6 @@
 //! The jetsink binary as a command that ends by itself, and dead letters for tests.
 
 use std::borrow::Cow;
-use std::io::Write as _;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -46,12 +45,6 @@ impl Ran {
         assert_eq!(self.code, Some(0), "{}\n{}", self.text(), self.err);
         self
     }
-}
-
-/// Reports that a test, or a part of it, is skipped. Cargo hides text that passing tests print, but not text that they write to
-/// standard error directly.
-pub(crate) fn skipped(why: &str) {
-    std::io::stderr().write_all(format!("skipped: {why}\n").as_bytes()).unwrap();
 }
 
 /// `jetsink dlq …` on a server, killed when dropped.

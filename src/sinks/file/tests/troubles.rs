@@ -6,12 +6,13 @@
 use std::process::Command;
 
 use super::*;
+use crate::testing::skipped;
 
 /// A file system of a fixed size. It is unmounted when dropped.
 struct SmallDisk(TempDir);
 
 impl SmallDisk {
-    /// `None` where this process is not allowed to mount.
+    /// `None` where this process is not allowed to mount. The test then counts as skipped.
     fn new(size: &str) -> Option<Self> {
         let folder = TempDir::new().unwrap();
         let mounted = Command::new("mount")
@@ -19,6 +20,9 @@ impl SmallDisk {
             .arg(folder.path())
             .output()
             .is_ok_and(|output| output.status.success());
+        if !mounted {
+            skipped("this process is not allowed to mount a small file system");
+        }
         mounted.then_some(Self(folder))
     }
 
@@ -57,10 +61,7 @@ fn is_down(failed: &[(u64, Fault)], text: &str) -> bool {
 #[tokio::test]
 async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let Some(disk) = SmallDisk::new("64k") else {
-            eprintln!("skipped: this process is not allowed to mount a small file system");
-            return;
-        };
+        let Some(disk) = SmallDisk::new("64k") else { return };
         let directory = disk.0.path().join(format!("{layout:?}"));
         let settings = FileSettings { layout: Some(layout), ..settings(&directory) };
         let sink = open_any(&settings);
@@ -180,10 +181,7 @@ async fn a_segment_that_is_replaced_is_kept_aside() {
 
 #[tokio::test]
 async fn a_removed_segment_for_which_there_is_no_room_costs_nothing_more() {
-    let Some(disk) = SmallDisk::new("1m") else {
-        eprintln!("skipped: this process is not allowed to mount a small file system");
-        return;
-    };
+    let Some(disk) = SmallDisk::new("1m") else { return };
     let sink = open(&settings(disk.0.path()));
     write_ok(&sink, large(0..400)).await;
     fs::write(disk.0.path().join(".ballast"), vec![1; 300_000]).unwrap();
@@ -221,10 +219,7 @@ async fn a_removed_partition_folder_is_made_again() {
 /// The disk has no room for the compressed copy. No acknowledged record is lost, and jetsink compresses the segment later.
 #[tokio::test]
 async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
-    let Some(disk) = SmallDisk::new("300k") else {
-        eprintln!("skipped: this process is not allowed to mount a small file system");
-        return;
-    };
+    let Some(disk) = SmallDisk::new("300k") else { return };
     let settings = FileSettings {
         compression: Compression::Gzip,
         rotate_bytes: ByteSize(80_000),
@@ -262,10 +257,7 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
 async fn a_partition_may_be_on_another_disk() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
-        let Some(disk) = SmallDisk::new("1m") else {
-            eprintln!("skipped: this process is not allowed to mount a small file system");
-            return;
-        };
+        let Some(disk) = SmallDisk::new("1m") else { return };
         let partition = outer.path().join("2026-11-30");
         fs::create_dir(&partition).unwrap();
         let bound = Command::new("mount").arg("--bind").arg(disk.0.path()).arg(&partition).status();
@@ -304,10 +296,7 @@ async fn a_partition_may_be_on_another_disk() {
 async fn a_subject_whose_folder_cannot_be_written_stops_no_other() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
-        let Some(disk) = SmallDisk::new("64k") else {
-            eprintln!("skipped: this process is not allowed to mount a small file system");
-            return;
-        };
+        let Some(disk) = SmallDisk::new("64k") else { return };
         let partition = outer.path().join("tenant.1");
         fs::create_dir(&partition).unwrap();
         let bound = Command::new("mount").arg("--bind").arg(disk.0.path()).arg(&partition).status();
@@ -359,8 +348,7 @@ async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
     write_ok(&sink, messages(1..=3)).await;
     let mounted = Command::new("mount").args(["-t", "tmpfs", "tmpfs"]).arg(folder.path()).status();
     if !mounted.is_ok_and(|status| status.success()) {
-        eprintln!("skipped: this process is not allowed to mount a small file system");
-        return;
+        return skipped("this process is not allowed to mount a small file system");
     }
     let disk = Bound(folder.path().into());
     let failed = write_now(&sink, messages(4..=6)).await;
@@ -373,10 +361,7 @@ async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
 
 #[tokio::test]
 async fn a_read_only_disk_is_down_for_everybody() {
-    let Some(disk) = SmallDisk::new("1m") else {
-        eprintln!("skipped: this process is not allowed to mount a small file system");
-        return;
-    };
+    let Some(disk) = SmallDisk::new("1m") else { return };
     let settings = settings(disk.0.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
