@@ -37,6 +37,11 @@ impl<R: BufRead> IndexReader<R> {
             return Ok(None);
         }
         reader.input.read_exact(&mut magic)?;
+        if let Some(version) = newer_version(magic) {
+            return Err(io::Error::other(format!(
+                "it was made by a newer jetsink (index format {version}); run that version or a later one"
+            )));
+        }
         if magic != *MAGIC {
             return Ok(None);
         }
@@ -122,6 +127,12 @@ impl<R: BufRead> IndexReader<R> {
         let is_whole = crc32fast::hash(&self.body) == u32::from_le_bytes(crc);
         Ok(if is_whole { Found::Whole { end } } else { Found::Damaged { end } })
     }
+}
+
+/// The version in the magic number of a later format. Such an index is not damaged, so the repair must leave it and its segment alone.
+fn newer_version(magic: [u8; MAGIC.len()]) -> Option<char> {
+    let ([name @ .., version], [our_name @ .., our_version]) = (magic, *MAGIC);
+    (name == our_name && version.is_ascii_digit() && version > our_version).then_some(version.into())
 }
 
 fn length(length: usize) -> u64 {

@@ -120,7 +120,11 @@ pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, String> 
         "ndjson.zst" => Box::new(zstd::stream::read::Decoder::new(&*bytes).map_err(text)?),
         "ndjson.gz" => Box::new(MultiGzDecoder::new(&*bytes)),
         "ndjson" => Box::new(&*bytes),
-        _ => return Err(format!("jetsink writes no objects that end with .{extension}")),
+        _ => {
+            return Err(format!(
+                "the format .{extension} is unknown; the object was renamed, or made by a newer jetsink"
+            ));
+        }
     };
     let (mut lines, mut line, mut messages) = (BufReader::new(lines), String::new(), Vec::new());
     while lines.read_line(&mut line).map_err(text)? > 0 {

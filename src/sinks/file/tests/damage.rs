@@ -84,6 +84,18 @@ fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
 }
 
 #[test]
+fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
+    let scene = scene_of(&settings(Path::new("")), false);
+    let (folder, index) = (scene.folder.path(), scene.folder.path().join(&scene.index));
+    let newer = b"JSINDEX2 and what a later version writes";
+    fs::write(&index, newer).unwrap();
+    let before = contents(folder);
+    let error = try_open(&settings(folder), "ORDERS", "sink").err().unwrap().to_string();
+    assert!(error.contains("made by a newer jetsink (index format 2)"), "{error}");
+    assert_eq!((fs::read(&index).unwrap(), contents(folder)), (newer.to_vec(), before));
+}
+
+#[test]
 fn a_flipped_bit_in_the_data_costs_its_own_record() {
     let scene = scene_of(&settings(Path::new("")), false);
     let length = fs::metadata(scene.folder.path().join(&scene.data)).unwrap().len();
