@@ -222,9 +222,11 @@ pub(crate) async fn write_paced(
                 let stored_anew_at = (record.envelope.delivery_count <= 1).then_some(destination);
                 outcome.committed.push(Committed { handle: record.handle, stored_anew_at });
             }
-            Slot::Failed(Fault::Deferred, _) => outcome.failed.push((record, Fault::Deferred)),
-            Slot::Failed(fault, circumstances) => {
-                record.last_failure = Some(Box::new((destination, circumstances)));
+            Slot::Failed(failure) => {
+                let (fault, circumstances) = *failure;
+                if fault != Fault::Deferred {
+                    record.last_failure = Some(Box::new((destination, circumstances)));
+                }
                 outcome.failed.push((record, fault));
             }
         }

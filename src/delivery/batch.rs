@@ -81,7 +81,14 @@ impl WriteBatch {
 #[derive(Clone, Debug)]
 pub(super) enum Slot {
     Committed,
-    Failed(Fault, Circumstances),
+    /// Boxed, since a report has a slot for each record and failures are rare.
+    Failed(Box<(Fault, Circumstances)>),
+}
+
+impl Slot {
+    fn failed(fault: Fault, circumstances: Circumstances) -> Self {
+        Self::Failed(Box::new((fault, circumstances)))
+    }
 }
 
 /// What a sink knows about a failure besides its fault.
@@ -110,7 +117,7 @@ impl WriteReport {
 
     /// All records failed with the same fault.
     pub fn all(batch: &WriteBatch, fault: &Fault) -> Self {
-        let slot = Slot::Failed(fault.clone(), Circumstances::default());
+        let slot = Slot::failed(fault.clone(), Circumstances::default());
         Self { slots: vec![Some(slot); batch.len()], destinations: Vec::new() }
     }
 
@@ -126,13 +133,13 @@ impl WriteReport {
 
     /// Record `index` failed, perhaps because of another record. jetsink writes it in smaller batches to find out.
     pub fn fail(&mut self, index: usize, fault: Fault) {
-        self.set(index, Slot::Failed(fault, Circumstances::default()));
+        self.set(index, Slot::failed(fault, Circumstances::default()));
     }
 
     /// Record `index` failed, and the other records of the batch had no part in that: it had its own request or its own
     /// result. `quote`: how the destination explains it.
     pub fn fail_individually(&mut self, index: usize, fault: Fault, quote: Option<Quote>) {
-        self.set(index, Slot::Failed(fault, Circumstances { is_individual: true, quote }));
+        self.set(index, Slot::failed(fault, Circumstances { is_individual: true, quote }));
     }
 
     /// Says where record `index` goes, if the sink has several destinations that can fail separately.
@@ -154,7 +161,7 @@ impl WriteReport {
     /// The results and destinations of exactly `length` records.
     pub(super) fn into_slots(self, length: usize) -> impl Iterator<Item = (Slot, Destination)> {
         let missing = || {
-            Slot::Failed(
+            Slot::failed(
                 Fault::transient("the sink gave no answer for this record"),
                 Circumstances::default(),
             )

@@ -55,6 +55,11 @@ pub(in crate::sinks) trait Writer: Send + Sync {
         Ok(Arc::default())
     }
 
+    /// Whether two messages surely have the same partition. This saves computing it for most messages of a batch.
+    fn share_partition(&self, _one: &Envelope, _next: &Envelope) -> bool {
+        false
+    }
+
     /// Begins an empty request for these messages.
     fn begin(&self, messages: &[&Envelope]) -> Self::Request;
 

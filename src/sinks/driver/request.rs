@@ -79,21 +79,19 @@ fn groups<'a>(writer: &impl Writer, batch: &'a WriteBatch, report: &mut WriteRep
 fn partitions<'a>(writer: &impl Writer, batch: &'a WriteBatch, report: &mut WriteReport) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = Vec::new();
     let mut numbers: HashMap<Arc<str>, usize> = HashMap::new();
-    let mut previous: Option<(Arc<str>, usize)> = None;
+    let mut previous: Option<(&Envelope, usize)> = None;
     for (index, envelope) in batch.envelopes().enumerate() {
-        let partition = match writer.partition(envelope) {
-            Ok(partition) => partition,
-            Err(refusal) => {
-                report.refuse(index, refusal);
-                continue;
-            }
+        let number = match previous {
+            Some((previous, number)) if writer.share_partition(previous, envelope) => number,
+            Some(_) | None => match writer.partition(envelope) {
+                Ok(partition) => *numbers.entry(partition).or_insert(groups.len()),
+                Err(refusal) => {
+                    report.refuse(index, refusal);
+                    continue;
+                }
+            },
         };
-        // Neighbours mostly share their partition, which saves hashing its name.
-        let number = match &previous {
-            Some((name, number)) if *name == partition => *number,
-            Some(_) | None => *numbers.entry(Arc::clone(&partition)).or_insert(groups.len()),
-        };
-        previous = Some((partition, number));
+        previous = Some((envelope, number));
         if number == groups.len() {
             groups.push(Group::default());
         }

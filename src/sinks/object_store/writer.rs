@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -28,8 +27,6 @@ pub(super) struct BatchWriter<'a> {
     settings: &'a ObjectStoreSettings,
     timeout: Duration,
     keeps_seconds_together: bool,
-    /// The second of the previous message, and its folder. Formatting a time is slow.
-    previous: Mutex<Option<(i64, Arc<str>)>>,
     /// Whether the bucket works. jetsink tries that once for a batch, after its first failure.
     trial: OnceCell<Result<(), Fault>>,
 }
@@ -52,7 +49,6 @@ impl<'a> BatchWriter<'a> {
             // Shorter than the deadline of the driver, whose timeouts can count against a message.
             timeout: batch.pacing().request_timeout.mul_f64(0.95),
             keeps_seconds_together: settings.partition.keeps_seconds_together(),
-            previous: Mutex::default(),
             trial: OnceCell::new(),
         }
     }
@@ -61,14 +57,14 @@ impl<'a> BatchWriter<'a> {
     async fn write(&self, upload: &mut Upload, call: &Call<'_>) -> Result<(), Fault> {
         let mut messages = self.missing(&upload.folder, call).await?;
         let is_unchanged = messages.len() == call.messages().len()
-            && messages.is_sorted_by(|one, next| one.identity() < next.identity());
+            && messages.is_sorted_by(|(one, _), (next, _)| one < next);
         let encoded = upload.object.take().filter(|_| is_unchanged);
         if encoded.is_none() {
             // One name must always mean the same content, whatever the order of the deliveries was.
-            messages.sort_by_key(|message| message.identity());
-            messages.dedup_by_key(|message| message.identity());
+            messages.sort_by_key(|(identity, _)| *identity);
+            messages.dedup_by_key(|(identity, _)| *identity);
         }
-        let identities: Vec<Identity> = messages.iter().map(|message| message.identity()).collect();
+        let (identities, messages): (Vec<_>, Vec<_>) = messages.into_iter().unzip();
         let Some(name) = Name::of(self.bucket.stream(), &identities) else { return Ok(()) };
         let object = match encoded {
             Some(object) => object,
@@ -87,7 +83,11 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Reports the messages that the bucket has as stored, and returns the others.
-    async fn missing<'m>(&self, folder: &str, call: &Call<'m>) -> Result<Vec<&'m Envelope>, Fault> {
+    async fn missing<'m>(
+        &self,
+        folder: &str,
+        call: &Call<'m>,
+    ) -> Result<Vec<(Identity, &'m Envelope)>, Fault> {
         let messages = call.messages();
         let wanted = messages
             .iter()
@@ -100,11 +100,11 @@ impl<'a> BatchWriter<'a> {
         }
         found.sort_unstable();
         let mut missing = Vec::with_capacity(messages.len());
-        for (index, (position, message)) in call.positions().zip(messages).enumerate() {
+        for (index, ((position, message), wanted)) in call.positions().zip(messages).zip(wanted).enumerate() {
             if found.binary_search(&index).is_ok() {
                 call.report(position, Ok(()));
             } else {
-                missing.push(*message);
+                missing.push((wanted.identity, *message));
             }
         }
         Ok(missing)
@@ -149,17 +149,12 @@ impl Writer for BatchWriter<'_> {
     }
 
     fn partition(&self, envelope: &Envelope) -> Result<Arc<str>, Refusal> {
-        if !self.keeps_seconds_together {
-            return self.settings.folder_of(envelope).map(Arc::from);
-        }
-        let second = envelope.stored_at.0.div_euclid(1_000_000_000);
-        let mut previous = self.previous.lock();
-        if let Some((_, folder)) = previous.as_ref().filter(|(known, _)| *known == second) {
-            return Ok(Arc::clone(folder));
-        }
-        let folder = Arc::from(self.settings.folder_of(envelope)?);
-        *previous = Some((second, Arc::clone(&folder)));
-        Ok(folder)
+        self.settings.folder_of(envelope).map(Arc::from)
+    }
+
+    fn share_partition(&self, one: &Envelope, next: &Envelope) -> bool {
+        let second = |envelope: &Envelope| envelope.stored_at.0.div_euclid(1_000_000_000);
+        self.keeps_seconds_together && second(one) == second(next)
     }
 
     fn begin(&self, messages: &[&Envelope]) -> Upload {
