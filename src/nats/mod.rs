@@ -56,3 +56,7 @@ pub use streams::pages::{Page, StreamPages, StreamState};
 pub use streams::replay::replayed;
 pub use streams::setup::{create_stream, stream_configuration};
 pub use streams::stored::{StreamMessage, StreamReader};
+
+// The path of version 0.1.0.
+#[doc(hidden)]
+pub use crate::telemetry::AdvisoryOutcome;

@@ -8,7 +8,9 @@ mod tests;
 
 use std::time::Duration;
 
-use crate::jetstream::Look;
+// Public since version 0.1.0 had it here.
+#[doc(hidden)]
+pub use crate::jetstream::Look;
 use crate::telemetry::Warning;
 
 /// A line for the log.

@@ -39,6 +39,13 @@ use crate::disposition::Fault;
 use crate::envelope::{Identity, SourceNames};
 use segments::SegmentStore;
 
+// Paths of version 0.1.0.
+#[doc(hidden)]
+pub use crate::{
+    record::Record,
+    sinks::disk::{Layout, Partition},
+};
+
 type FileSink = DiskSink<SegmentStore>;
 
 impl FileSink {

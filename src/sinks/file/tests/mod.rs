@@ -20,10 +20,9 @@ use tempfile::TempDir;
 use super::*;
 use crate::delivery::Sink;
 use crate::envelope::Envelope;
-use crate::record::{PayloadMode, Record};
+use crate::record::PayloadMode;
 use crate::setting::ByteSize;
 use crate::sinks::SinkTable;
-use crate::sinks::disk::{Layout, Partition};
 use crate::sinks::files::FilesSink;
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
