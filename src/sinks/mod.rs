@@ -13,6 +13,9 @@ mod driver;
 pub mod example_sink;
 pub mod file;
 pub mod files;
+#[cfg(test)]
+#[path = "../../tests/compatibility/frozen_sinks.rs"]
+mod frozen_sinks;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "mqtt")]
@@ -46,6 +49,10 @@ pub use disk::Partition;
 pub use settings::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 #[cfg(feature = "otlp")]
 pub(crate) use web::plain_client;
+
+// Paths of version 0.1.0.
+#[doc(hidden)]
+pub use crate::record::{PayloadMode, Record};
 
 registry::sinks! {
     file: file::FileSettings,

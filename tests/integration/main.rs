@@ -57,8 +57,6 @@ mod dlq_whole;
 #[cfg(test)]
 mod drain;
 #[cfg(test)]
-mod earlier_version;
-#[cfg(test)]
 mod existing_durable;
 #[cfg(test)]
 mod failures;

@@ -1,0 +1,71 @@
+//! Commands, options and their values. A fact is a command line such as `dlq ls --format=json`; `?` stands for any value.
+
+use clap::Parser as _;
+use clap::error::ErrorKind;
+use jetsink::cli::Cli;
+
+use crate::program::Program;
+use crate::release::{Facts, Release, assert_facts_hold};
+
+const FIXTURE: &str = "command-lines.txt";
+
+#[test]
+fn every_command_and_option_is_accepted() {
+    assert_facts_hold(FIXTURE, |line| {
+        // The parser stops at `--help`, so it does not ask for required arguments.
+        let words = ["jetsink"].into_iter().chain(line.split(' ')).chain(["--help"]);
+        let kind = Cli::try_parse_from(words).unwrap_err().kind();
+        let is_wrong_value = matches!(kind, ErrorKind::ValueValidation | ErrorKind::InvalidValue);
+        kind == ErrorKind::DisplayHelp || (is_wrong_value && line.ends_with("=?"))
+    });
+}
+
+pub(crate) async fn record(release: &Release, program: &Program) {
+    let mut facts = Facts::new();
+    let mut commands = vec![String::new()];
+    while let Some(command) = commands.pop() {
+        let help = program.run(&format!("{command} -h")).await.fine().text();
+        for entry in entries(&help, "Commands:") {
+            let name = entry.split(' ').next().unwrap();
+            if name != "help" {
+                commands.push(format!("{command} {name}").trim().to_owned());
+            }
+        }
+        for option in entries(&help, "").iter().flat_map(|entry| spellings(entry)) {
+            facts.insert(format!("{command} {option}"));
+        }
+        facts.insert(command);
+    }
+    facts.remove("");
+    release.write_facts(FIXTURE, &facts);
+}
+
+/// The entries in the sections of a help text whose headings start with `heading`, each as one line.
+fn entries(help: &str, heading: &str) -> Vec<String> {
+    let mut entries: Vec<String> = Vec::new();
+    let mut is_wanted = false;
+    for line in help.lines().filter(|line| !line.is_empty()) {
+        match line.len() - line.trim_start().len() {
+            0 => is_wanted = line.starts_with(heading),
+            _ if !is_wanted => {}
+            1..=6 => entries.push(line.trim().to_owned()),
+            _ => entries.last_mut().into_iter().for_each(|entry| *entry += &format!("  {}", line.trim())),
+        }
+    }
+    entries
+}
+
+/// The ways to write the option of an entry such as `-f, --format <FORMAT>  … [possible values: text, json]`.
+fn spellings(entry: &str) -> Vec<String> {
+    let synopsis = entry.split("  ").next().unwrap();
+    let names = synopsis.split([',', ' ', '[']).filter(|word| word.starts_with('-'));
+    let names = names.filter(|name| !["-h", "--help", "-V", "--version"].contains(name));
+    let listed = entry.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
+    let values: Vec<_> = match listed {
+        Some(listed) => listed.split(", ").map(|value| format!("={value}")).collect(),
+        None if synopsis.contains("[=") => vec![String::new(), "=?".into()],
+        None if synopsis.contains('<') => vec!["=?".into()],
+        None => vec![String::new()],
+    };
+    names.flat_map(|name| values.iter().map(move |value| format!("{name}{value}"))).collect()
+}

@@ -1,0 +1,10 @@
+//! The public Rust paths of each release. record.sh adds a module.
+
+#![allow(warnings, clippy::all, clippy::restriction, reason = "frozen code")]
+
+#[rustfmt::skip]
+#[path = "releases/7055e53/library/paths.rs"]
+mod of_7055e53;
+#[rustfmt::skip]
+#[path = "releases/e3bc5cb/library/paths.rs"]
+mod of_e3bc5cb;

@@ -1,0 +1,8 @@
+//! The example sink of each release. Like a real sink it is a module of the library, so `cargo test --lib` compiles and tests it.
+//! record.sh adds a module.
+
+#![allow(warnings, clippy::all, clippy::restriction, reason = "frozen code")]
+
+#[rustfmt::skip]
+#[path = "releases/e3bc5cb/library/example_sink.rs"]
+mod of_e3bc5cb;

@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Records what a commit offers and writes, as tests/compatibility/releases/NAME.
+#
+#   tests/compatibility/record.sh COMMIT [NAME]      NAME is the short hash unless you give one, such as 0.2.0
+set -euo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+commit=${1:?usage: tests/compatibility/record.sh COMMIT [NAME]}
+name=${2:-$(git rev-parse --short=7 "$commit")}
+# Builds of releases stay apart from today's, whose binary they would replace.
+builds=$PWD/target/releases
+source=$builds/source-$name
+
+rm -rf "$source"
+mkdir -p "$source"
+git archive "$commit" | tar -x -C "$source"
+(
+    cd "$source"
+    cargo build --locked --target-dir "$builds"
+    # The JSON output of rustdoc is unstable.
+    RUSTC_BOOTSTRAP=jetsink cargo rustdoc --locked --lib --target-dir "$builds" -- -Z unstable-options --output-format json
+)
+
+tests/tools.sh
+RELEASE_NAME=$name RELEASE_SOURCE=$source RELEASE_BINARY=$builds/debug/jetsink RELEASE_RUSTDOC=$builds/doc/jetsink.json \
+    cargo test --test compatibility -- --ignored --exact release::record
+
+# Arguments: the list of modules, and the file of this release.
+declare_module() {
+    [ -f "tests/compatibility/releases/$name/library/$2" ] || return 0
+    printf '#[rustfmt::skip]\n#[path = "releases/%s/library/%s"]\nmod of_%s;\n' "$name" "$2" "${name//[^0-9A-Za-z]/_}" >>"tests/compatibility/$1"
+}
+declare_module frozen_paths.rs paths.rs
+declare_module frozen_sinks.rs example_sink.rs

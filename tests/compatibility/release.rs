@@ -1,0 +1,79 @@
+//! The fixtures of one release: a folder of `releases/`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::program::Program;
+use crate::{command_line, configuration, dead_letters, library, outputs, stored};
+
+/// Statements about a program, one for each line of a fixture.
+pub(crate) type Facts = BTreeSet<String>;
+
+#[derive(Debug)]
+pub(crate) struct Release {
+    pub(crate) name: String,
+}
+
+fn releases_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compatibility/releases")
+}
+
+impl Release {
+    pub(crate) fn all() -> Vec<Self> {
+        let entries = fs::read_dir(releases_folder()).unwrap();
+        let all: Vec<_> =
+            entries.map(|entry| Self { name: entry.unwrap().file_name().into_string().unwrap() }).collect();
+        assert!(all.len() >= 2, "releases are never removed: {all:?}");
+        all
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        releases_folder().join(&self.name).join(name)
+    }
+
+    pub(crate) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_else(|error| panic!("{}/{name}: {error}", self.name))
+    }
+
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    pub(crate) fn write_facts(&self, name: &str, facts: &Facts) {
+        self.write(name, facts.iter().map(|fact| format!("{fact}\n")).collect::<String>());
+    }
+}
+
+/// Fails the test unless each line of this fixture, in each release, is still true.
+pub(crate) fn assert_facts_hold(fixture: &str, holds: impl Fn(&str) -> bool) {
+    let mut broken = Vec::new();
+    for release in Release::all() {
+        let facts = release.read(fixture);
+        assert!(!facts.is_empty(), "{}/{fixture} is empty", release.name);
+        broken.extend(
+            facts.lines().filter(|fact| !holds(fact)).map(|fact| format!("{}: {fact}", release.name)),
+        );
+    }
+    assert!(broken.is_empty(), "no longer true, of {fixture}:\n{}", broken.join("\n"));
+}
+
+#[tokio::test]
+#[ignore = "writes fixtures; tests/compatibility/record.sh runs it"]
+async fn record() {
+    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
+    let release = Release { name: variable("RELEASE_NAME") };
+    assert!(!release.path("").exists(), "{} is recorded already", release.name);
+    let (source, binary) =
+        (PathBuf::from(variable("RELEASE_SOURCE")), PathBuf::from(variable("RELEASE_BINARY")));
+    let program = || Program::of(&binary);
+
+    command_line::record(&release, &program()).await;
+    configuration::record(&release, &program(), &source).await;
+    outputs::record(&release, &program()).await;
+    stored::record(&release, &program()).await;
+    dead_letters::record(&release, &program()).await;
+    library::record(&release, &source, Path::new(&variable("RELEASE_RUSTDOC")));
+}
