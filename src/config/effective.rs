@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde_json::{Map, Value, json};
 
+use super::defaults::Fitted;
 use super::keys::{self, Kind, Table};
 use super::problem::Place;
 use super::settings::Sections;
@@ -41,6 +42,8 @@ pub enum Origin {
     Sink(&'static str),
     /// jetsink reads the value from this context of the nats command at start.
     Context(String),
+    /// The default has given way to the value of this key.
+    Fitted(&'static str),
 }
 
 impl fmt::Display for Origin {
@@ -50,6 +53,7 @@ impl fmt::Display for Origin {
             Self::Default => formatter.write_str("default"),
             Self::Sink(name) => write!(formatter, "default of the {name} sink"),
             Self::Context(name) => write!(formatter, "nats context {name}"),
+            Self::Fitted(key) => write!(formatter, "default, fitted to {key}"),
         }
     }
 }
@@ -88,6 +92,16 @@ impl Effective {
         Self { entries: entries.collect() }
     }
 
+    /// The same with the defaults that have given way.
+    pub(super) fn with_fitted(mut self, fitted: Vec<Fitted>) -> Self {
+        for Fitted { key, to, value } in fitted {
+            if let Some(entry) = self.entries.iter_mut().find(|entry| entry.path == key) {
+                (entry.value, entry.origin) = (Some(value), Origin::Fitted(to));
+            }
+        }
+        self
+    }
+
     /// Every key, sorted.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
@@ -120,7 +134,9 @@ impl Effective {
             let line = entry.value.as_ref().and_then(|value| toml_text(value, &entry.origin)).map_or_else(
                 || match &entry.origin {
                     Origin::Context(_) => format!("# {name}: {}\n", entry.origin),
-                    Origin::Default | Origin::Sink(_) | Origin::Written(_) => format!("# {name}: not set\n"),
+                    Origin::Default | Origin::Sink(_) | Origin::Fitted(_) | Origin::Written(_) => {
+                        format!("# {name}: not set\n")
+                    }
                 },
                 |value| format!("{name} = {value}\n"),
             );

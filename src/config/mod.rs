@@ -2,14 +2,16 @@
 //!
 //! 1. `document` reads the file and `environment` the variables: values with their places.
 //! 2. `inspect` reports every unknown key and wrong value, and removes it.
-//! 3. figment adds the defaults of the sink for keys that are not written, and serde reads the sections.
+//! 3. figment adds the defaults of the sink for keys that are not written, and serde reads the sections. `defaults` changes
+//!    those that contradict a written value.
 //! 4. Each section checks its own values, and `validate` checks values of several sections together. The result is
 //!    [`Settings`].
 //!
-//! The result is either settings or a list of everything that is wrong. No value is adjusted. Each key is declared once, in the
+//! The result is either settings or a list of everything that is wrong. No written value is adjusted. Each key is declared once, in the
 //! `settings.rs` of the module that uses it: with its type, default and documentation. The table of keys, the JSON Schema and
 //! `show-config` are made from that.
 
+mod defaults;
 mod document;
 mod effective;
 mod environment;
@@ -75,8 +77,11 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
         return Err(invalid(findings));
     }
     inspect::inspect(&mut written, table, path, &mut findings);
-    let Some((sections, of_sink)) = read(&written) else { return Err(invalid_as_a_whole(path, findings)) };
-    let effective = Effective::new(&written, &of_sink, table, &sections);
+    let Some((mut sections, of_sink)) = read(&written) else {
+        return Err(invalid_as_a_whole(path, findings));
+    };
+    let fitted = defaults::give_way(&mut sections, &written.places, &mut findings.warnings);
+    let effective = Effective::new(&written, &of_sink, table, &sections).with_fitted(fitted);
     let instance = environment.instance();
     let settings = validate::validate(sections, path, &written.places, instance.as_deref(), &mut findings);
     if !findings.problems.is_empty() {

@@ -9,6 +9,7 @@ use crate::checks::policy::PolicyTable;
 use crate::checks::{GateSettings, SizeLimits};
 use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
 use crate::runner::{DeliverySettings, RejectionSettings};
+use crate::setting::Defaulted;
 use crate::sinks::SinkTable;
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
@@ -34,6 +35,8 @@ pub struct Settings {
     pub admin: AdminSettings,
     /// `[logging]`.
     pub logging: LoggingSettings,
+    /// The settings that give way to limits of the server and the durable.
+    pub defaulted: Defaulted,
     /// Warnings for the log at start, without secrets.
     pub warnings: Vec<String>,
 }

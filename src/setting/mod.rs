@@ -1,6 +1,7 @@
 //! What settings are made of: durations, sizes, URLs, places of secrets, other texts with a form, and the check of their values.
 
 mod checks;
+mod defaulted;
 pub mod duration;
 mod form;
 mod instance;
@@ -11,6 +12,7 @@ mod url;
 use std::path::Path;
 
 pub use checks::{Checks, Mistake};
+pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
     Address, CredentialName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name, Server, TextOrNothing,

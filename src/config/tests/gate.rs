@@ -377,7 +377,10 @@ fn what_show_config_writes_of_rules_loads_again_to_the_same_settings() {
     let loaded = crate::config::load(std::path::Path::new(path), &Environment::default()).unwrap();
     let text = loaded.effective.to_toml();
     let again = load_text(&text, &Environment::default()).unwrap();
-    assert_eq!(again.settings, loaded.settings);
+    assert_eq!(
+        crate::config::Settings { defaulted: loaded.settings.defaulted, ..again.settings },
+        loaded.settings
+    );
     let rules: Vec<_> = text.lines().filter(|line| line.starts_with("    {")).collect();
     assert_eq!(rules.len(), 7, "{text}");
     let json = loaded.effective.to_json();

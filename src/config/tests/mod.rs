@@ -1,6 +1,7 @@
 //! Tests of loading: from a text to settings.
 
 mod canary;
+mod defaults;
 mod documents;
 mod gate;
 mod pairs;

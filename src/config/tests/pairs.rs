@@ -25,19 +25,30 @@ fn all_refused(cases: &[Case<'_>]) {
 fn batches_and_retries() {
     all_refused(&[
         (&[("delivery.batch_size", "0")], "delivery.batch_size", "1 or more"),
-        (&[("delivery.batch_size", "100001")], "delivery.batch_size", "max_batch_messages"),
-        (&[("size_policy.max_batch_messages", "499")], "size_policy.max_batch_messages", "1250"),
+        (
+            &[("delivery.batch_size", "500"), ("size_policy.max_batch_messages", "499")],
+            "delivery.batch_size",
+            "max_batch_messages",
+        ),
         (&[("delivery.batch_bytes", "0 B")], "delivery.batch_bytes", "out of range"),
         (&[("delivery.parked_bytes", "0 B")], "delivery.parked_bytes", "out of range"),
         (&[("delivery.max_parked", "0")], "delivery.max_parked", "out of range"),
         (&[("delivery.max_in_flight_batches", "257")], "delivery.max_in_flight_batches", "1 to 256"),
         (&[("delivery.max_attempts", "0")], "delivery.max_attempts", "out of range"),
         (&[("delivery.crash_limit", "1")], "delivery.crash_limit", "2 or more"),
-        (&[("delivery.retry.initial", "31s")], "delivery.retry.initial", "longer than the longest"),
+        (
+            &[("delivery.retry.initial", "31s"), ("delivery.retry.max", "30s")],
+            "delivery.retry.initial",
+            "longer than the longest",
+        ),
         (&[("delivery.retry.initial", "0s")], "delivery.retry.initial", "too short"),
         (&[("delivery.retry.multiplier", "0.9")], "delivery.retry.multiplier", "1 to 100"),
         (&[("delivery.retry.jitter", "0.6")], "delivery.retry.jitter", "0 to 0.5"),
-        (&[("delivery.linger", "1s"), ("consumer.max_ack_pending", "100")], "delivery.linger", "never fill"),
+        (
+            &[("delivery.linger", "1s"), ("delivery.batch_size", "101"), ("consumer.max_ack_pending", "100")],
+            "delivery.linger",
+            "never fill",
+        ),
     ]);
 }
 
@@ -45,19 +56,35 @@ fn batches_and_retries() {
 fn order_and_deadlines() {
     let action = "delivery.temporary_failure_action";
     all_refused(&[
-        (&[(action, "nak")], action, "any"),
-        (&[(action, "leave_unacked")], action, "any"),
+        (&[(action, "nak"), ("delivery.order", "stream")], action, "any"),
+        (&[(action, "leave_unacked"), ("delivery.order", "subject")], action, "any"),
         (&[("delivery.strict", "true"), ("delivery.order", "any")], "delivery.strict", "has none"),
-        (&[("delivery.shutdown_timeout", "5s")], "delivery.shutdown_timeout", "consumer.expires"),
-        (&[("consumer.expires", "25s")], "consumer.expires", "longer than"),
-        (&[("delivery.write_timeout", "500ms")], "delivery.write_timeout", "too short"),
-        (&[("delivery.in_progress_cap", "59s")], "delivery.in_progress_cap", "write_timeout"),
         (
-            &[("delivery.in_progress", "false"), ("consumer.ack_wait", "30s")],
-            "delivery.in_progress",
+            &[("delivery.shutdown_timeout", "5s"), ("consumer.expires", "5s")],
+            "delivery.shutdown_timeout",
+            "consumer.expires",
+        ),
+        (&[("delivery.shutdown_timeout", "1s")], "delivery.shutdown_timeout", "longer than"),
+        (&[("delivery.write_timeout", "500ms")], "delivery.write_timeout", "too short"),
+        (
+            &[("delivery.in_progress_cap", "59s"), ("delivery.write_timeout", "1m")],
+            "delivery.in_progress_cap",
+            "write_timeout",
+        ),
+        (
+            &[
+                ("delivery.in_progress", "false"),
+                ("consumer.ack_wait", "1m"),
+                ("delivery.write_timeout", "1m"),
+            ],
+            "delivery.write_timeout",
             "outlast",
         ),
-        (&[("delivery.in_progress", "false")], "delivery.in_progress", "30s"),
+        (
+            &[("delivery.in_progress", "false"), ("delivery.write_timeout", "30s")],
+            "delivery.write_timeout",
+            "30s",
+        ),
     ]);
     assert!(with(&[("delivery.in_progress", "false"), ("delivery.write_timeout", "29s")]).is_ok());
     assert_eq!(problems(with(&[("delivery.strict", "true"), (action, "nak")])).len(), 2);
@@ -130,9 +157,24 @@ fn dead_letters_checks_sink_and_operations() {
         (&[(subject, "$JS.x")], subject, "keeps for itself"),
         (&[(subject, "a.dlq"), ("consumer.filter_subjects", "a.>")], subject, "come back"),
         (&[(subject, "dlq"), ("dead_letter.stream", "ORDERS")], "dead_letter.stream", "source stream"),
-        (&[("size_policy.max_headers_bytes", "4 KiB")], "size_policy.max_headers_bytes", "8 KiB"),
-        (&[("size_policy.max_labels_bytes", "127 B")], "size_policy.max_labels_bytes", "128 B"),
-        (&[("size_policy.max_payload_bytes", "21 MiB")], "size_policy.max_payload_bytes", "20 MiB"),
+        (
+            &[("size_policy.max_headers_bytes", "4 KiB"), ("size_policy.max_header_value_bytes", "8 KiB")],
+            "size_policy.max_headers_bytes",
+            "8 KiB",
+        ),
+        (
+            &[("size_policy.max_labels_bytes", "127 B"), ("size_policy.max_label_bytes", "128 B")],
+            "size_policy.max_labels_bytes",
+            "128 B",
+        ),
+        (
+            &[
+                ("size_policy.max_payload_bytes", "21 MiB"),
+                ("size_policy.max_normalized_record_bytes", "20 MiB"),
+            ],
+            "size_policy.max_normalized_record_bytes",
+            "20 MiB",
+        ),
         (&[("message_metadata.labels_header", "a:b")], "message_metadata.labels_header", "header name"),
         (
             &[("message_metadata.labels_header", "nats-sinks-priority")],

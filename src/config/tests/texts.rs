@@ -241,7 +241,10 @@ fn what_show_config_writes_loads_again_to_the_same_settings() {
         with(&[("dead_letter.subject", "dlq.x"), ("delivery.linger", "1s500ms"), ("nats.name", "a\"b\\c")]);
     let loaded = loaded.unwrap();
     let again = load_text(&loaded.effective.to_toml(), &Environment::default()).unwrap();
-    assert_eq!(again.settings, loaded.settings);
+    assert_eq!(
+        crate::config::Settings { defaulted: loaded.settings.defaulted, ..again.settings },
+        loaded.settings
+    );
 }
 
 /// `inspect` must remove every value that serde would refuse, since messages of serde quote values.

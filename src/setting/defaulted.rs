@@ -1,0 +1,19 @@
+//! Which settings have their default, and so give way to a limit of the server or the durable.
+
+/// Each field is true if neither the file nor the environment sets the key of that name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Defaulted {
+    /// `consumer.mode`.
+    pub mode: bool,
+    /// `consumer.max_ack_pending`.
+    pub max_ack_pending: bool,
+    /// `consumer.expires`.
+    pub expires: bool,
+    /// `delivery.batch_size`.
+    pub batch_size: bool,
+    /// `delivery.batch_bytes`.
+    pub batch_bytes: bool,
+    /// `delivery.max_in_flight_batches`.
+    pub max_in_flight_batches: bool,
+}
