@@ -28,6 +28,12 @@ pub trait SinkSettings: Send + Sync {
         BatchDefaults::default()
     }
 
+    /// Whether the open sink has [`Guarantee::OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter). jetsink then warns
+    /// of `delivery.in_progress = false`.
+    fn needs_ownership(&self) -> bool {
+        false
+    }
+
     /// Tells a sink that publishes to NATS how jetsink reaches the servers of `[nats]`. Called before `publishes_to`,
     /// `check_destination` and `open`.
     fn use_connection(&mut self, _own: &ConnectionSettings) {}

@@ -210,6 +210,10 @@ impl SinkSettings for ObjectStoreSettings {
         format!("into {}", self.url)
     }
 
+    fn needs_ownership(&self) -> bool {
+        true
+    }
+
     /// One batch is one object, so a batch is large and waits for more messages.
     fn batch_defaults(&self) -> BatchDefaults {
         BatchDefaults {
