@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::core::Core;
 use super::in_hand::Load;
@@ -127,7 +127,7 @@ impl Core {
 }
 
 impl Runner {
-    /// Continues with this binding of the durable. Lowers limits, with a warning, to what the durable allows.
+    /// Continues with this binding of the durable. Lowers limits to what the durable allows.
     pub fn bind(&mut self, binding: Binding) {
         let Binding { mut source, publisher, acker, watch, durable } = binding;
         let now = Instant::now();
@@ -187,7 +187,7 @@ impl Runner {
     }
 }
 
-/// The batch size and the limits of memory, lowered with a warning to what the durable allows. All messages in memory,
+/// The batch size and the limits of memory, lowered to what the durable allows. All messages in memory,
 /// with the parked ones, must stay below its `max_ack_pending`. Otherwise the server would deliver nothing new.
 fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, Load) {
     let mut batch_size = settings.batch_size;
@@ -198,7 +198,7 @@ fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, L
     let permits = wanted.min(limit.saturating_sub(parked)).max(1);
     if permits < wanted {
         batch_size = batch_size.min(permits.div_ceil(2)).max(1);
-        warn!(
+        info!(
             max_ack_pending = limit,
             batch_size,
             needed = wanted.saturating_add(settings.max_parked.unwrap_or(wanted / 4).max(1)),
