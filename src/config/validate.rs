@@ -1,8 +1,8 @@
 //! Turns sections into settings. Each section checks its own values. This module checks values of several sections together.
 
 use std::path::Path;
-use std::time::Duration;
 
+use super::defaults::{ack_wait, defaulted};
 use super::keys::join;
 use super::settings::{Sections, Settings};
 use super::written::{Findings, Places, place_of};
@@ -15,9 +15,6 @@ use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
 use crate::setting::{ByteSize, Checks, Mistake};
 use crate::sinks::SinkTable;
 use crate::subject::SubjectPattern;
-
-/// The ack wait that the server uses if the durable sets none.
-const SERVERS_ACK_WAIT: Duration = Duration::from_secs(30);
 
 /// Checks everything. The settings are valid only if `findings` has no problem afterwards.
 pub(super) fn validate(
@@ -45,6 +42,7 @@ pub(super) fn validate(
         check_batches(&sections, checks);
         check_deadlines(&sections, checks);
         check_acknowledgements(&sections, checks);
+        check_ownership(&sections, checks);
         check_headers(&sections, checks);
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
@@ -64,6 +62,7 @@ pub(super) fn validate(
         sink,
         admin,
         logging,
+        defaulted: defaulted(places),
         warnings: Vec::new(),
     }
 }
@@ -124,8 +123,8 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
         );
     }
     let pending = consumer.max_ack_pending.and_then(|limit| usize::try_from(limit).ok());
-    // With the defaults of a sink this is no mistake: jetsink uses smaller batches.
-    let is_written = checks.is_written("delivery.batch_size") || checks.is_written("delivery.linger");
+    // With the linger of a sink this is no mistake: jetsink uses smaller batches.
+    let is_written = checks.is_written("delivery.batch_size") && checks.is_written("delivery.linger");
     if let Some(pending) =
         pending.filter(|pending| is_written && !delivery.linger.is_zero() && size > *pending)
     {
@@ -159,9 +158,8 @@ fn check_deadlines(sections: &Sections, checks: &mut Checks<'_>) {
         "an orderly stop waits until every open pull has ended, and that takes up to consumer.expires",
         "make delivery.shutdown_timeout longer than consumer.expires",
     );
-    let ack_wait = consumer.ack_wait.or_else(|| consumer.backoff.iter().min().copied());
     checks.require(
-        delivery.in_progress || delivery.write_timeout < ack_wait.unwrap_or(SERVERS_ACK_WAIT),
+        delivery.in_progress || delivery.write_timeout < ack_wait(consumer),
         &["delivery.write_timeout", "delivery.in_progress", "consumer.ack_wait", "consumer.backoff"],
         "without in_progress a write may outlast the ack wait (30s when consumer.ack_wait is not set), and its messages would be \
          delivered again",
@@ -178,6 +176,17 @@ fn check_acknowledgements(sections: &Sections, checks: &mut Checks<'_>) {
         "one acknowledgement for many messages can come late, so jetsink must extend the ack wait of the messages",
         "remove delivery.in_progress, or set consumer.ack_policy = \"explicit\"",
     );
+}
+
+/// Warns where the sink's guarantee needs ownership of the messages, which rests on in-progress.
+fn check_ownership(sections: &Sections, checks: &mut Checks<'_>) {
+    if !sections.delivery.in_progress && sections.sink.chosen().needs_ownership() {
+        checks.warn(format!(
+            "with delivery.in_progress = false jetsink cannot make sure that no other daemon has the messages that it writes, so \
+             the {} sink can store a message twice: remove delivery.in_progress, or run one daemon only",
+            sections.sink.name()
+        ));
+    }
 }
 
 /// Refuses two keys that name the same header.

@@ -30,7 +30,7 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    /// `None` if the sink does not need it, or if jetsink sends no in-progress.
+    /// `None` if the sink does not need it, or if jetsink sends no in-progress. The configuration warns of the latter.
     pub(super) fn new(ports: &Ports, settings: &DeliverySettings) -> Option<Self> {
         let is_needed = ports.sink.guarantee() == Guarantee::OnceWithOneWriter && settings.in_progress;
         let until = watch::Sender::new(Instant::now());

@@ -1,0 +1,186 @@
+//! A default never contradicts a written value: it gives way. `validate` refuses what still does not fit together.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::settings::Sections;
+use super::written::Places;
+use crate::checks::SizeLimits;
+use crate::nats::ConsumerSettings;
+use crate::runner::{DeliverySettings, Order, TemporaryFailureAction};
+use crate::setting::{ByteSize, Defaulted, Span};
+
+/// The ack wait that the server uses if the durable sets none.
+const SERVERS_ACK_WAIT: Duration = Duration::from_secs(30);
+/// The least value of a timeout.
+const SHORTEST: Duration = Duration::from_secs(1);
+/// What an orderly stop has for its writes after the last pull has ended, as with the two defaults.
+const STOP_AFTER_PULLS: Duration = Duration::from_secs(20);
+
+/// A default that has given way.
+pub(super) struct Fitted {
+    pub(super) key: &'static str,
+    /// The key that it was fitted to.
+    pub(super) to: &'static str,
+    /// Its new value, as the file would have it.
+    pub(super) value: Value,
+}
+
+/// Changes the defaults that contradict written values, and returns them.
+pub(super) fn give_way(sections: &mut Sections, places: &Places, warnings: &mut Vec<String>) -> Vec<Fitted> {
+    let mut fitting = Fitting { places, fitted: Vec::new() };
+    fitting.batch_size(sections);
+    fitting.shutdown(sections);
+    fitting.write_timeout(sections);
+    fitting.retry(&mut sections.delivery);
+    fitting.order(&mut sections.delivery, warnings);
+    fitting.sizes(&mut sections.size_policy);
+    fitting.fitted
+}
+
+/// The defaults that can give way later, when the limits of the server and the durable are known.
+pub(super) fn defaulted(places: &Places) -> Defaulted {
+    let is_default = |key: &str| !places.contains_key(key);
+    Defaulted {
+        mode: is_default("consumer.mode"),
+        max_ack_pending: is_default("consumer.max_ack_pending"),
+        expires: is_default("consumer.expires"),
+        batch_size: is_default("delivery.batch_size"),
+        batch_bytes: is_default("delivery.batch_bytes"),
+        max_in_flight_batches: is_default("delivery.max_in_flight_batches"),
+    }
+}
+
+/// The shortest ack wait of the durable, as far as the configuration tells.
+pub(super) fn ack_wait(consumer: &ConsumerSettings) -> Duration {
+    consumer.ack_wait.or_else(|| consumer.backoff.iter().min().copied()).unwrap_or(SERVERS_ACK_WAIT)
+}
+
+struct Fitting<'a> {
+    places: &'a Places,
+    fitted: Vec<Fitted>,
+}
+
+impl Fitting<'_> {
+    /// Whether `key` is not written, and so takes this value. Notes it if so.
+    fn gives_way(&mut self, key: &'static str, to: &'static str, value: impl Serialize) -> bool {
+        let is_default = !self.places.contains_key(key);
+        if is_default {
+            self.fitted.push(Fitted { key, to, value: json!(value) });
+        }
+        is_default
+    }
+
+    fn batch_size(&mut self, Sections { delivery, consumer, size_policy, .. }: &mut Sections) {
+        let (size, limit) = ("delivery.batch_size", "size_policy.max_batch_messages");
+        if delivery.batch_size > size_policy.max_batch_messages {
+            if self.gives_way(size, limit, size_policy.max_batch_messages) {
+                delivery.batch_size = size_policy.max_batch_messages;
+            } else if self.gives_way(limit, size, delivery.batch_size) {
+                size_policy.max_batch_messages = delivery.batch_size;
+            }
+        }
+        if let Some(pending) = consumer.max_ack_pending.and_then(|limit| usize::try_from(limit).ok())
+            && (1..delivery.batch_size).contains(&pending)
+            && !delivery.linger.is_zero()
+            && self.gives_way(size, "consumer.max_ack_pending", pending)
+        {
+            delivery.batch_size = pending;
+        }
+    }
+
+    fn shutdown(&mut self, Sections { delivery, consumer, .. }: &mut Sections) {
+        if delivery.shutdown_timeout > consumer.expires {
+            return;
+        }
+        let (shutdown, expires) = ("delivery.shutdown_timeout", "consumer.expires");
+        let longer = consumer.expires.saturating_add(STOP_AFTER_PULLS);
+        let shorter = (delivery.shutdown_timeout / 2).max(SHORTEST);
+        if self.gives_way(shutdown, expires, Span(longer)) {
+            delivery.shutdown_timeout = longer;
+        } else if self.gives_way(expires, shutdown, Span(shorter)) {
+            consumer.expires = shorter;
+        }
+    }
+
+    fn write_timeout(&mut self, Sections { delivery, consumer, .. }: &mut Sections) {
+        let (write, cap) = ("delivery.write_timeout", "delivery.in_progress_cap");
+        if !delivery.in_progress && delivery.write_timeout >= ack_wait(consumer) {
+            let shorter = (ack_wait(consumer) / 2).max(SHORTEST);
+            if self.gives_way(write, "delivery.in_progress", Span(shorter)) {
+                delivery.write_timeout = shorter;
+            }
+        } else if delivery.in_progress && delivery.write_timeout > delivery.in_progress_cap {
+            let shorter = delivery.in_progress_cap.max(SHORTEST);
+            if self.gives_way(cap, write, Span(delivery.write_timeout)) {
+                delivery.in_progress_cap = delivery.write_timeout;
+            } else if self.gives_way(write, cap, Span(shorter)) {
+                delivery.write_timeout = shorter;
+            }
+        }
+    }
+
+    fn retry(&mut self, DeliverySettings { retry, .. }: &mut DeliverySettings) {
+        if retry.initial <= retry.max {
+            return;
+        }
+        let (initial, max) = ("delivery.retry.initial", "delivery.retry.max");
+        if self.gives_way(max, initial, Span(retry.initial)) {
+            retry.max = retry.initial;
+        } else if !retry.max.is_zero() && self.gives_way(initial, max, Span(retry.max)) {
+            retry.initial = retry.max;
+        }
+    }
+
+    fn order(&mut self, delivery: &mut DeliverySettings, warnings: &mut Vec<String>) {
+        let (order, action) = ("delivery.order", "delivery.temporary_failure_action");
+        if delivery.strict {
+            if delivery.order == Order::Any && self.gives_way(order, "delivery.strict", Order::Stream) {
+                delivery.order = Order::Stream;
+            }
+        } else if delivery.temporary_failure_action != TemporaryFailureAction::HoldBatch
+            && delivery.order != Order::Any
+            && self.gives_way(order, action, Order::Any)
+        {
+            delivery.order = Order::Any;
+            // Unlike the other defaults, this one is a guarantee.
+            warnings.push(format!(
+                "{action} gives failed messages back to the server, so the sink gets records in any order; write {order} = \
+                 \"any\" to confirm that"
+            ));
+        }
+    }
+
+    /// The limit of a whole is at least that of its part. A raised one keeps the room that the defaults leave beside the part.
+    fn sizes(&mut self, limits: &mut SizeLimits) {
+        type Limit = (&'static str, fn(&mut SizeLimits) -> &mut usize);
+        let headers: Limit = ("size_policy.max_headers_bytes", |all| &mut all.max_headers_bytes);
+        let pairs: [(Limit, Limit); 4] = [
+            (headers, ("size_policy.max_header_name_bytes", |all| &mut all.max_header_name_bytes)),
+            (headers, ("size_policy.max_header_value_bytes", |all| &mut all.max_header_value_bytes)),
+            (
+                ("size_policy.max_labels_bytes", |all| &mut all.max_labels_bytes),
+                ("size_policy.max_label_bytes", |all| &mut all.max_label_bytes),
+            ),
+            (
+                ("size_policy.max_normalized_record_bytes", |all| &mut all.max_normalized_record_bytes),
+                ("size_policy.max_payload_bytes", |all| &mut all.max_payload_bytes),
+            ),
+        ];
+        let usual = &mut SizeLimits::default();
+        for ((whole_key, whole), (part_key, part)) in pairs {
+            let (whole_limit, part_limit) = (*whole(limits), *part(limits));
+            if whole_limit >= part_limit {
+                continue;
+            }
+            let raised = part_limit.saturating_add(*whole(usual) - *part(usual));
+            if self.gives_way(whole_key, part_key, ByteSize::of(raised)) {
+                *whole(limits) = raised;
+            } else if self.gives_way(part_key, whole_key, ByteSize::of(whole_limit)) {
+                *part(limits) = whole_limit;
+            }
+        }
+    }
+}
