@@ -313,6 +313,7 @@ impl App {
         let pulls = PullSettings {
             messages: (delivery.batch_size.saturating_mul(delivery.max_in_flight_batches) / 2).max(1),
             bytes: delivery.batch_bytes,
+            bytes_give_way: self.settings.defaulted.batch_bytes,
             expires: self.settings.consumer.expires,
             crash_limit: durable
                 .max_deliver

@@ -54,7 +54,7 @@ pub(crate) async fn bound(server: &Server) -> (Connection, BoundConsumer) {
 
 pub(crate) async fn source(bound: &BoundConsumer, messages: usize, bytes: usize) -> IsolatingSource {
     let expires = Duration::from_secs(2);
-    let settings = PullSettings { messages, bytes, expires, crash_limit: 10 };
+    let settings = PullSettings { messages, bytes, bytes_give_way: false, expires, crash_limit: 10 };
     let (_nobody, given_up) = mpsc::channel(1);
     IsolatingSource::open(bound, settings, given_up).await.unwrap()
 }

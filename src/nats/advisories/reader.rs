@@ -130,6 +130,7 @@ impl AdvisoryReader {
         let pulls = PullSettings {
             messages: budget.messages,
             bytes: budget.bytes,
+            bytes_give_way: false,
             expires: EXPIRES,
             crash_limit: u64::MAX,
         };

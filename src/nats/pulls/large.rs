@@ -1,13 +1,13 @@
-//! Messages that are larger than an ordinary pull may be: larger than `max_bytes` of the durable, or than `delivery.batch_bytes`
-//! after somebody has raised the server's `max_payload`.
+//! Messages that are larger than an ordinary pull may be: larger than `max_bytes` of the durable, or than `delivery.batch_bytes`.
 //!
 //! The server ends every pull that is too small for the next message, and nothing behind that message arrives. A pull for one
 //! message without a limit in bytes gets it, whatever `max_bytes` the durable has (measured with 2.9.10 and 2.15.1). So jetsink
-//! pulls such a message alone, and dead-letters it: whoever set the limit wants no message of this size here.
+//! pulls such a message alone. If somebody has set the limit, jetsink dead-letters the message: nobody wants one of this size here.
 
 use super::open_pulls::Ask;
 use super::pull::PullSource;
 use crate::delivery::{Budget, Rejection};
+use crate::nats::client::api::in_memory;
 use crate::reason::{ErrorType, ReasonCode, Stage};
 
 /// The size of the header that a pinned durable adds after it has measured the message.
@@ -25,15 +25,17 @@ impl PullSource {
         }
     }
 
-    /// Why a message that was pulled alone must be dead-lettered; `None` if an ordinary pull could have brought it.
+    /// Why a message that was pulled alone must be dead-lettered; `None` if it exceeds no limit that somebody has set.
     pub(super) fn too_large(&self, length: usize) -> Option<Rejection> {
-        let limit = self.pulls.limits().bytes;
+        let of_file =
+            (!self.settings.bytes_give_way).then_some((self.settings.bytes, "delivery.batch_bytes"));
+        let max_bytes = in_memory(self.bound.info.config.max_bytes);
+        let of_durable = (max_bytes > 0).then_some((max_bytes, "max_bytes of the durable"));
+        let (limit, whose) = of_file.into_iter().chain(of_durable).min_by_key(|(limit, _)| *limit)?;
         let added = if self.pin.is_some() { PIN_HEADER } else { 0 };
         if length <= limit.saturating_add(added) {
             return None;
         }
-        let whose =
-            if limit < self.settings.bytes { "max_bytes of the durable" } else { "delivery.batch_bytes" };
         Some(Rejection {
             stage: Stage::Delivery,
             reason: ReasonCode::MessageTooLarge,

@@ -36,8 +36,10 @@ const LOOK: Duration = Duration::from_millis(500);
 pub struct PullSettings {
     /// The most messages of one pull.
     pub messages: usize,
-    /// The most bytes of one pull. At least the size of the largest message.
+    /// The most bytes of one pull. A larger message is pulled alone.
     pub bytes: usize,
+    /// `bytes` is only a default, so a larger message is handled like any other. Otherwise it becomes a dead letter.
+    pub bytes_give_way: bool,
     /// How long a pull stays open at the server.
     pub expires: Duration,
     /// jetsink dead-letters a message that was delivered this often, and neither checks nor writes it.
