@@ -73,9 +73,9 @@ pub(crate) async fn request(
     Ok((status.ok_or_else(|| head.to_owned())?, body.to_owned()))
 }
 
-/// Asks `/readyz`.
+/// Asks `/readyz`, with the warnings.
 pub(super) async fn readiness(port: u16) -> Result<Readiness, String> {
-    let (status, body) = get(port, "/readyz").await?;
+    let (status, body) = get(port, "/readyz?verbose").await?;
     Ok(Readiness { ready: status == 200, body })
 }
 
