@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{RawQuery, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, map_response};
@@ -179,7 +179,8 @@ async fn show_liveness(State(shown): State<Shown>) -> Response {
     }
 }
 
-async fn show_readiness(State(shown): State<Shown>) -> Response {
+/// A probe may compare the whole body of a 200, so only `?verbose` adds the warnings to it.
+async fn show_readiness(State(shown): State<Shown>, RawQuery(query): RawQuery) -> Response {
     shown.look();
     let reasons = shown.health.reasons();
     let (status, mut text) = if reasons.is_empty() {
@@ -187,6 +188,10 @@ async fn show_readiness(State(shown): State<Shown>) -> Response {
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, String::new())
     };
+    let is_verbose = |parameter: &str| parameter.split('=').next() == Some("verbose");
+    if status == StatusCode::OK && !query.is_some_and(|query| query.split('&').any(is_verbose)) {
+        return plain(status, text);
+    }
     let reasons = reasons.into_iter().map(|(reason, detail)| (reason.as_str().to_owned(), detail));
     let warnings = shown.health.warnings().into_iter();
     let warnings = warnings.map(|(warning, why)| (format!("warning {warning}"), why.detail));
@@ -341,6 +346,8 @@ mod tests {
         assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
         health.warn(Warning::DurablePaused, "for 5 s".into(), CONNECTION_LIFETIME);
         let answer = get_path(admin.address(), "/readyz").await;
+        assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
+        let answer = get_path(admin.address(), "/readyz?verbose").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
         assert!(answer.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"), "{answer}");
         shutdown.cancel();

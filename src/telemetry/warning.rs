@@ -10,7 +10,7 @@ use crate::closed_set::closed_set;
 use crate::text::counted;
 
 closed_set! {
-    /// A warning. The texts are lines of `/readyz` and labels of `jetsink_warning`, so they never change once released. The first one
+    /// A warning. The texts are lines of `/readyz?verbose` and labels of `jetsink_warning`, so they never change once released. The first one
     /// that stands is in the first sentence of `/status`.
     pub enum Warning {
         /// An interest stream discards published messages, since no consumer wants them.
