@@ -63,6 +63,7 @@ pub(super) async fn reload_on_hangup(
     let started = Arc::new(started);
     loop {
         received(&mut hangup).await;
+        let has_keys = !gate.key_ids().is_empty();
         let (gate, started) = (Arc::clone(&gate), Arc::clone(&started));
         // Reading files can be slow, so it does not happen on the data path.
         let reloaded = match spawn_blocking(move || started.reload(&gate)).await {
@@ -84,6 +85,8 @@ pub(super) async fn reload_on_hangup(
                 Reload::Failed
             }
         };
+        // Whatever makes a reload fail, the old keys stay in use. Without keys there is none that could be out of date.
+        metrics.key_reloads.increment(if has_keys { outcome } else { Reload::Succeeded });
         metrics.reloads.increment(outcome);
     }
 }

@@ -51,6 +51,8 @@ metrics! {
     policy_warnings: CounterBy<ReasonCode> = "jetsink_policy_warnings_total",
     /// How often jetsink read its configuration again (SIGHUP), by outcome.
     reloads: CounterBy<Reload> = "jetsink_reloads_total",
+    /// How often jetsink read the keys of the authenticity rules again (SIGHUP), by outcome; failed = old keys stay in use.
+    key_reloads: CounterBy<Reload> = "jetsink_key_reloads_total",
     /// Dead letters that their stream has confirmed.
     dead_letters_published: Counter = "jetsink_dead_letters_published_total",
     /// Dead letters that their stream had already stored.

@@ -34,5 +34,9 @@ async fn a_reload_replaces_the_checks_or_nothing_and_names_what_needs_a_restart(
     reload(&daemon, &settings, "SIGHUP: everything stays as it was: ").await;
     let accepted = [accepted, rig.client.publish_many("src.a", oversized(1)).await].concat();
     rig.sink_holds(&accepted, SOON).await;
+    let metrics = daemon.metrics().await.unwrap();
+    let failed = |name| metrics.sum(name, &["outcome=\"failed\""]);
+    assert_eq!(failed("jetsink_reloads_total"), 1.0);
+    assert_eq!(failed("jetsink_key_reloads_total"), 0.0, "this daemon has no keys");
     daemon.stop().await;
 }

@@ -97,8 +97,9 @@ async fn reload(daemon: &Daemon, outcome: &str, count: f64, change: impl FnOnce(
     daemon.signal(Signal::HUP);
     eventually(SOON, "the keys are read again", async || {
         let metrics = daemon.metrics().await?;
-        let found = metrics.sum("jetsink_reloads_total", &[&format!("outcome=\"{outcome}\"")]);
-        if found == count { Ok(()) } else { Err(format!("{found}")) }
+        let found = ["jetsink_reloads_total", "jetsink_key_reloads_total"]
+            .map(|name| metrics.sum(name, &[&format!("outcome=\"{outcome}\"")]));
+        if found == [count; 2] { Ok(()) } else { Err(format!("{found:?}")) }
     })
     .await;
 }
