@@ -19,9 +19,12 @@ use crate::sinks::DestinationCheck;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for parked messages.
+/// It gives way to the limits of server, account and stream.
 pub(crate) fn wanted_ack_pending(delivery: &DeliverySettings) -> usize {
     let wanted = delivery.batch_size.saturating_mul(delivery.max_in_flight_batches);
-    wanted.saturating_mul(4).div_ceil(3).max(1000)
+    // The runner gives parked messages half of the limit at the most.
+    let with_parked = delivery.max_parked.map_or(0, |parked| parked.saturating_add(parked.max(wanted)));
+    wanted.saturating_mul(4).div_ceil(3).max(with_parked).max(1000)
 }
 
 /// What jetsink is going to do with this configuration.
@@ -46,6 +49,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         may_create: consumer.may_create(),
         resets: consumer.ack_policy == AckPolicy::All,
         first_run_only: consumer.mode == BindMode::CreateForFirstRun && consumer.deliver_policy.is_none(),
+        defaulted: settings.defaulted,
         past: Past::Unknown,
         sink_memory: None,
         sink_subjects: sink_of(settings).chosen().publishes_to(),

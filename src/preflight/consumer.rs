@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::creation::{IMPOSED_REMEDY, vanished_durable};
+use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, overlaps, time};
@@ -20,12 +20,13 @@ const OPEN_PULLS: u64 = 4;
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Plan { stream, durable: name, batch_bytes, .. } = plan;
     let largest = facts.server.max_payload + ENVELOPE;
-    if *batch_bytes < largest {
+    // With the default a larger message is pulled alone.
+    if *batch_bytes < largest && !plan.defaulted.batch_bytes {
         let seen = format!(
             "delivery.batch_bytes is {batch_bytes} bytes; the server's max_payload needs at least {largest}, else its largest \
              messages would never be delivered"
         );
-        let remedy = format!("set delivery.batch_bytes to {largest} or more");
+        let remedy = format!("set delivery.batch_bytes to {largest} or more, or remove it");
         findings.push(Finding::refusal(Code::BatchBytesTooSmall, seen, remedy));
     }
     for difference in &facts.differences {
@@ -56,6 +57,10 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             findings.push(Finding::refusal(Code::DurableMissing, seen, remedy));
         }
         Seen::Missing if plan.may_create => {
+            let guarded = facts.stream.found().filter(|_| plan.defaulted.mode);
+            if let Some(refusal) = guarded.and_then(|stream| waiting_work_queue(stream, name)) {
+                return findings.push(refusal);
+            }
             let seen = format!("durable {name} does not exist and will be created at start");
             findings.push(Finding::info(Code::DurableToBeCreated, seen));
             match &facts.wanted {
@@ -178,8 +183,16 @@ fn pending(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
         );
         let enough = needed.saturating_add(count(plan.max_parked));
         let remedy = format!("raise max_ack_pending to {enough} or lower delivery.batch_size");
-        findings.push(Finding::warning(Code::MaxAckPendingTooSmall, seen, remedy));
+        // The runner keeps the size of the batches as long as two of them fit.
+        let only_fewer = count(*batch_size).saturating_mul(2).saturating_add(parked) <= limit;
+        let is_default = plan.defaulted.batch_size || (plan.defaulted.max_in_flight_batches && only_fewer);
+        findings.push(lowered(is_default, Finding::warning(Code::MaxAckPendingTooSmall, seen, remedy)));
     }
+}
+
+/// The finding for a setting that jetsink lowers to a limit of the durable. A default that gives way is no reason to warn.
+fn lowered(is_default: bool, warning: Finding) -> Finding {
+    if is_default { Finding::info(warning.code, warning.text()) } else { warning }
 }
 
 /// Why the durable delivers nothing now.
@@ -238,34 +251,35 @@ fn pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &mut Ve
         let remedy = format!("raise its max_bytes to {largest} or take it away");
         findings.push(Finding::refusal(Code::PullLimit, seen, remedy));
     }
-    let mut warn =
-        |seen: String, remedy: &str| findings.push(Finding::warning(Code::PullLimit, seen, remedy));
+    let warning = |seen: String, remedy: &str| Finding::warning(Code::PullLimit, seen, remedy);
     if is_below(max_bytes, largest) {
         let seen = format!(
             "the durable lets a pull ask for {max_bytes} bytes only, and the stream takes messages of up to {largest} with \
              subjects and headers: larger ones are not written, but dead-lettered as message_too_large"
         );
         let remedy = "or take it away, or set max_msg_size of the stream below it";
-        warn(seen, &format!("raise its max_bytes to {largest} {remedy}"));
+        findings.push(warning(seen, &format!("raise its max_bytes to {largest} {remedy}")));
     }
     if is_below(max_batch, *pull_messages) {
         let seen = format!(
             "the durable lets a pull ask for {max_batch} messages only, and pulls of {pull_messages} are wanted: pulls are shrunk"
         );
-        warn(seen, "raise its max_batch or lower delivery.batch_size");
+        let remedy = "raise its max_batch or lower delivery.batch_size";
+        findings.push(lowered(plan.defaulted.batch_size, warning(seen, remedy)));
     }
     if (1..OPEN_PULLS).contains(max_waiting) {
         let seen = format!(
             "max_waiting of the durable is {max_waiting}: other daemons on it, or a second open pull, are refused"
         );
-        warn(seen, "raise max_waiting");
+        findings.push(warning(seen, "raise max_waiting"));
     }
     if config.max_expires > 0 && Duration::from_nanos(config.max_expires) < *expires {
         let most = time(config.max_expires);
         let seen = format!(
             "the durable lets a pull stay open for {most}, consumer.expires is {expires:?}: pulls are shortened"
         );
-        warn(seen, "raise its max_expires or lower consumer.expires");
+        let remedy = "raise its max_expires or lower consumer.expires";
+        findings.push(lowered(plan.defaulted.expires, warning(seen, remedy)));
     }
 }
 

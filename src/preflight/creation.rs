@@ -3,7 +3,7 @@
 use super::facts::{Facts, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, time};
-use crate::jetstream::limit;
+use crate::jetstream::{StreamInfo, limit};
 use crate::text::counted;
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
@@ -15,6 +15,23 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if facts.has_namesake {
         findings.push(namesake(&plan.stream, &plan.durable));
     }
+    let known = findings.len();
+    against_the_stream(plan, facts, findings);
+    // The server's words are less clear, so they only stand in for a finding of jetsink.
+    if let Some(why) =
+        facts.refused.as_ref().filter(|_| facts.cannot_make.is_none() && findings.len() == known)
+    {
+        findings.push(refused_dry_run(&plan.durable, why));
+    }
+}
+
+/// The finding for a durable whose dry run the server has refused.
+pub(crate) fn refused_dry_run(durable: &str, why: &str) -> Finding {
+    let seen = format!("the server refuses durable {durable}: {why}");
+    Finding::refusal(Code::DurableRefused, seen, "change that setting, or the server's limit if there is one")
+}
+
+fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let mut refuse = |seen: String, remedy: &str| {
         findings.push(Finding::refusal(Code::DurableRefused, seen, remedy));
     };
@@ -51,7 +68,8 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         }
     }
     let pending = wanted.max_ack_pending;
-    let most = limit(stream.config.consumer_limits.max_ack_pending);
+    let gives_way = plan.defaulted.max_ack_pending && facts.durable == Seen::Missing;
+    let most = limit(stream.config.consumer_limits.max_ack_pending).filter(|_| !gives_way);
     if let Some(most) = most.filter(|most| limit(pending).is_some_and(|wanted| wanted > *most)) {
         let seen = format!(
             "stream {name} allows its consumers a max_ack_pending of {most} (consumer_limits), and durable {durable} would have \
@@ -107,6 +125,20 @@ pub fn vanished_durable(stream: &str, durable: &str) -> Finding {
                   and consumer.start_sequence to the message after the last settled one (the log names it, if jetsink ran at that \
                   time). Do not set them if the stream was created again too: a new stream counts from 1";
     Finding::refusal(Code::DurableMissing, seen, remedy)
+}
+
+/// The finding for a missing durable without `consumer.mode`, if the stream is a work queue that holds messages.
+pub(crate) fn waiting_work_queue(stream: &StreamInfo, durable: &str) -> Option<Finding> {
+    let StreamInfo { config, state, .. } = stream;
+    (config.retention == "workqueue" && state.messages > 0).then(|| {
+        let (name, messages) = (&config.name, counted(state.messages, "message"));
+        let seen = format!(
+            "durable {durable} does not exist, and work queue {name} holds {messages}: a new durable would take them off the \
+             stream, although they may be meant for another consumer"
+        );
+        let remedy = "correct consumer.durable; or, if a new durable is wanted, write consumer.mode = \"create_if_missing\"";
+        Finding::refusal(Code::DurableMissing, seen, remedy)
+    })
 }
 
 /// The finding for a durable with the same names in the account's own JetStream.

@@ -54,6 +54,8 @@ pub struct Facts {
     pub wanted: Option<ConsumerConfig>,
     /// Why a server of this version cannot create the durable that the configuration file describes.
     pub cannot_make: Option<String>,
+    /// Why the server has refused a dry run of the durable that is to be created or changed.
+    pub refused: Option<String>,
     /// All consumers of the stream, with the durable.
     pub consumers: Seen<Vec<ConsumerInfo>>,
     /// Messages that are stored and will not be delivered again.

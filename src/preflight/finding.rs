@@ -97,6 +97,8 @@ closed_set! {
         UnreadAtRisk = "unread_at_risk",
         /// The stream keeps its messages in memory.
         StreamVolatile = "stream_volatile",
+        /// Messages between the first and the last were deleted.
+        DeletedGaps = "deleted_gaps",
         /// The stream is sealed.
         StreamSealed = "stream_sealed",
         /// The back-off list replaces the ack wait.

@@ -26,6 +26,7 @@ mod tests;
 pub use account::{NO_JETSTREAM_REMEDY, answered_once};
 pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
+pub(crate) use creation::{refused_dry_run, waiting_work_queue};
 pub use dead_letters::{
     LettersStream, captured_elsewhere, judge as judge_dead_letter_stream, limits as limits_in_words,
     loses_messages, may_forget, missing as missing_dead_letter_stream,

@@ -1,6 +1,6 @@
 //! The permissions that a configuration needs, and no more. `jetsink check` tests them, `jetsink permissions` prints them.
 
-use self::Need::{Required, TellsMore};
+use self::Need::{Informs, Required, TellsMore};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::Plan;
@@ -24,6 +24,8 @@ pub enum Need {
     Required,
     /// It works, and can do less in rare cases.
     TellsMore,
+    /// It works the same, and shows fewer figures.
+    Informs,
 }
 
 closed_set! {
@@ -67,7 +69,7 @@ const DAEMON: &[Row] = &[
     (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "malformed messages are found and dead-lettered"),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.LIST.{stream}", "other consumers of the stream are read"),
-    (TellsMore, "{api}.INFO", "the limits of the account are read"),
+    (Informs, "{api}.INFO", "the limits of the account are read"),
     (Required, "{letters}", "dead letters are published"),
     (TellsMore, "{api}.STREAM.NAMES", "the streams that capture dead letters and advisories are found"),
     (TellsMore, "{api}.STREAM.INFO.{dead}", "whether the dead-letter stream can lose letters"),
@@ -182,7 +184,7 @@ pub fn block(permissions: &[Permission]) -> String {
         let width = own.iter().map(|own| own.subject.len()).max().unwrap_or(0) + 2;
         text.push_str(&format!("  {} {{\n    allow: [\n", direction.as_str()));
         for permission in own {
-            let optional = if permission.need == Need::TellsMore { " (optional)" } else { "" };
+            let optional = if permission.need == Required { "" } else { " (optional)" };
             let subject = format!("\"{}\"", permission.subject);
             text.push_str(&format!("      {subject:width$}  # {}{optional}\n", permission.purpose));
         }
@@ -209,6 +211,7 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         };
         let remedy = format!("grant {verb} on {subject} (jetsink permissions prints the whole block)");
         findings.push(match (trial.outcome, permission.need) {
+            (_, Informs) => Finding::info(Code::PermissionMissing, format!("{seen}; {remedy}")),
             (Outcome::Denied, Required) => Finding::refusal(Code::PermissionMissing, seen, remedy),
             (Outcome::Denied, TellsMore) => Finding::warning(Code::PermissionMissing, seen, remedy),
             (Outcome::NoAnswer | Outcome::Granted, Required | TellsMore) => {

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::setting::Defaulted;
+
 /// What the configuration asks for.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
@@ -16,6 +18,8 @@ pub struct Plan {
     pub resets: bool,
     /// jetsink does not create the durable if that could deliver messages again that the sink already has.
     pub first_run_only: bool,
+    /// The settings that give way to limits of the server and the durable.
+    pub defaulted: Defaulted,
     /// Subjects to which the sink publishes.
     pub sink_subjects: Vec<String>,
     /// What the sink's destination tells about earlier runs.

@@ -106,6 +106,21 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(Code::StreamVolatile, seen, "file storage, if every message counts"));
     }
     per_subject(stream, findings);
+    findings.extend(gaps(stream));
+}
+
+/// Work queues and interest streams delete what is settled, so gaps tell nothing there.
+fn gaps(StreamInfo { config, state, .. }: &StreamInfo) -> Option<Finding> {
+    let (name, first, last, stored) = (&config.name, state.first_seq, state.last_seq, state.messages);
+    let span = last.checked_sub(first)?.saturating_add(1);
+    let deleted = span.saturating_sub(stored);
+    (config.retention == "limits" && last > 0 && deleted > 0).then(|| {
+        let seen = format!(
+            "stream {name} stores {stored} of the {span} messages from {first} to {last}: {deleted} were deleted one by one (by a \
+             person, a limit per subject, or a message TTL)"
+        );
+        Finding::info(Code::DeletedGaps, seen)
+    })
 }
 
 fn nearly_full(stream: &StreamInfo, findings: &mut Vec<Finding>) {

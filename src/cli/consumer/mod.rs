@@ -18,7 +18,8 @@ use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, output};
 use crate::app::{self, wanted_ack_pending};
 use crate::config::Settings;
-use crate::nats::{ApiError, Applied, FactsReader, NatsError, Reconciler, chain};
+use crate::nats::{ApiError, Applied, FactsReader, NatsError, Outcome, Reconciler, chain};
+use crate::preflight::refused_dry_run;
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -79,7 +80,7 @@ async fn connected(command: &Command, mut settings: Settings, format: Format) ->
     let reconciler = Reconciler::new(&connection, &settings.consumer, wanted_ack_pending(&settings.delivery));
     let done = match command {
         Command::Show(_) => reconciler.read().await.and_then(|info| match info {
-            Some(info) => Ok(print_standing(&settings.consumer, &info, format)),
+            Some(info) => Ok(print_standing(&settings.consumer, info, format)),
             None => Err(reconciler.missing("")),
         }),
         Command::Plan(_) | Command::Apply { .. } => {
@@ -101,13 +102,20 @@ async fn plan_and_apply(
     let consumer = &settings.consumer;
     let mut plan = reconciler.plan().await?;
     if !plan.is_done() {
-        let refusals = reader.refusals(&app::plan(settings), &plan).await;
+        let configured = app::plan(settings);
+        let mut refusals = reader.refusals(&configured, &plan).await;
+        // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
+        if matches!(command, Command::Plan(_)) && refusals.is_empty() && plan.refusals().next().is_none() {
+            let why = reader.dry_run(&configured, &plan).await;
+            refusals.extend(why.map(|why| refused_dry_run(&consumer.durable, &why)));
+        }
         plan = plan.refused_for(refusals);
     }
-    let (code, applied) = if plan.refusals().next().is_some() {
-        (ExitCode::from(EXIT_CONFIG), Applied::Nothing)
+    let nothing = Outcome::from(Applied::Nothing);
+    let (code, outcome) = if plan.refusals().next().is_some() {
+        (ExitCode::from(EXIT_CONFIG), nothing)
     } else if plan.is_done() {
-        (ExitCode::SUCCESS, Applied::Nothing)
+        (ExitCode::SUCCESS, nothing)
     } else if let Command::Apply { yes, .. } = command {
         if format == Format::Text {
             print_plan(consumer, &plan, format, None);
@@ -117,11 +125,14 @@ async fn plan_and_apply(
             output::to_stderr(&format!("jetsink consumer: {why}\n"));
             return Ok(ExitCode::FAILURE);
         }
-        (ExitCode::SUCCESS, reconciler.apply(&plan).await?)
+        (ExitCode::SUCCESS, reconciler.carry_out(&plan).await?)
     } else {
-        (ExitCode::from(EXIT_PENDING), Applied::Nothing)
+        (ExitCode::from(EXIT_PENDING), nothing)
     };
-    let applied = matches!(command, Command::Apply { .. }).then_some(&applied);
-    let written = print_plan(consumer, &plan, format, applied);
+    if let Some(text) = &outcome.passed_over {
+        output::to_stderr(&format!("warning: {text}\n"));
+    }
+    let outcome = matches!(command, Command::Apply { .. }).then_some(&outcome);
+    let written = print_plan(consumer, &plan, format, outcome);
     Ok(if written == ExitCode::SUCCESS { code } else { written })
 }

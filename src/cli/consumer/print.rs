@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 use crate::cli::output::{self, Format};
-use crate::nats::{Applied, ConsumerPlan, ConsumerSettings, Verdict, in_words};
+use crate::nats::{Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields};
 use crate::text::counted;
 
 /// Shows the plan or, once it is carried out, the result. JSON has both.
@@ -13,10 +13,10 @@ pub(super) fn print_plan(
     settings: &ConsumerSettings,
     plan: &ConsumerPlan,
     format: Format,
-    applied: Option<&Applied>,
+    outcome: Option<&Outcome>,
 ) -> ExitCode {
-    match (format, applied) {
-        (Format::Json, _) => output::json_to_stdout(&plan_value(settings, plan, applied)),
+    match (format, outcome.map(|outcome| outcome.applied)) {
+        (Format::Json, _) => output::json_to_stdout(&plan_value(settings, plan, outcome)),
         (Format::Text, None | Some(Applied::Nothing)) => output::to_stdout(&plan_text(settings, plan)),
         (Format::Text, Some(applied)) => {
             output::to_stdout(&format!("the durable was {applied}, and is what the file says\n"))
@@ -24,21 +24,28 @@ pub(super) fn print_plan(
     }
 }
 
-fn plan_value(settings: &ConsumerSettings, plan: &ConsumerPlan, applied: Option<&Applied>) -> Value {
+fn plan_value(settings: &ConsumerSettings, plan: &ConsumerPlan, outcome: Option<&Outcome>) -> Value {
     let fields = plan.fields.iter().map(|field| {
         json!({ "field": field.field, "verdict": field.verdict.as_str(), "server": field.server, "file": field.file,
                 "why": field.why })
+    });
+    // A creation is planned in the server's names. Programs find each field under its key in the file too.
+    let named = if plan.creates() { named_fields(settings) } else { Vec::new() };
+    let aliases = named.into_iter().filter(|(key, _)| plan.fields.iter().all(|own| own.field != *key));
+    let aliases = aliases.map(|(key, value)| {
+        json!({ "field": key, "verdict": Verdict::Change.as_str(), "server": null, "file": value, "why": null })
     });
     let mut value = json!({
         "stream": settings.stream,
         "durable": settings.durable,
         "exists": !plan.creates(),
-        "fields": fields.collect::<Vec<_>>(),
+        "fields": fields.chain(aliases).collect::<Vec<_>>(),
         "changes": plan.changes().count(),
         "refusals": plan.refusals().count(),
     });
-    if let (Some(applied), Some(object)) = (applied, value.as_object_mut()) {
-        object.insert("applied".into(), json!(applied.as_str()));
+    if let (Some(outcome), Some(object)) = (outcome, value.as_object_mut()) {
+        object.insert("applied".into(), json!(outcome.applied.as_str()));
+        object.insert("passed_over".into(), json!(outcome.passed_over.is_some()));
     }
     value
 }
@@ -72,9 +79,15 @@ fn plan_text(settings: &ConsumerSettings, plan: &ConsumerPlan) -> String {
 }
 
 /// Shows the answer of the server to `CONSUMER.INFO`.
-pub(super) fn print_standing(settings: &ConsumerSettings, info: &Value, format: Format) -> ExitCode {
+pub(super) fn print_standing(settings: &ConsumerSettings, mut info: Value, format: Format) -> ExitCode {
     if format == Format::Json {
-        return output::json_to_stdout(info);
+        if let Some(object) = info.as_object_mut() {
+            object.insert("stream".into(), json!(settings.stream));
+            object.insert("durable".into(), json!(settings.durable));
+            // The server leaves the field out unless it is true.
+            object.entry("paused").or_insert(Value::Bool(false));
+        }
+        return output::json_to_stdout(&info);
     }
     let get = |pointer| info.pointer(pointer).unwrap_or(&Value::Null);
     let created = get("/created").as_str().unwrap_or_default();

@@ -9,8 +9,8 @@ use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory
 use crate::nats::advisories::reader::{AdvisoryReader, EXPIRES};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::{BindPlan, BoundConsumer, bind};
-use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::fields::to_nanoseconds;
+use crate::nats::durable::limits::send_within_limits;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
 use crate::subject::SubjectPattern;
@@ -50,8 +50,9 @@ pub async fn create_advisory_durable(
         Err(ApiError::ConsumerNotFound) => {}
         Err(error) => return Err(error.into()),
     }
-    let config = advisory_durable_configuration(stream, durable);
-    match send_configuration::<Value>(&connection.api, (advisory_stream, &name), config, "create").await {
+    let mut config = advisory_durable_configuration(stream, durable);
+    match send_within_limits::<Value>(&connection.api, (advisory_stream, &name), &mut config, "create").await
+    {
         Ok(_) => Ok(true),
         Err(ApiError::ConsumerExists) => Ok(false),
         Err(error) => Err(error.into()),

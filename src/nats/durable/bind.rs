@@ -6,10 +6,10 @@ use std::sync::Arc;
 use crate::envelope::{Incarnation, SourceNames};
 use crate::jetstream::{ConsumerInfo, StreamInfo, nanoseconds, version};
 use crate::nats::client::connect::Connection;
-use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::{new_configuration, server_policy};
 use crate::nats::durable::guard::Guard;
+use crate::nats::durable::limits::send_new;
 use crate::nats::durable::namesake::refuse_namesake;
 use crate::nats::durable::reconcile::reconcile_at_start;
 use crate::nats::durable::sole_client::refuse_other_client;
@@ -19,7 +19,7 @@ use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::settings::{BindMode, ConsumerSettings};
 use crate::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
-    vanished_durable,
+    vanished_durable, waiting_work_queue,
 };
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
@@ -188,6 +188,16 @@ pub(super) fn refuse_imposed_threshold(stream: Option<&StreamInfo>) -> Result<()
     Err(NatsError::Settings(format!("{seen}; {IMPOSED_REMEDY}")))
 }
 
+/// Without `consumer.mode`, refuses to create a durable that would take the messages off a work queue.
+pub(super) fn refuse_waiting_work_queue(
+    settings: &ConsumerSettings,
+    stream: Option<&StreamInfo>,
+) -> Result<(), NatsError> {
+    let guarded = stream.filter(|_| settings.mode == BindMode::CreateForFirstRun);
+    let refusal = guarded.and_then(|stream| waiting_work_queue(stream, &settings.durable));
+    refusal.map_or(Ok(()), |refusal| Err(NatsError::Missing(refusal.text())))
+}
+
 async fn find_or_create(
     connection: &Connection,
     settings: &ConsumerSettings,
@@ -201,6 +211,7 @@ async fn find_or_create(
             (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
                 refuse_what_old_server_ignores(connection, settings)?;
                 refuse_imposed_threshold(stream)?;
+                refuse_waiting_work_queue(settings, stream)?;
                 return match create(connection, settings, wanted).await {
                     Ok(info) => Ok((info, true)),
                     Err(ApiError::ConsumerExists) => {
@@ -232,10 +243,10 @@ pub(super) async fn create(
     settings: &ConsumerSettings,
     wanted_ack_pending: usize,
 ) -> Result<ConsumerInfo, ApiError> {
-    let config = new_configuration(settings, wanted_ack_pending);
+    let mut config = new_configuration(settings, wanted_ack_pending).into();
     // Without the action the server would change a durable that somebody else has created meanwhile (measured with 2.15). Servers
     // of 2.9 do not know the action, so there this can still happen.
-    send_configuration(&connection.api, (&settings.stream, &settings.durable), config.into(), "create").await
+    send_new(&connection.api, settings, &mut config, "create").await
 }
 
 /// Refuses settings that an old server would ignore. The durable would deliver everything, or to everybody.

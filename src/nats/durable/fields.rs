@@ -240,6 +240,13 @@ pub(in crate::nats) fn new_configuration(
     config
 }
 
+/// The fields that the file names, by their keys in the file, with their values in words.
+pub(crate) fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)> {
+    let compared = compare(settings, &ConsumerConfig::default()).into_iter();
+    let named = compared.filter(|own| own.field != Field::InactiveThreshold);
+    named.filter_map(|own| Some((own.name, own.file?))).collect()
+}
+
 pub(in crate::nats) fn to_nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

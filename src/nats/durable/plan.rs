@@ -136,14 +136,23 @@ pub(super) fn plan_creation(settings: &ConsumerSettings, wanted_ack_pending: usi
     ConsumerPlan { fields: fields.collect(), created: None, wanted }
 }
 
-/// Plans a durable that exists. `imposes_threshold`: its stream gives every consumer an inactive threshold.
+/// What the stream means for a change of its durable.
+#[derive(Debug, Default)]
+pub(super) struct StreamEffects {
+    /// It gives every consumer an inactive threshold.
+    pub(super) imposes_threshold: bool,
+    /// Why the filters must not change, if they must not.
+    pub(super) filter_refusal: Option<(Verdict, String)>,
+}
+
+/// Plans a durable that exists.
 pub(super) fn plan_change(
     settings: &ConsumerSettings,
     whole: &WholeConsumer,
-    imposes_threshold: bool,
+    stream: &StreamEffects,
     server_version: &str,
 ) -> ConsumerPlan {
-    let situation = Situation { settings, whole, imposes_threshold, server_version };
+    let situation = Situation { settings, whole, stream, server_version };
     let compared = compare(settings, &whole.facts.config);
     let (mut fields, mut wanted) = (Vec::new(), whole.config.clone());
     for own in &compared {
@@ -187,7 +196,7 @@ pub(super) fn plan_change(
 struct Situation<'a> {
     settings: &'a ConsumerSettings,
     whole: &'a WholeConsumer,
-    imposes_threshold: bool,
+    stream: &'a StreamEffects,
     server_version: &'a str,
 }
 
@@ -200,11 +209,10 @@ impl Situation<'_> {
                 let why = format!("nats-server {} keeps no metadata, which needs 2.10", self.server_version);
                 return (Verdict::CannotChange, Some(why));
             }
-            Field::FilterSubjects => (
-                Verdict::LosesPosition,
-                "the server does not say which messages other filters would pass over; make another durable, or change the filters by \
-                 hand (nats consumer edit --filter) when nothing of them is stored or open",
-            ),
+            Field::FilterSubjects => match &self.stream.filter_refusal {
+                Some((verdict, why)) => (*verdict, why.as_str()),
+                None => return (Verdict::Change, None),
+            },
             Field::AckWait if !own.backoff.is_empty() => (
                 Verdict::DropsUnnamed,
                 "the durable has a backoff, which replaces ack_wait and which the file does not name; name it, or remove it by \
@@ -229,7 +237,7 @@ impl Situation<'_> {
                 Verdict::CannotChange,
                 "the server would refuse the pulls of daemons that name another group, or none; make another durable",
             ),
-            Field::InactiveThreshold if self.imposes_threshold => (
+            Field::InactiveThreshold if self.stream.imposes_threshold => (
                 Verdict::Kept,
                 "the stream gives it to every consumer (consumer_limits): the server deletes the durable, and its position, when \
                  nobody pulls for that long; remove it from the stream",

@@ -5,15 +5,19 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
-use tracing::info;
+use tracing::{error, info};
 
 use crate::closed_set::closed_set;
 use crate::jetstream::{ConsumerInfo, WholeConsumer};
 use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::{create, refuse_imposed_threshold, refuse_what_old_server_ignores};
+use crate::nats::durable::bind::{
+    create, refuse_imposed_threshold, refuse_waiting_work_queue, refuse_what_old_server_ignores,
+};
 use crate::nats::durable::create::send_configuration;
+use crate::nats::durable::filters::FilterChange;
+use crate::nats::durable::limits::{name_keys, try_creation};
 use crate::nats::durable::namesake::refuse_namesake;
-use crate::nats::durable::plan::{ConsumerPlan, FieldPlan, plan_change, plan_creation};
+use crate::nats::durable::plan::{ConsumerPlan, FieldPlan, StreamEffects, plan_change, plan_creation};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
 
@@ -38,6 +42,20 @@ closed_set! {
         Created = "created",
         /// The durable was changed and kept its position.
         Changed = "changed",
+    }
+}
+
+/// The result of carrying out a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Outcome {
+    pub(crate) applied: Applied,
+    /// Says so if a message of an added subject may have arrived while the filters changed.
+    pub(crate) passed_over: Option<String>,
+}
+
+impl From<Applied> for Outcome {
+    fn from(applied: Applied) -> Self {
+        Self { applied, passed_over: None }
     }
 }
 
@@ -71,15 +89,21 @@ impl Reconciler {
         let stream = self.connection.api.stream(&self.settings.stream).await.ok();
         let imposed = refuse_imposed_threshold(stream.as_ref());
         if let Some(whole) = found {
-            let version = self.connection.server_version();
-            return Ok(plan_change(&self.settings, &whole, imposed.is_err(), &version));
+            let filter_refusal = match FilterChange::of(&self.connection, &self.settings, &whole.facts) {
+                Some(change) => change.refusal(&whole.facts).await,
+                None => None,
+            };
+            let effects = StreamEffects { imposes_threshold: imposed.is_err(), filter_refusal };
+            return Ok(plan_change(&self.settings, &whole, &effects, &self.connection.server_version()));
         }
         if self.settings.mode == BindMode::Bind {
             return Err(self.missing(", and consumer.mode = \"bind\" creates none"));
         }
         refuse_what_old_server_ignores(&self.connection, &self.settings)?;
         imposed?;
-        Ok(plan_creation(&self.settings, self.wanted_ack_pending))
+        refuse_waiting_work_queue(&self.settings, stream.as_ref())?;
+        let dry_run = try_creation(&self.connection.api, &self.settings, self.wanted_ack_pending).await;
+        Ok(plan_creation(&self.settings, dry_run.ack_pending))
     }
 
     /// Carries out a plan, and checks the result.
@@ -89,13 +113,22 @@ impl Reconciler {
     /// durable since the plan was made, or the durable is not what was asked for afterwards. Also where the server refuses the
     /// change or does not answer.
     pub async fn apply(&self, plan: &ConsumerPlan) -> Result<Applied, NatsError> {
+        let Outcome { applied, passed_over } = self.carry_out(plan).await?;
+        if let Some(text) = passed_over {
+            error!("{text}");
+        }
+        Ok(applied)
+    }
+
+    /// As [`apply`](Self::apply), for callers without a log.
+    pub(crate) async fn carry_out(&self, plan: &ConsumerPlan) -> Result<Outcome, NatsError> {
         let ConsumerSettings { stream, durable, .. } = &self.settings;
         let differences: Vec<_> = plan.refusals().map(FieldPlan::text).collect();
         if !differences.is_empty() {
             return Err(NatsError::Drift { stream: stream.clone(), durable: durable.clone(), differences });
         }
         if plan.is_done() {
-            return Ok(Applied::Nothing);
+            return Ok(Applied::Nothing.into());
         }
         let before = self.read::<ConsumerInfo>().await?;
         if self.plan().await? != *plan {
@@ -103,7 +136,7 @@ impl Reconciler {
         }
         let Some(before) = before else {
             return match create(&self.connection, &self.settings, self.wanted_ack_pending).await {
-                Ok(_) => self.verify().await.map(|_| Applied::Created),
+                Ok(_) => self.verify().await.map(|_| Applied::Created.into()),
                 Err(ApiError::ConsumerExists) => {
                     Err(self.changed("was created by somebody else; nothing was done: plan again"))
                 }
@@ -113,11 +146,14 @@ impl Reconciler {
         refuse_namesake(&self.connection, &self.settings, &before.created).await?;
         // The action keeps the server from creating a durable that has vanished. Servers below 2.10 do not know it.
         let config = plan.wanted.clone().into();
-        match send_configuration::<Value>(&self.connection.api, (stream, durable), config, "update").await {
-            Ok(_) => {}
+        let changed = match send_configuration(&self.connection.api, (stream, durable), config, "update")
+            .await
+        {
+            Ok(changed) => changed,
             Err(ApiError::ConsumerNotFound) => return Err(self.changed("was deleted; nothing was created")),
-            Err(error) => return Err(error.into()),
-        }
+            Err(error) => return Err(name_keys(error).into()),
+        };
+        let passed_over = self.passed_over(&before, &changed).await;
         let now = self.verify().await?;
         if now.created != before.created {
             return Err(self.changed(
@@ -130,7 +166,23 @@ impl Reconciler {
         {
             return Err(self.changed("was changed, and has lost its position: it is behind where it was"));
         }
-        Ok(Applied::Changed)
+        Ok(Outcome { applied: Applied::Changed, passed_over })
+    }
+
+    /// Searches the stream again after the filters have changed. The server has no request that checks and changes at once, so
+    /// the pull of another client can pass a message that arrives in between.
+    async fn passed_over(&self, before: &ConsumerInfo, changed: &ConsumerInfo) -> Option<String> {
+        let change = FilterChange::of(&self.connection, &self.settings, before)?;
+        let message = match change.added_and_passed(changed).await {
+            Ok(sequence) => format!("message {} of an added subject has", sequence?),
+            Err(error) => {
+                format!("the stream cannot be searched ({error}); a message of an added subject may have")
+            }
+        };
+        Some(format!(
+            "{message} arrived while the filters changed. If another client was pulling, the durable may have passed it: look for \
+             it in the sink, and publish it again if it is missing"
+        ))
     }
 
     /// Reads the durable until nothing is left to change: in a cluster the server that answers may be behind.

@@ -15,6 +15,7 @@ use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::refuse_what_old_server_ignores;
 use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::new_configuration;
+use crate::nats::durable::limits::{try_configuration, try_creation};
 use crate::nats::durable::namesake::has_namesake;
 use crate::nats::durable::plan::{ConsumerPlan, FieldPlan};
 use crate::nats::durable::reconcile::Reconciler;
@@ -139,6 +140,12 @@ impl FactsReader {
         )
     }
 
+    /// Why the server refuses a dry run of the planned durable, if it does.
+    pub(crate) async fn dry_run(&self, plan: &Plan, durable: &ConsumerPlan) -> Option<String> {
+        let names = (plan.stream.as_str(), plan.durable.as_str());
+        try_configuration(&self.connection.api, names, durable.wanted.clone(), !durable.creates()).await
+    }
+
     async fn call<T: DeserializeOwned>(&self, operation: &str, body: &Value) -> Result<T, ApiError> {
         let api = &self.connection.api;
         let subject = api.subject(operation);
@@ -170,7 +177,7 @@ impl FactsReader {
         self.one(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null).await
     }
 
-    /// Reads only the facts about server and durable, with one request.
+    /// Reads only the facts about server and durable: with one request, unless the durable is to be created or changed.
     pub async fn read_durable(&self, consumer: &ConsumerSettings, plan: &Plan) -> Facts {
         let connection = &self.connection;
         let server =
@@ -180,7 +187,10 @@ impl FactsReader {
         let found = match &facts.durable {
             Seen::Found(found) => found,
             Seen::Missing if consumer.may_create() => {
-                facts.wanted = configuration(new_configuration(consumer, plan.wanted_ack_pending));
+                let dry_run =
+                    Box::pin(try_creation(&connection.api, consumer, plan.wanted_ack_pending)).await;
+                facts.wanted = configuration(new_configuration(consumer, dry_run.ack_pending));
+                facts.refused = dry_run.refusal;
                 let refused = refuse_what_old_server_ignores(connection, consumer);
                 facts.cannot_make = refused.err().map(|error| error.to_string());
                 return facts;
@@ -192,13 +202,14 @@ impl FactsReader {
             return facts;
         }
         let reconciler = Reconciler::new(connection, consumer, plan.wanted_ack_pending);
-        if let Ok(Ok(plan)) = timeout(self.deadline, Box::pin(reconciler.plan())).await
-            && !plan.creates()
+        if let Ok(Ok(change)) = timeout(self.deadline, Box::pin(reconciler.plan())).await
+            && !change.creates()
         {
-            facts.differences = plan.refusals().map(FieldPlan::text).collect();
-            facts.planned = plan.changes().map(FieldPlan::text).collect();
+            facts.differences = change.refusals().map(FieldPlan::text).collect();
+            facts.planned = change.changes().map(FieldPlan::text).collect();
             if facts.differences.is_empty() && !facts.planned.is_empty() {
-                facts.wanted = configuration(plan.wanted);
+                facts.refused = Box::pin(self.dry_run(plan, &change)).await;
+                facts.wanted = configuration(change.wanted);
             }
         }
         facts

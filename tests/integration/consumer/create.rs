@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{answered, command, config, prepared};
+use super::{answered, command, config, prepared, said};
 use crate::harness::{Daemon, ServerKind, eventually, on_both, sequences, small};
 
 #[tokio::test]
@@ -35,6 +35,10 @@ async fn it_is_created_as_the_file_says() {
         assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
         let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
         assert_eq!((code, &plan["applied"]), (Some(0), &json!("created")), "{plan:#}");
+        assert_eq!(plan["passed_over"], false);
+        for field in ["num_replicas", "replicas", "mem_storage", "storage", "filter_subjects"] {
+            assert_eq!(said(&plan, field).unwrap().0, "change", "{field}");
+        }
         let created = config(&bench).await;
         for (key, value) in [
             ("deliver_policy", json!("by_start_sequence")),
@@ -73,7 +77,7 @@ async fn an_old_server_gets_no_durable_without_what_it_would_ignore() {
     assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
     bench.durable("A", "w", json!({})).await;
     let (code, plan) = answered(&bench, &settings, &["plan"]).await;
-    assert!(code == Some(78) && plan.to_string().contains("nats consumer edit --filter"), "{plan:#}");
+    assert!(code == Some(78) && plan.to_string().contains("several need 2.10"), "{plan:#}");
 }
 
 #[tokio::test]

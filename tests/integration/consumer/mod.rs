@@ -4,7 +4,7 @@ mod apply;
 mod cluster;
 mod create;
 mod documented;
-
+mod filters;
 mod plan;
 mod start;
 

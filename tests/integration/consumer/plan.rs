@@ -66,6 +66,15 @@ async fn show_gives_everything_the_server_has_and_where_it_stands() {
         in_the_middle(&bench).await;
         let (code, shown) = answered(&bench, &settings, &["show"]).await;
         assert_eq!((code, &shown["config"]), (Some(0), &config(&bench).await));
+        for (field, value) in [
+            ("stream", json!("A")),
+            ("stream_name", json!("A")),
+            ("durable", json!("w")),
+            ("name", json!("w")),
+            ("paused", json!(false)),
+        ] {
+            assert_eq!(shown[field], value, "{field}");
+        }
         assert_eq!((&shown["num_ack_pending"], &shown["num_pending"]), (&json!(2), &json!(4)));
         assert_eq!(
             (&shown["delivered"]["stream_seq"], &shown["ack_floor"]["stream_seq"]),

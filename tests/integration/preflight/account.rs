@@ -106,6 +106,9 @@ async fn a_user_who_may_not_ask_about_the_account_misses_only_its_limits() {
         settings.set("delivery.watch_interval", "1s");
         let block = "permissions { publish { deny: [\"$JS.API.INFO\"] } }";
         restricted(&mut bench, &mut settings, block).await;
+        let checked = bench.check(&settings).await;
+        checked.says("permission_missing", "info", &["$JS.API.INFO"]);
+        checked.is_healthy();
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         for count in 1..=2_u32 {

@@ -121,7 +121,8 @@ async fn nothing_is_created_where_the_daemon_would_not_run() {
 async fn limits_of_the_stream_on_its_consumers_count_before_the_durable_exists() {
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("L", json!({ "consumer_limits": { "max_ack_pending": 50 } })).await;
-    let limited = creating(&bench, "L");
+    let mut limited = creating(&bench, "L");
+    limited.set("consumer.max_ack_pending", 1000);
     bench
         .both_say(&limited, "durable_refused", "refusal", &["max_ack_pending of 50", "would have 1000"])
         .await;

@@ -30,6 +30,8 @@ async fn limits_that_refuse_or_remove_and_what_is_missing() {
         bench.client.delete_many("G", &[3, 4]).await;
         let gaps = bench.check(&bench.settings("G")).await;
         gaps.says("stream_state", "info", &["7 messages", "of 9 from", "2 deleted between"]);
+        gaps.says("deleted_gaps", "info", &["7 of the 9", "2 were deleted"]);
+        bench.check(&bench.settings("O")).await.is_silent_about("deleted_gaps");
         gaps.is_healthy();
     })
     .await;

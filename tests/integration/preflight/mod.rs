@@ -6,6 +6,7 @@ mod consumers;
 mod create_subjects;
 mod created;
 mod dead_letters;
+mod defaults;
 pub(crate) mod granted;
 mod limits;
 mod mistakes;

@@ -40,7 +40,7 @@ fn changed(changes: &Value) -> WholeConsumer {
 }
 
 fn planned(settings: &ConsumerSettings, whole: &WholeConsumer) -> ConsumerPlan {
-    plan_change(settings, whole, false, NEW)
+    plan_change(settings, whole, &StreamEffects::default(), NEW)
 }
 
 #[track_caller]
@@ -168,9 +168,16 @@ fn an_ack_wait_that_an_unnamed_backoff_overrides_is_refused() {
 }
 
 #[test]
-fn filters_are_not_changed_and_their_order_is_nothing() {
+fn filters_change_unless_the_stream_forbids_it_and_their_order_is_nothing() {
     let several = ConsumerSettings { filter_subjects: vec!["c".into(), "a.b".into()], ..settings() };
-    let plan = planned(&several, &changed(&json!({ "filter_subject": "a.b" })));
+    let durable = changed(&json!({ "filter_subject": "a.b" }));
+    let plan = planned(&several, &durable);
+    assert_eq!(verdict(&plan, "filter_subjects"), Verdict::Change);
+    assert_eq!(plan.wanted["filter_subjects"], json!(["c", "a.b"]));
+    assert!(!plan.wanted.contains_key("filter_subject"));
+    let filter_refusal = Some((Verdict::LosesPosition, "message 3".into()));
+    let plan =
+        plan_change(&several, &durable, &StreamEffects { filter_refusal, ..StreamEffects::default() }, NEW);
     assert_eq!(verdict(&plan, "filter_subjects"), Verdict::LosesPosition);
     assert!(planned(&several, &changed(&json!({ "filter_subjects": ["a.b", "c"] }))).is_done());
 }
@@ -188,7 +195,7 @@ fn an_old_server_is_not_asked_for_other_replicas() {
     let three = ConsumerSettings { replicas: Some(3), ..settings() };
     let at = |replicas: u64, version| {
         let durable = changed(&json!({ "num_replicas": replicas }));
-        plan_change(&three, &durable, false, version)
+        plan_change(&three, &durable, &StreamEffects::default(), version)
     };
     assert_eq!(verdict(&at(1, OLD), "replicas"), Verdict::LosesPosition);
     assert_eq!(verdict(&at(1, NEW), "replicas"), Verdict::Change);
@@ -200,7 +207,7 @@ fn an_old_server_is_not_asked_for_other_replicas() {
 #[test]
 fn an_old_server_keeps_no_metadata() {
     let named = ConsumerSettings { metadata: BTreeMap::from([("a".into(), "b".into())]), ..settings() };
-    let plan = plan_change(&named, &whole(&usual()), false, OLD);
+    let plan = plan_change(&named, &whole(&usual()), &StreamEffects::default(), OLD);
     assert_eq!(verdict(&plan, "metadata.a"), Verdict::CannotChange);
 }
 
