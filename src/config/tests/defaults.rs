@@ -42,7 +42,8 @@ fn a_default_that_contradicts_a_written_value_gives_way() {
         ),
     ];
     for (written, key, value) in cases {
-        let mut loaded = with(written).unwrap_or_else(|error| panic!("{written:?}: {error}"));
+        let mut loaded = with(&[written, &[("dead_letter.subject", "dlq")]].concat())
+            .unwrap_or_else(|error| panic!("{written:?}: {error}"));
         let entry = loaded.effective.entries().iter().find(|entry| entry.path == key).unwrap();
         assert_eq!(entry.value, Some(value), "{written:?}");
         assert!(
