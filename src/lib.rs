@@ -30,6 +30,7 @@ pub mod disposition;
 pub mod envelope;
 #[cfg(feature = "testing")]
 pub mod failpoint;
+mod input;
 pub mod jetstream;
 pub mod json;
 pub mod nats;

@@ -25,6 +25,7 @@ mod rules {
         "jetstream",
         "failpoint",
         "closed_set",
+        "input",
         "text",
     ];
 
