@@ -2,6 +2,7 @@
 //! which get a canonical spelling; strings and numbers of records.
 
 mod document;
+mod fault;
 mod float;
 mod lookup;
 mod strict;
@@ -11,6 +12,7 @@ mod write;
 mod tests;
 
 pub use document::{JsonError, MAX_INTEGER, Object};
+pub(crate) use fault::{describe, why_not_strict};
 pub use lookup::{field, item};
 pub use strict::{MAX_DEPTH, strict};
 pub use write::{write_canonical_string, write_hex, write_number, write_on_one_line, write_string};

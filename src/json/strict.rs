@@ -48,7 +48,10 @@ impl<'json> Strict<'_, 'json> {
     /// Notes that the value is an object or an array.
     fn open<E: Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
-        if self.depth > MAX_DEPTH { Err(E::custom("nested too deep")) } else { Ok(()) }
+        if self.depth > MAX_DEPTH {
+            return Err(E::custom(format_args!("more than {MAX_DEPTH} levels of nesting")));
+        }
+        Ok(())
     }
 
     fn inner(&mut self) -> Strict<'_, 'json> {

@@ -65,7 +65,7 @@ impl PayloadWriter {
                 None => self.write_envelope(payload, true, out),
             },
             PayloadMode::JsonOnly => {
-                json::write_on_one_line(json::strict(payload).ok_or_else(not_json)?, out);
+                json::write_on_one_line(json::strict(payload).ok_or_else(|| not_json(payload))?, out);
             }
             PayloadMode::TextEnvelope => self.write_envelope(payload, true, out),
             PayloadMode::BytesEnvelope => self.write_envelope(payload, false, out),
@@ -82,7 +82,7 @@ impl PayloadWriter {
             PayloadMode::JsonOrEnvelope => out.extend_from_slice(&envelope.payload),
             PayloadMode::JsonOnly => {
                 if envelope.body == Body::Present && json::strict(&envelope.payload).is_none() {
-                    return Err(not_json());
+                    return Err(not_json(&envelope.payload));
                 }
                 out.extend_from_slice(&envelope.payload);
             }
@@ -122,9 +122,11 @@ pub(super) fn write_base64(bytes: &[u8], text: &mut String, out: &mut Vec<u8>) {
     out.extend_from_slice(text.as_bytes());
 }
 
-fn not_json() -> Refusal {
+#[cold]
+fn not_json(payload: &[u8]) -> Refusal {
+    let cause = json::why_not_strict(payload);
     Refusal {
         reason: ReasonCode::PayloadNotJson,
-        detail: "payload_mode is json_only and the payload is not strict JSON".into(),
+        detail: format!("payload_mode is json_only and the payload is not strict JSON: {cause}"),
     }
 }

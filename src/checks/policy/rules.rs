@@ -168,7 +168,8 @@ impl Rule {
         }
         refuse_omitted(envelope, ReasonCode::PayloadNotJson)?;
         if !*body.is_strict.get_or_insert_with(|| json::strict(body.payload).is_some()) {
-            let detail = "a rule for the subject requires strict JSON";
+            let cause = json::why_not_strict(body.payload);
+            let detail = format!("a rule for the subject requires strict JSON: {cause}");
             return Err(violation(ReasonCode::PayloadNotJson, detail));
         }
         let Some(schema) = &self.schema else { return Ok(()) };

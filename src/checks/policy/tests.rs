@@ -296,16 +296,23 @@ fn a_payload_of_json() {
     assert!(schema.are_heavy() && !strict.are_heavy(), "the check of a schema can take seconds");
     let none = Metadata::default();
     let nested = "[".repeat(127) + &"]".repeat(127);
-    let not_json = "a rule for the subject requires strict JSON";
+    let not_json = |cause: &str| format!("a rule for the subject requires strict JSON: {cause}");
     for asked in [&strict, &schema] {
         for payload in ["{}", " 1e9\n", "{\"id\":1}", "\"ü\""] {
             assert_passes(asked, &body(payload), &none);
         }
-        for payload in ["", "CANARY", "{\"a\":1,\"\\u0061\":2}", "NaN", "{\"id\":1} 2", &nested] {
-            let envelope = body(payload.to_owned());
-            assert_violates(asked, &envelope, &none, ReasonCode::PayloadNotJson, not_json);
+        for (payload, cause) in [
+            (&b""[..], "it is empty"),
+            (b"CANARY", "expected value at line 1 column 1"),
+            (b"{\"a\":1,\"\\u0061\":2}", "an object has a key twice at line 1 column 18"),
+            (b"NaN", "expected value at line 1 column 1"),
+            (b"{\"id\":1} 2", "trailing characters at line 1 column 10"),
+            (nested.as_bytes(), "more than 126 levels of nesting at line 1 column 128"),
+            (b"\"\xff\"", "invalid UTF-8 at byte 2"),
+        ] {
+            let envelope = body(payload.to_vec());
+            assert_violates(asked, &envelope, &none, ReasonCode::PayloadNotJson, &not_json(cause));
         }
-        assert_violates(asked, &body(&b"\"\xff\""[..]), &none, ReasonCode::PayloadNotJson, not_json);
         assert_violates(asked, &omitted(None), &none, ReasonCode::PayloadNotJson, OMITTED);
     }
     assert_passes(&strict, &body("{\"id\":\"x\"}"), &none);
