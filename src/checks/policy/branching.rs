@@ -2,43 +2,81 @@
 //!
 //! The validator follows each branch (`anyOf`, `oneOf`, `allOf`, `if`, `$ref` …) on its own. If two branches lead back to the
 //! same place one level deeper, each level of a message doubles the time. A message of some hundred bytes would take hours, and
-//! much memory. Such a schema is refused at start.
+//! much memory. Such a schema is refused at start. A branch for objects and one for arrays are harmless together: a value has one
+//! type, so only one of them goes deeper.
 
 #![expect(clippy::indexing_slicing, reason = "numbers of nodes are indices of the list that gave them")]
 
 use std::collections::HashMap;
 
-use serde_json::{Map, Value};
+use jsonschema::{Uri, uri};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
 /// The values of these keywords are data, not schemas.
 const DATA: [&str; 4] = ["const", "enum", "default", "examples"];
-/// The schemas of these keywords check the same value as the schema around them.
-const BRANCHES: [&str; 3] = ["anyOf", "oneOf", "allOf"];
-const CHILDREN: [&str; 7] = [
-    "properties",
-    "additionalProperties",
-    "items",
-    "prefixItems",
-    "additionalItems",
-    "unevaluatedProperties",
-    "unevaluatedItems",
-];
-const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
+/// The base URI of a schema without `$id`.
+const DEFAULT_BASE: &str = "json-schema:///";
+
+/// The types of values that have values in them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Container {
+    Object,
+    Array,
+}
+
+/// How a keyword applies its schemas to a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Applies {
+    /// Each to the value itself.
+    Itself,
+    /// `then` and `else`: one of the two to the value itself.
+    Consequence,
+    /// To the values in it. These keywords share the values, so each gets one schema.
+    Children,
+    /// Each to values in it that other keywords check too.
+    ChildrenAgain,
+}
+
+impl Applies {
+    /// `None`: the keyword applies no schema to a value of this type.
+    fn of(keyword: &str, container: Container) -> Option<Self> {
+        match (keyword, container) {
+            ("anyOf" | "oneOf" | "allOf" | "not" | "if" | "$ref" | "$dynamicRef" | "$recursiveRef", _)
+            | ("dependentSchemas" | "dependencies", Container::Object) => Some(Self::Itself),
+            ("then" | "else", _) => Some(Self::Consequence),
+            ("properties" | "additionalProperties" | "unevaluatedProperties", Container::Object)
+            | ("items" | "prefixItems" | "additionalItems" | "unevaluatedItems", Container::Array) => {
+                Some(Self::Children)
+            }
+            ("patternProperties", Container::Object) | ("contains", Container::Array) => {
+                Some(Self::ChildrenAgain)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// These keywords hold several schemas that all apply.
+const SEVERAL: [&str; 6] =
+    ["anyOf", "oneOf", "allOf", "dependentSchemas", "dependencies", "patternProperties"];
 
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
 pub(super) fn doubling(schema: &Value) -> Option<String> {
     let mut graph = Graph::default();
-    graph.add(schema, "");
+    graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref());
     graph.follow_references();
-    let ring = graph.rings();
-    let is_back = |from: usize, to: usize| ring.get(from) == ring.get(to) && graph.leads_to(from, to);
-    let doubles = (0..graph.nodes.len()).find(|node| graph.ways_back(*node, &is_back) > 1)?;
-    graph.nodes.get(doubles).map(|node| node.pointer.clone())
+    let rings = graph.rings();
+    let doubles =
+        [Container::Object, Container::Array].map(|container| graph.first_doubling(&rings, container));
+    doubles.into_iter().flatten().min().map(|node| graph.nodes[node].pointer.clone())
 }
 
 struct Node<'a> {
     value: &'a Value,
     pointer: String,
+    /// The URI that relative references start from: that of the nearest `$id`.
+    base: Option<Uri<String>>,
     /// The schemas in it by their key, and those that it refers to.
     edges: Vec<(String, usize)>,
 }
@@ -47,13 +85,21 @@ struct Node<'a> {
 struct Graph<'a> {
     nodes: Vec<Node<'a>>,
     by_pointer: HashMap<String, usize>,
+    /// The first node with each base URI: the schema that declares it.
+    by_base: HashMap<String, usize>,
 }
 
 impl<'a> Graph<'a> {
-    fn add(&mut self, value: &'a Value, pointer: &str) -> usize {
+    fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
         let own = self.nodes.len();
+        let id = value.get("$id").or_else(|| value.get("id")).and_then(Value::as_str);
+        let base =
+            id.and_then(|id| resolve(outer_base?, split_fragment(id).0)).or_else(|| outer_base.cloned());
+        if let Some(base) = &base {
+            self.by_base.entry(base.to_string()).or_insert(own);
+        }
         self.by_pointer.insert(pointer.to_owned(), own);
-        self.nodes.push(Node { value, pointer: pointer.to_owned(), edges: Vec::new() });
+        self.nodes.push(Node { value, pointer: pointer.to_owned(), base: base.clone(), edges: Vec::new() });
         let inner: Vec<(String, &Value)> = match value {
             Value::Object(members) => {
                 members.iter().filter(|(key, _)| !DATA.contains(&key.as_str())).map(named).collect()
@@ -65,40 +111,49 @@ impl<'a> Graph<'a> {
         };
         for (key, inner) in inner.into_iter().filter(|(_, inner)| inner.is_object() || inner.is_array()) {
             let escaped = key.replace('~', "~0").replace('/', "~1");
-            let child = self.add(inner, &format!("{pointer}/{escaped}"));
+            let child = self.add(inner, &format!("{pointer}/{escaped}"), base.as_ref());
             self.nodes[own].edges.push((key, child));
         }
         own
     }
 
+    /// A reference whose target is not certain counts as one to the whole schema.
     fn follow_references(&mut self) {
         for node in 0..self.nodes.len() {
-            let Some(members) = self.nodes[node].value.as_object() else { continue };
-            for keyword in REFERENCES {
-                if let Some(reference) = members.get(keyword).and_then(Value::as_str) {
-                    let target = self.target(reference);
-                    self.nodes[node].edges.push((keyword.to_owned(), target));
-                }
+            for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
+                let Some(reference) = self.nodes[node].value.get(keyword).and_then(Value::as_str) else {
+                    continue;
+                };
+                let target = match keyword {
+                    "$ref" => self.target(node, reference),
+                    "$dynamicRef" => {
+                        self.outermost_anchor(reference).or_else(|| self.target(node, reference))
+                    }
+                    _ => None,
+                };
+                self.nodes[node].edges.push((keyword.to_owned(), target.unwrap_or(0)));
             }
         }
     }
 
-    /// The target of a reference; the whole schema where it cannot be found.
-    fn target(&self, reference: &str) -> usize {
-        let (document, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let fragment = fragment.replace("%25", "%");
-        if document.is_empty()
-            && let Some(found) = self.by_pointer.get(&fragment)
-        {
-            return *found;
+    fn target(&self, from: usize, reference: &str) -> Option<usize> {
+        let (document, fragment) = split_fragment(reference);
+        let base = Some(resolve(self.nodes[from].base.as_ref()?, document)?);
+        let root = *self.by_base.get(base.as_ref()?.as_str())?;
+        let fragment = percent_decode_str(fragment).decode_utf8().ok()?;
+        if fragment.is_empty() || fragment.starts_with('/') {
+            return self.by_pointer.get(&format!("{}{fragment}", self.nodes[root].pointer)).copied();
         }
-        let is_named = |members: &Map<String, Value>| {
-            let says = |key: &str, name: &str| members.get(key).and_then(Value::as_str) == Some(name);
-            let by_anchor =
-                !fragment.is_empty() && (says("$anchor", &fragment) || says("$dynamicAnchor", &fragment));
-            by_anchor || (fragment.is_empty() && (says("$id", document) || says("id", document)))
-        };
-        self.nodes.iter().position(|node| node.value.as_object().is_some_and(is_named)).unwrap_or(0)
+        // Drafts 4 to 7 write an anchor as an id.
+        let id = format!("#{fragment}");
+        let names = [("$anchor", &*fragment), ("$dynamicAnchor", &*fragment), ("$id", &*id), ("id", &*id)];
+        let is_named = |node: &Node<'_>| names.iter().any(|(keyword, name)| node.value[*keyword] == *name);
+        self.nodes.iter().position(|node| node.base == base && is_named(node))
+    }
+
+    fn outermost_anchor(&self, reference: &str) -> Option<usize> {
+        let (_, name) = split_fragment(reference);
+        self.nodes.iter().position(|node| node.value["$dynamicAnchor"] == name)
     }
 
     /// The number of the ring to which each node belongs. All nodes of a ring lead to one another.
@@ -124,33 +179,50 @@ impl<'a> Graph<'a> {
         ring
     }
 
-    fn leads_to(&self, from: usize, to: usize) -> bool {
-        self.nodes[from].edges.iter().any(|(_, other)| *other == to)
+    /// The first schema with two ways back to itself for a value of this type.
+    fn first_doubling(&self, rings: &[usize], container: Container) -> Option<usize> {
+        // Each round strikes out the schemas that have no way back left, until none is struck out.
+        let mut leads_back = vec![true; self.nodes.len()];
+        let mut changed = true;
+        while std::mem::take(&mut changed) {
+            for node in (0..self.nodes.len()).rev() {
+                if leads_back[node] && self.ways_back(node, rings, container, &leads_back) == 0 {
+                    (leads_back[node], changed) = (false, true);
+                }
+            }
+        }
+        (0..self.nodes.len()).find(|node| self.ways_back(*node, rings, container, &leads_back) > 1)
     }
 
-    /// The branches of this place that check the same value and lead back to it.
-    fn ways_back(&self, own: usize, is_back: &impl Fn(usize, usize) -> bool) -> usize {
-        let node = &self.nodes[own];
-        if !node.value.is_object() {
-            return 0;
-        }
+    /// The branches of this schema that check the same value and lead back to the schema.
+    fn ways_back(&self, own: usize, rings: &[usize], container: Container, leads_back: &[bool]) -> usize {
         let (mut ways, mut has_children, mut has_consequence) = (0, false, false);
-        for (key, inner) in node.edges.iter().filter(|(_, inner)| is_back(own, *inner)) {
-            let inside =
-                || self.nodes[*inner].edges.iter().filter(|(_, deep)| is_back(*inner, *deep)).count();
-            match key.as_str() {
-                key if BRANCHES.contains(&key) => ways += inside(),
-                "dependentSchemas" | "dependencies" | "patternProperties" => ways += inside(),
-                key if CHILDREN.contains(&key) => has_children = true,
-                // A check uses either `then` or `else`.
-                "then" | "else" => has_consequence = true,
-                "not" | "if" | "contains" => ways += 1,
-                key if REFERENCES.contains(&key) => ways += 1,
-                _ => {}
+        for (keyword, inner) in &self.nodes[own].edges {
+            let Some(applies) = Applies::of(keyword, container) else { continue };
+            // A value in this one can have any type.
+            let goes_deeper = matches!(applies, Applies::Children | Applies::ChildrenAgain);
+            let is_back = |schema: usize| rings[schema] == rings[own] && (goes_deeper || leads_back[schema]);
+            let count = if SEVERAL.contains(&keyword.as_str()) {
+                self.nodes[*inner].edges.iter().filter(|(_, schema)| is_back(*schema)).count()
+            } else {
+                usize::from(is_back(*inner))
+            };
+            match applies {
+                Applies::Itself | Applies::ChildrenAgain => ways += count,
+                Applies::Children => has_children |= count > 0,
+                Applies::Consequence => has_consequence |= count > 0,
             }
         }
         ways + usize::from(has_children) + usize::from(has_consequence)
     }
+}
+
+fn split_fragment(reference: &str) -> (&str, &str) {
+    reference.split_once('#').unwrap_or((reference, ""))
+}
+
+fn resolve(base: &Uri<String>, document: &str) -> Option<Uri<String>> {
+    if document.is_empty() { Some(base.clone()) } else { uri::resolve_against(&base.borrow(), document).ok() }
 }
 
 fn named<'a>((key, inner): (&String, &'a Value)) -> (String, &'a Value) {
@@ -198,6 +270,11 @@ mod tests {
             json!({ "anyOf": [{ "items": { "$ref": "#" } }, { "prefixItems": [{ "$ref": "#" }] }] }),
             json!({ "properties": { "a": { "$ref": "#" } }, "patternProperties": { "^a": { "$ref": "#" } } }),
             json!({ "items": { "$ref": "#" }, "contains": { "$ref": "#" } }),
+            json!({ "anyOf": [{ "$ref": "#" }, { "$ref": "#" }] }),
+            json!({ "anyOf": [{ "$ref": "#/$defs/a" }, { "items": { "properties": { "a": { "$ref": "#" } } } }],
+                    "$defs": { "a": { "allOf": [{ "items": { "$ref": "#" } }] } } }),
+            json!({ "$id": "http://example.com/a/", "$ref": "b.json", "$defs": { "b": { "$id": "b.json",
+                    "$defs": { "n": { "items": { "$ref": "#/$defs/n" }, "contains": { "$ref": "/a/b.json#/$defs/n" } } } } } }),
             json!({ "$id": "tree", "allOf": [{ "not": { "items": { "$ref": "tree" } } }, { "items": { "$recursiveRef": "#" } }] }),
             json!({ "$defs": { "n": { "$anchor": "n", "if": { "items": { "$ref": "#n" } }, "then": { "items": { "$ref": "#n" } } } } }),
         ] {
@@ -209,6 +286,11 @@ mod tests {
     fn one_way_back_is_fine_and_so_is_no_way() {
         for schema in [
             json!(true),
+            json!({ "anyOf": [{ "items": { "$ref": "#" } }, { "additionalProperties": { "$ref": "#" } }] }),
+            json!({ "oneOf": [{ "$ref": "#/$defs/list" }, { "$ref": "#/$defs/map" }], "$defs": {
+                    "list": { "items": { "$ref": "#" } }, "map": { "patternProperties": { "": { "$ref": "#" } } } } }),
+            json!({ "$id": "http://example.com/order.json", "$ref": "part.json", "properties": { "part": {
+                    "$id": "part.json", "$defs": { "body": {} }, "$ref": "#/$defs/body" } } }),
             json!({ "anyOf": [{ "$ref": "#/$defs/a" }, { "$ref": "#/$defs/b" }], "$defs": { "a": {}, "b": {} } }),
             json!({ "oneOf": [{ "type": "null" }, { "properties": { "left": { "$ref": "#" }, "right": { "$ref": "#" } } }] }),
             json!({ "properties": { "next": { "anyOf": [{ "$ref": "#" }, { "type": "null" }] } } }),

@@ -6,8 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
 use jsonschema::error::ValidationErrorKind;
@@ -16,10 +15,9 @@ use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
 use super::branching::doubling;
+use crate::input::{Input, InputError, SMALL_FILE, expand_home};
 use crate::json;
 
-/// The largest schema file, in bytes.
-const MAX_SCHEMA: u64 = 1 << 20;
 /// Bytes of an error message about a schema. Such a message quotes the schema.
 const MAX_REASON: usize = 300;
 /// Bytes of a JSON pointer in a dead letter.
@@ -35,13 +33,14 @@ pub enum SchemaError {
     #[error("it is not a regular file")]
     NoFile,
     /// Too large.
-    #[error("the file is larger than {MAX_SCHEMA} bytes; split the schema over several rules")]
+    #[error("the file is larger than {SMALL_FILE} bytes; split the schema over several rules")]
     TooLarge,
-    /// Not strict JSON.
-    #[error(
-        "the file is not strict JSON: not UTF-8, a syntax error, a key that occurs twice, or a number beyond a double"
-    )]
+    /// Not JSON, for a reason that [`Self::NotStrict`] does not cover.
+    #[error("the file is not JSON")]
     NoJson,
+    /// Not strict JSON. The text says why, and where.
+    #[error("the file is not strict JSON: {0}")]
+    NotStrict(String),
     /// A reference, or `$schema`, that leads to nothing in the file.
     #[error(
         "a reference leads out of the file, or to a place that does not exist: {0}; jetsink fetches nothing: copy \
@@ -93,11 +92,11 @@ pub(super) struct Misfit {
 impl Schema {
     /// Reads and compiles the schema in a file.
     pub(super) fn open(path: &Path) -> Result<Self, SchemaError> {
-        Self::compile(&read_file(path)?)
+        Self::compile(read_file(path)?.as_bytes())
     }
 
     fn compile(text: &[u8]) -> Result<Self, SchemaError> {
-        json::strict(text).ok_or(SchemaError::NoJson)?;
+        json::strict(text).ok_or_else(|| SchemaError::NotStrict(json::why_not_strict(text)))?;
         let schema = serde_json::from_slice(text).map_err(|_| SchemaError::NoJson)?;
         let validator = jsonschema::options()
             .offline()
@@ -156,19 +155,17 @@ impl Schema {
     }
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, SchemaError> {
+fn read_file(path: &Path) -> Result<String, SchemaError> {
     // Checked before the file is opened, since opening a pipe would wait for a writer.
-    if !std::fs::metadata(path).map_err(SchemaError::Unreadable)?.is_file() {
+    if !std::fs::metadata(expand_home(path)).map_err(SchemaError::Unreadable)?.is_file() {
         return Err(SchemaError::NoFile);
     }
-    let file = File::open(path).map_err(SchemaError::Unreadable)?;
-    let mut text = Vec::new();
-    file.take(MAX_SCHEMA + 1).read_to_end(&mut text).map_err(SchemaError::Unreadable)?;
-    if u64::try_from(text.len()).is_ok_and(|size| size <= MAX_SCHEMA) {
-        Ok(text)
-    } else {
-        Err(SchemaError::TooLarge)
-    }
+    Input::File(path).text(SMALL_FILE).map_err(|error| match error {
+        InputError::TooLarge { .. } => SchemaError::TooLarge,
+        InputError::Unreadable(_) | InputError::LineTooLong { .. } | InputError::NotText { .. } => {
+            SchemaError::Unreadable(error.into())
+        }
+    })
 }
 
 fn unusable(error: &ValidationError<'_>) -> SchemaError {
@@ -344,8 +341,10 @@ mod tests {
         }
         let nested = format!("{}{}", "[".repeat(127), "]".repeat(127));
         for text in ["", "{", r#"{"type":"string","type":"null"}"#, "{\"maximum\":1e400}", &nested] {
-            assert!(matches!(Schema::compile(text.as_bytes()), Err(SchemaError::NoJson)), "{text}");
+            assert!(matches!(Schema::compile(text.as_bytes()), Err(SchemaError::NotStrict(_))), "{text}");
         }
+        let error = Schema::compile(b"{\n\"required\": [\"a\",]\n}").unwrap_err();
+        assert_eq!(error.to_string(), "the file is not strict JSON: trailing comma at line 2 column 18");
     }
 
     #[test]
@@ -372,6 +371,15 @@ mod tests {
         let judged = worker.spawn(move || judged(&schema(&text), &body)).unwrap().join().unwrap();
         let place = format!("the payload does not fit the schema at {}: type", "/0".repeat(126));
         assert_eq!(judged, Err(place));
+    }
+
+    #[test]
+    fn branches_for_different_types_check_the_deepest_body_at_once() {
+        let any = r##"{"anyOf":[{"type":"string"},{"type":"array","items":{"$ref":"#"}},
+            {"type":"object","additionalProperties":{"$ref":"#"}}]}"##;
+        let body = |leaf: &str| format!("{}{leaf}{}", r#"[{"a":"#.repeat(63), "}]".repeat(63));
+        assert_eq!(judged(&schema(any), &body(r#""x""#)), Ok(()));
+        assert_misfit(any, &body("1"), "the root: anyOf");
     }
 
     /// A pattern for which a backtracking engine would never end.
