@@ -10,13 +10,16 @@ use super::keys::{self, Kind, Table};
 use super::problem::Place;
 use super::settings::Sections;
 use super::written::{Written, insert};
-use crate::secret::{REDACTED, SecretSource, server_url};
+use crate::dead_letter::Redaction;
+use crate::secret::{REDACTED, Secret, SecretSource, kind_of, server_url};
 use crate::setting::{Form, Url};
 
-/// Every key with its value and origin. Of sinks that are not chosen it has only the keys that the user has set.
+/// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Effective {
     entries: Vec<Entry>,
+    /// The text of a configuration that came from a pipe, for a reload.
+    pub(super) piped_text: Option<Secret>,
 }
 
 /// One key.
@@ -69,14 +72,17 @@ impl Effective {
         };
         let no_dead_letters = sections.dead_letter.letters.subject.is_empty();
         // Defaults of a section that is off would look as if they were in effect.
-        let in_use = |path: &str| !(no_dead_letters && path.starts_with("dead_letter."));
-        let leaves = keys::leaves(table).into_iter();
-        let shown = leaves.filter(|(path, _)| written.places.contains_key(path) || !of_another_sink(path));
-        let entries = shown.map(|(path, key)| {
+        let in_use =
+            |path: &str| !(of_another_sink(path) || no_dead_letters && path.starts_with("dead_letter."));
+        let redacted_headers = json!(Redaction::usual(&sections.message_authenticity.headers.signature));
+        let entries = keys::leaves(table).into_iter().map(|(path, key)| {
             let (value, origin) = match (written.places.get(&path), &sections.nats.context) {
                 (Some(place), _) => (find(&tree, &path), Origin::Written(place.clone())),
                 (None, Some(name)) if OF_CONTEXT.contains(&path.as_str()) => {
                     (None, Origin::Context(name.clone()))
+                }
+                (None, _) if path == "dead_letter.redact_headers" && in_use(&path) => {
+                    (Some(&redacted_headers), Origin::Default)
                 }
                 (None, _) => match find(of_sink, &path) {
                     Some(value) => (Some(value), Origin::Sink(sink)),
@@ -85,7 +91,7 @@ impl Effective {
             };
             Entry { value: value.map(|value| redacted(value, &key.kind)), path, origin }
         });
-        Self { entries: entries.collect() }
+        Self { entries: entries.collect(), piped_text: None }
     }
 
     /// Every key, sorted.
@@ -105,7 +111,8 @@ impl Effective {
         differs(self, other).union(&differs(other, self)).cloned().collect()
     }
 
-    /// As TOML, each value with its origin as a comment. Keys without a value are comments.
+    /// As TOML, each value with its origin as a comment. Keys without a value are comments, and so are tables without a
+    /// value: an empty `[dead_letter]` is not valid.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
@@ -114,7 +121,8 @@ impl Effective {
             let (table, name) = entry.path.rsplit_once('.').unwrap_or(("", &entry.path));
             if current != Some(table) {
                 let gap = if text.is_empty() { "" } else { "\n" };
-                text.push_str(&format!("{gap}[{table}]\n"));
+                let comment = if self.has_value_in(table) { "" } else { "# " };
+                text.push_str(&format!("{gap}{comment}[{table}]\n"));
                 current = Some(table);
             }
             let line = entry.value.as_ref().and_then(|value| toml_text(value, &entry.origin)).map_or_else(
@@ -142,6 +150,12 @@ impl Effective {
             );
         }
         Value::Object(root)
+    }
+
+    fn has_value_in(&self, table: &str) -> bool {
+        let is_within =
+            |entry: &Entry| entry.path.strip_prefix(table).is_some_and(|rest| rest.starts_with('.'));
+        self.entries.iter().any(|entry| entry.value.is_some() && is_within(entry))
     }
 
     /// In the order of TOML: the keys of a table before the tables in it.
@@ -199,7 +213,31 @@ fn shown(text: &str, form: Form) -> String {
     } else {
         return text.to_owned();
     };
-    place.name().unwrap_or_else(|| REDACTED.into())
+    place.name().unwrap_or_else(|| if names_a_secret(text) { text } else { REDACTED }.into())
+}
+
+/// Whether a text says what it holds, as `pw` and `PGPASSWORD` do. It is a name then, also on a machine without that variable or file.
+fn names_a_secret(text: &str) -> bool {
+    const ENDINGS: [&str; 11] = [
+        "pw",
+        "pass",
+        "password",
+        "secret",
+        "token",
+        "key",
+        "seed",
+        "creds",
+        "credentials",
+        "headers",
+        "url",
+    ];
+    let lower = text.to_ascii_lowercase();
+    let is_plain = text.chars().all(|sign| sign.is_ascii_alphanumeric() || "_-./".contains(sign));
+    let has_one_case = text == lower || text == text.to_ascii_uppercase();
+    is_plain
+        && has_one_case
+        && kind_of(text).is_none()
+        && ENDINGS.iter().any(|ending| lower.ends_with(ending))
 }
 
 fn find<'tree>(tree: &'tree Value, path: &str) -> Option<&'tree Value> {

@@ -65,7 +65,9 @@ impl Environment {
                 continue;
             }
             let read = match (find(table, &path), value.to_str()) {
-                (None, _) => Err(Wrong::new("unknown key", nearest::remedy(&path, table))),
+                (None, _) => {
+                    Err(Wrong::new("unknown key", nearest::remedy(&path, table, written.sink(table))))
+                }
                 (Some(_), None) => Err(Wrong::new("is not UTF-8 text", "set text")),
                 (Some(_), Some(_)) if matches!(written.places.get(&path), Some(Place::Environment(_))) => {
                     Err(Wrong::new("is set by two variables", "unset one of them"))
@@ -80,12 +82,12 @@ impl Environment {
     }
 }
 
-/// Turns the text of a variable into a value. `inspect` reports values that do not fit the key.
+/// Turns the text of a variable into a value. `inspect` reads numbers and booleans from texts, and reports values
+/// that do not fit the key.
 fn value_of(text: &str, kind: &Kind) -> Result<Value, Wrong> {
     match kind {
-        Kind::Text(_) | Kind::Choice(_) => Ok(text.into()),
-        Kind::Boolean | Kind::Integer(_) | Kind::Number(_) => {
-            Ok(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
+        Kind::Text(_) | Kind::Choice(_) | Kind::Boolean | Kind::Integer(_) | Kind::Number(_) => {
+            Ok(text.into())
         }
         Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)) => {
             let members = text.split(',').map(|member| Value::from(member.trim()));

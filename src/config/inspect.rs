@@ -8,22 +8,27 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::keys::{Key, Kind, Table, join};
-use super::nearest;
+use super::keys::{self, Key, Kind, Table, join};
 use super::problem::printable;
 use super::written::{Findings, Places, Written, place_of};
+use super::{nearest, spelling, suspicious};
 use crate::record::{FieldPath, Template};
 use crate::secret::kind_of;
 use crate::setting::{Form, Wrong, size};
 
 /// Checks what is written. `file` is named in messages about values without a place.
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {
+    let sink = written.sink(root).to_owned();
     let Written { tree, places } = written;
-    Inspection { root, places, file, findings }.table(tree, root, "");
+    let mut inspection = Inspection { root, sink: &sink, places, file, findings };
+    inspection.table(tree, root, "");
+    inspection.sink_type();
 }
 
 struct Inspection<'run> {
     root: &'run Table,
+    /// The name of the chosen sink.
+    sink: &'run str,
     places: &'run Places,
     file: &'run Path,
     findings: &'run mut Findings,
@@ -35,7 +40,7 @@ impl Inspection<'_> {
         values.retain(|name, value| {
             let path = join(parent, name);
             let Some(key) = table.get(name) else {
-                self.refuse(&path, Wrong::new("unknown key", nearest::remedy(&path, self.root)));
+                self.refuse(&path, Wrong::new("unknown key", nearest::remedy(&path, self.root, self.sink)));
                 return false;
             };
             self.value(value, &key.kind, &path)
@@ -50,6 +55,28 @@ impl Inspection<'_> {
             is_complete &= values.contains_key(name);
         }
         is_complete
+    }
+
+    /// Who writes only the table of another sink than the default one has forgotten `sink.type`.
+    fn sink_type(&mut self) {
+        let Some(Kind::Table(sink)) = self.root.get("sink").map(|key| &key.kind) else { return };
+        let is_written = |name: &&String| {
+            let path = join("sink", name);
+            let inner = format!("{path}.");
+            self.places.keys().any(|written| *written == path || written.starts_with(&inner))
+        };
+        let written: Vec<_> = sink.keys().filter(is_written).collect();
+        let default = keys::default_sink(self.root);
+        if let Some(first) = written.first()
+            && !written.iter().any(|name| *name == "type" || *name == default)
+        {
+            let wrong = Wrong::new(
+                "is missing",
+                format!("write type = \"{first}\" to use the settings in sink.{first}"),
+            );
+            let place = place_of(self.places, self.file, &join("sink", first));
+            self.findings.refuse(place, "sink.type", wrong);
+        }
     }
 
     /// A secret has one place: a file, a variable or a credential.
@@ -68,8 +95,17 @@ impl Inspection<'_> {
 
     /// Checks a value. Returns false if jetsink must leave the value out.
     fn value(&mut self, value: &mut Value, kind: &Kind, path: &str) -> bool {
+        if let Some(warning) = spelling::normalize(value, kind) {
+            self.warn(path, &warning);
+        }
+        if let (Kind::Text(form), Value::String(text)) = (kind, &*value)
+            && let Some(warning) = suspicious::warning(path, text, *form)
+        {
+            self.warn(path, warning);
+        }
         match (kind, value) {
-            // An empty table counts as not written.
+            // An empty table counts as not written. In YAML, a section without keys is null.
+            (Kind::Table(_) | Kind::Map(_), Value::Null) if !path.ends_with(']') => false,
             (Kind::Table(_), Value::Object(values)) if values.is_empty() && !path.ends_with(']') => false,
             (Kind::Table(table), Value::Object(values)) => self.table(values, table, path),
             (Kind::List(member), Value::Array(values)) => {
@@ -91,6 +127,10 @@ impl Inspection<'_> {
                 checked.map_err(|wrong| self.refuse(path, wrong)).is_ok()
             }
         }
+    }
+
+    fn warn(&mut self, path: &str, warning: &str) {
+        self.findings.warnings.push(format!("{}: {warning}", printable(path)));
     }
 
     fn refuse(&mut self, path: &str, wrong: Wrong) {
@@ -115,8 +155,12 @@ fn no_secret(value: &Value, kind: &Kind) -> Result<(), Wrong> {
 fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
     match (kind, value) {
         (Kind::Anything, _) | (Kind::Boolean, Value::Bool(_)) => Ok(()),
+        (_, Value::Null) => Err(Wrong::new("has no value", "give it one, or remove the key")),
         (Kind::Text(Form::Template), Value::String(text)) => {
-            Template::parse(text).map(drop).map_err(|error| Wrong::new(error.to_string(), error.remedy()))
+            Template::parse(text).map(drop).map_err(|error| {
+                let hint = if text.contains("${") { "jetsink does not replace variables; " } else { "" };
+                Wrong::new(error.to_string(), format!("{hint}{}", error.remedy()))
+            })
         }
         (Kind::Text(Form::FieldPath), Value::String(text)) => {
             FieldPath::parse(text).map(drop).map_err(|error| Wrong::new(error.to_string(), error.remedy()))
@@ -141,7 +185,11 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
         }
         (Kind::List(member), Value::Object(_)) if matches!(**member, Kind::Table(_)) => Err(Wrong::new(
             "takes a list of tables, found one table",
-            "write its name in double brackets, [[like.this]]",
+            "write its name in double brackets, [[like.this]]; in YAML or JSON, put the table into a list",
+        )),
+        (Kind::List(member), Value::String(_)) if !matches!(**member, Kind::Table(_)) => Err(Wrong::new(
+            "takes a list, found a text with a comma",
+            "write a list in brackets, with each member in quotes",
         )),
         (kind, value) => {
             let (wanted, example) = takes(kind);
@@ -186,9 +234,9 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
         Kind::Text(Form::Duration) => ("a duration", "text such as \"30s\""),
         Kind::Text(Form::Size) => ("a size", "text such as \"8 MiB\""),
         Kind::Text(_) | Kind::Choice(_) => ("text", "text in quotes"),
-        Kind::Boolean => ("true or false", "true or false, without quotes"),
-        Kind::Integer(_) => ("a whole number", "a whole number, without quotes"),
-        Kind::Number(_) => ("a number", "a number, without quotes"),
+        Kind::Boolean => ("true or false", "true or false"),
+        Kind::Integer(_) => ("a whole number", "digits, such as 100"),
+        Kind::Number(_) => ("a number", "a number such as 1.5"),
         Kind::List(_) => ("a list", "a list in brackets"),
         Kind::Table(_) | Kind::Map(_) => ("a table", "a table of keys"),
         Kind::Anything => ("anything", "anything"),

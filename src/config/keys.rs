@@ -70,6 +70,12 @@ pub(super) fn all(table: &Table) -> Vec<(String, &Key)> {
     found
 }
 
+/// The default of `sink.type`.
+pub(super) fn default_sink(root: &Table) -> &str {
+    let Some(Kind::Table(sink)) = root.get("sink").map(|key| &key.kind) else { return "" };
+    sink.get("type").and_then(|key| key.default.as_ref()?.as_str()).unwrap_or_default()
+}
+
 /// The path of a key within the table at `parent`.
 pub(super) fn join(parent: &str, name: &str) -> String {
     if parent.is_empty() { name.to_owned() } else { format!("{parent}.{name}") }

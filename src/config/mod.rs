@@ -1,12 +1,13 @@
 //! Configuration: loads the file and the environment, finds mistakes, and gives the settings. No effects but reading the file.
 //!
 //! 1. `document` reads the file and `environment` the variables: values with their places.
-//! 2. `inspect` reports every unknown key and wrong value, and removes it.
+//! 2. `inspect` rewrites each value in its usual `spelling` and warns of `suspicious` ones. It reports every unknown key and wrong
+//!    value, and removes it.
 //! 3. figment adds the defaults of the sink for keys that are not written, and serde reads the sections.
 //! 4. Each section checks its own values, and `validate` checks values of several sections together. The result is
 //!    [`Settings`].
 //!
-//! The result is either settings or a list of everything that is wrong. No value is adjusted. Each key is declared once, in the
+//! The result is either settings or a list of everything that is wrong. Each key is declared once, in the
 //! `settings.rs` of the module that uses it: with its type, default and documentation. The table of keys, the JSON Schema and
 //! `show-config` are made from that.
 
@@ -18,6 +19,8 @@ mod keys;
 mod nearest;
 mod problem;
 mod settings;
+mod spelling;
+mod suspicious;
 mod validate;
 mod written;
 
@@ -37,6 +40,8 @@ pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
 pub(crate) use written::insert;
 
+use crate::input::Input;
+use crate::secret::Secret;
 use settings::Sections;
 use written::{Findings, Written};
 
@@ -52,15 +57,33 @@ pub struct Loaded {
     pub effective: Effective,
 }
 
-/// Loads the TOML file and the overrides of the environment.
+/// Loads the file and the overrides of the environment. The file is TOML, YAML or JSON; `-` is standard input.
 ///
 /// # Errors [`ConfigError::Invalid`] contains everything that is wrong. The other errors say why jetsink cannot read the
 /// file.
 pub fn load(path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
-    parse(&document::read(path)?, path, environment)
+    let input = Input::argument(path);
+    let text = document::read(input)?;
+    let mut loaded = parse(&text, input.name(), environment)?;
+    loaded.effective.piped_text = (!input.is_regular_file()).then(|| Secret::new(text));
+    Ok(loaded)
 }
 
-/// Loads a configuration from a text that is not in a file yet. Errors name the text by this path.
+/// Loads the configuration of `first` again. A pipe cannot be read twice, so its first text is used: the keys and schemas that it
+/// names can still have changed.
+pub(crate) fn reload(
+    path: &Path,
+    first: &Effective,
+    environment: &Environment,
+) -> Result<Loaded, ConfigError> {
+    match &first.piped_text {
+        Some(text) => parse(text.expose(), Input::argument(path).name(), environment),
+        None => load(path, environment),
+    }
+}
+
+/// Loads a configuration from a text that is not in a file yet. Errors name the text by this path, and its extension says the
+/// language.
 ///
 /// # Errors
 /// [`ConfigError::Invalid`] contains everything that is wrong.

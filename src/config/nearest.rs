@@ -12,10 +12,34 @@ const SECRETS: [(&str, &[&str]); 5] = [
     ("key", &["key", "secret", "secret_key", "shared_key", "hmac_key", "public_key", "private_key"]),
 ];
 
-/// The remedy for an unknown key at `path`.
-pub(super) fn remedy(path: &str, root: &Table) -> String {
-    let paths = known_paths(root);
+/// What other programs call a key or a choice, and what jetsink calls it. A pair counts where the second name is a candidate.
+const SYNONYMS: [(&[&str], &str); 14] = [
+    (&["url", "urls", "server", "host", "address"], "servers"),
+    (&["level", "log_level"], "filter"),
+    (&["address", "addr", "bind", "port"], "listen"),
+    (&["name", "durable_name", "consumer"], "durable"),
+    (&["subject", "subjects", "filter"], "filter_subjects"),
+    (&["username"], "user"),
+    (&["path", "dir", "folder"], "directory"),
+    (&["dsn", "uri", "bucket"], "url"),
+    (&["dlq", "dead_letters"], "dead_letter"),
+    (&["log", "logs"], "logging"),
+    (&["s3", "gcs", "azure", "minio"], "object_store"),
+    (&["webhook", "https"], "http"),
+    (&["gz"], "gzip"),
+    (&["zstandard"], "zstd"),
+];
+
+/// The remedy for an unknown key at `path`. `sink` is the chosen sink.
+pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
     let (parent, name) = split(path);
+    if name == "<<" {
+        return "jetsink does not read merge keys of YAML: write the keys out".into();
+    }
+    let mut paths = known_paths(root);
+    // A key of a sink that is not in use would be a false lead.
+    let in_use = sink_of(path).unwrap_or(sink);
+    paths.retain(|known| sink_of(known).is_none_or(|other| other == in_use));
     let parent_of_all = without_indices(parent);
     let has_place = |table: &str, secret: &str| paths.contains(&format!("{table}.{secret}_credential"));
     let written = name.to_lowercase();
@@ -39,6 +63,11 @@ pub(super) fn remedy(path: &str, root: &Table) -> String {
     )
 }
 
+/// The sink in whose table a key is.
+fn sink_of(path: &str) -> Option<&str> {
+    Some(path.strip_prefix("sink.")?.split_once('.')?.0)
+}
+
 /// Turns `rules[3].keys[1]` into `rules[].keys[]`, as the list of known keys has it.
 fn without_indices(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
@@ -53,10 +82,14 @@ fn without_indices(path: &str) -> String {
     text
 }
 
-/// The candidate most similar to `text`, if one is similar enough to be a typing error.
+/// The candidate that `text` is a synonym of; else the most similar one, if it is similar enough to be a typing error.
 #[must_use]
 pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
     let text = text.to_lowercase();
+    let mut meant = SYNONYMS.iter().filter(|(others, _)| others.contains(&text.as_str()));
+    if let Some(found) = meant.find_map(|(_, meant)| candidates.iter().find(|candidate| candidate == meant)) {
+        return Some(found);
+    }
     let allowed = (text.chars().count() / 3).clamp(1, 4);
     candidates
         .iter()
@@ -127,12 +160,18 @@ mod tests {
                 "did you mean message_authenticity.rules[].keys[].not_after?",
             ),
             ("pre_sink_policy.rulez", "did you mean pre_sink_policy.rules?"),
+            ("nats.url", "did you mean nats.servers?"),
+            ("logging.level", "did you mean logging.filter?"),
+            ("consumer.subject", "did you mean consumer.filter_subjects?"),
+            ("sink.s3", "did you mean sink.object_store?"),
+            ("delivery.table", "remove it; docs/reference/configuration.md lists every key"),
             ("zzzzzzzz", "remove it; docs/reference/configuration.md lists every key"),
         ] {
-            assert_eq!(remedy(path, root), expected, "{path}");
+            assert_eq!(remedy(path, root, "file"), expected, "{path}");
         }
-        assert!(remedy("nats.password", root).contains("nats.password_file"));
-        let key = remedy("message_authenticity.rules[0].keys[1].secret", root);
+        assert_eq!(remedy("sink.url", root, "http"), "did you mean sink.http.url?");
+        assert!(remedy("nats.password", root, "file").contains("nats.password_file"));
+        let key = remedy("message_authenticity.rules[0].keys[1].secret", root, "file");
         assert!(key.contains("message_authenticity.rules[0].keys[1].key_file"), "{key}");
     }
 }

@@ -67,7 +67,7 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file is not text.
-    #[error("the configuration {} is not UTF-8 text; save it as UTF-8, or is it the right file?", path.display())]
+    #[error("the configuration {} is not UTF-8 or UTF-16 text; save it as UTF-8, or is it the right file?", path.display())]
     NotText {
         /// The file.
         path: PathBuf,
@@ -80,7 +80,7 @@ pub enum ConfigError {
         /// The largest size.
         limit: u64,
     },
-    /// The name of the file does not end with `.toml`.
+    /// Not returned any more: a file can have any name.
     #[error("the configuration {} is not a TOML file; {remedy}", path.display())]
     NotToml {
         /// The file.

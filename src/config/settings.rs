@@ -17,7 +17,7 @@ use crate::telemetry::{AdminSettings, LoggingSettings};
 pub struct Settings {
     /// `[nats]`.
     pub connection: ConnectionSettings,
-    /// `nats.context`: a context of the nats command that gives servers, sign-in and TLS files; `connection.servers` is
+    /// `nats.context`: a context of the nats command that gives servers, credentials and TLS files; `connection.servers` is
     /// empty then. `connection.inbox_prefix` and `connection.domain` win over the context when they are set.
     pub context: Option<String>,
     /// `[consumer]`.
@@ -43,7 +43,7 @@ pub struct Settings {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(super) struct Sections {
-    /// How to reach and sign in to the servers.
+    /// How to reach the servers and authenticate.
     pub(super) nats: ConnectionSettings,
     /// The stream and its durable consumer.
     pub(super) consumer: ConsumerSettings,

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
+use super::keys::{self, Table};
 use super::problem::{Place, Problem};
 use crate::setting::Wrong;
 
@@ -32,6 +33,12 @@ pub(super) struct Findings {
 }
 
 impl Written {
+    /// The name of the chosen sink, as it is written.
+    pub(super) fn sink<'name>(&'name self, root: &'name Table) -> &'name str {
+        let written = self.tree.get("sink").and_then(|sink| sink.get("type")?.as_str());
+        written.unwrap_or_else(|| keys::default_sink(root))
+    }
+
     /// Sets a value. An earlier value of the same path goes, with the places of its list members.
     pub(super) fn replace(&mut self, path: String, value: Value, place: Place) {
         let is_member = |old: &String| old.strip_prefix(&path).is_some_and(|rest| rest.starts_with('['));

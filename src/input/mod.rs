@@ -66,6 +66,19 @@ impl<'path> Input<'path> {
         if path.as_os_str() == "-" { Self::Stdin } else { Self::File(path) }
     }
 
+    /// What messages call the input.
+    pub(crate) fn name(self) -> &'path Path {
+        match self {
+            Self::File(path) => path,
+            Self::Stdin => Path::new("standard input"),
+        }
+    }
+
+    /// Whether a second read would give the content again. Standard input and pipes give it once.
+    pub(crate) fn is_regular_file(self) -> bool {
+        matches!(self, Self::File(path) if expand_home(path).is_file())
+    }
+
     /// The exact bytes, as for a message payload.
     pub(crate) fn bytes(self, limit: u64) -> Result<Vec<u8>, InputError> {
         let mut bytes = Vec::new();
@@ -125,10 +138,7 @@ impl<'path> Input<'path> {
 
 impl fmt::Display for Input<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => write!(formatter, "{}", path.display()),
-            Self::Stdin => formatter.write_str("standard input"),
-        }
+        self.name().display().fmt(formatter)
     }
 }
 

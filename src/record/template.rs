@@ -178,6 +178,26 @@ impl Template {
         found
     }
 
+    /// A warning if the template looks as if it were written in the syntax of another program.
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        let has_any =
+            |text: &str, specifiers: &[&str]| specifiers.iter().any(|specifier| text.contains(specifier));
+        let has_hour = has_any(&self.to_string(), &["%H", "%I", "%k", "%l", "%R", "%T"]);
+        self.parts.iter().find_map(|part| match part {
+            Part::Text(text) if has_path_in_braces(text) => {
+                Some("double braces are text, and no value is filled in; write single ones: {subject}")
+            }
+            Part::Text(text) if has_any(text, &["%Y", "%m", "%H"]) => {
+                Some("a time format outside of braces is text; write it like {timestamp:%Y-%m-%d}")
+            }
+            Part::Time(format) if !format.contains('%') => {
+                Some("the format of timestamp has no %, so every time gives the same text; write it like {timestamp:%Y-%m-%d}")
+            }
+            Part::Time(format) if format.contains("%M") && !has_hour => Some("%M is the minute; the month is %m"),
+            Part::Text(_) | Part::Time(_) | Part::Value(_) => None,
+        })
+    }
+
     /// Whether the template is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -244,6 +264,11 @@ impl JsonSchema for Template {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({ "type": "string", "format": "jetsink-template" })
     }
+}
+
+fn has_path_in_braces(text: &str) -> bool {
+    let is_path = |rest: &str| FieldPath::parse_start(rest.trim_start_matches([' ', '.'])).is_ok();
+    text.split('{').skip(1).any(|rest| rest.contains('}') && is_path(rest))
 }
 
 /// The text before the first brace, the brace, and the text after it.

@@ -1,9 +1,10 @@
 //! The check of a section's values: everything that is wrong, each with its key and the remedy.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{Wrong, duration, instance, is_not_set};
+use crate::input::expand_home;
 
 /// Collects what is wrong in one section. Keys are those of the section, without its name.
 #[derive(Debug, Default)]
@@ -87,7 +88,7 @@ impl<'a> Checks<'a> {
         self.warnings.push(text.into());
     }
 
-    /// Requires a path, and replaces `{instance}` in it.
+    /// Requires a path, and replaces `{instance}` and a leading `~` in it.
     pub fn path(&mut self, key: &str, path: &mut PathBuf, remedy: &str) {
         if is_not_set(path) {
             self.missing(key, remedy);
@@ -95,6 +96,7 @@ impl<'a> Checks<'a> {
         }
         let mut text = path.to_string_lossy().into_owned();
         self.replace_instance(key, &mut text);
+        let text = expand_home(Path::new(&text)).to_string_lossy().into_owned();
         if text.starts_with(['~', '$']) {
             self.refuse(
                 key,

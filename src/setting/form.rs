@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer};
 use super::{ByteSize, Span, Url, duration, size};
 use crate::clock::Timestamp;
 use crate::closed_set::closed_set;
+use crate::json;
 use crate::secret::server_url;
 use crate::subject::SubjectPattern;
 
@@ -38,7 +39,7 @@ closed_set! {
         Name = "jetsink-name",
         /// The name of a header that has no meaning for the server.
         HeaderName = "jetsink-header-name",
-        /// A NATS server, maybe with a sign-in.
+        /// A NATS server, maybe with credentials.
         Server = "jetsink-server",
         /// An address and a port.
         Address = "jetsink-address",
@@ -46,7 +47,7 @@ closed_set! {
         Template = "jetsink-template",
         /// The path of one value of a message. `config` checks it.
         FieldPath = "jetsink-field-path",
-        /// A URL, maybe with a sign-in.
+        /// A URL, maybe with credentials.
         Url = "jetsink-url",
         /// The path of a file that can contain a secret, such as a password or a key.
         FilePath = "jetsink-file",
@@ -96,7 +97,7 @@ impl Form {
             Self::JsonTexts => (
                 serde_json::from_str::<BTreeMap<String, String>>(text)
                     .err()
-                    .map(|_| "is not a JSON object of texts".into()),
+                    .map(|error| format!("is not a JSON object of texts: {}", json::describe(&error))),
                 "write it as text: '{\"team\": \"billing\"}'",
             ),
             Self::Duration => (
@@ -109,7 +110,7 @@ impl Form {
             ),
             Self::Time => (
                 Timestamp::from_rfc3339(text).is_none().then(|| "is not a time of RFC 3339".into()),
-                "write date, time and offset in quotes: \"2026-12-31T23:59:59Z\"",
+                "write date, time and offset: \"2026-12-31T23:59:59Z\"",
             ),
             Self::Subject => (
                 SubjectPattern::parse(text).err().map(|error| format!("is not a subject: {error}")),
@@ -126,7 +127,7 @@ impl Form {
             ),
             Self::Address => (
                 text.parse::<SocketAddr>().err().map(|_| "is not an address and a port".into()),
-                "write \"127.0.0.1:9464\", or \"[::1]:9464\"; names are not resolved",
+                "write \"127.0.0.1:9464\", \"[::1]:9464\" or \":9464\"; no name but localhost is resolved",
             ),
             Self::VariableName => (
                 (!is_variable(text)).then(|| "is not the name of an environment variable".into()),
@@ -144,9 +145,12 @@ impl Form {
     fn schema(self) -> Schema {
         let mut schema = json_schema!({ "type": "string", "format": self.as_str() });
         if self == Self::Duration {
-            schema.insert("pattern".into(), r"^ *([0-9]+ *(d|h|m|s|ms|us|ns) *)+$".into());
+            schema.insert("pattern".into(), r"^ *([0-9]+(\.[0-9]+)? *(d|h|m|s|ms|us|ns) *)+$".into());
         } else if self == Self::Size {
-            schema.insert("pattern".into(), r"^ *[0-9]+ *([KkMmGgTt][Ii]?)?[Bb] *$".into());
+            schema.insert(
+                "pattern".into(),
+                r"^ *[0-9]+(\.[0-9]+)? *([KkMmGgTt]([Ii][Bb]?|[Bb])|[Bb]) *$".into(),
+            );
         }
         schema
     }

@@ -1,5 +1,6 @@
 //! What settings are made of: durations, sizes, URLs, places of secrets, other texts with a form, and the check of their values.
 
+pub(crate) mod address;
 mod checks;
 pub mod duration;
 mod form;

@@ -1,4 +1,4 @@
-//! Sizes as people write them: `8 MiB`, `64KiB`, `1 GB`. Whole numbers with a unit only, so that every value is exact.
+//! Sizes as people write them: `8 MiB`, `64KiB`, `1.5 GB`, `10Mi`.
 
 use std::fmt;
 
@@ -59,19 +59,35 @@ impl ByteSize {
 
 /// The text is not a size, or the size is too large. The message does not quote the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it needs one whole number and a unit (B, KiB, MiB, GiB, TiB, kB, MB, GB, TB)")]
+#[error("it needs one number and a unit (B, KiB, MiB, GiB, TiB, kB, MB, GB, TB)")]
 pub struct SizeError;
 
-/// Reads a size such as `8 MiB`. Spaces can stand before the unit. `mib` is the same as `MiB`.
+/// Reads a size such as `8 MiB` or `1.5 GiB`, rounded down to whole bytes. Spaces can stand before the unit. `mib` and the `Mi` of
+/// Kubernetes are the same as `MiB`. `M` alone is refused: programs disagree about it.
 ///
 /// # Errors The text is not a size, or the size does not fit into 64 bits.
 pub fn parse(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
-    let end = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let (digits, unit) = text.split_at(end);
+    let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
     let unit = unit.trim_start_matches(' ');
-    let (_, length) = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).ok_or(SizeError)?;
-    digits.parse::<u64>().ok().and_then(|number| number.checked_mul(*length)).ok_or(SizeError)
+    let is_unit = |name: &str| {
+        let short = name.strip_suffix('B').filter(|short| short.ends_with('i'));
+        name.eq_ignore_ascii_case(unit) || short.is_some_and(|short| short.eq_ignore_ascii_case(unit))
+    };
+    let (_, length) = UNITS.iter().find(|(name, _)| is_unit(name)).ok_or(SizeError)?;
+    times(number, *length).ok_or(SizeError)
+}
+
+/// A decimal number times a unit, without the rounding of floats. There is no fraction of a byte.
+fn times(number: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if unit == 1 && !fraction.is_empty() {
+        return None;
+    }
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    u64::try_from(digits.checked_mul(unit.into())? / divisor).ok()
 }
 
 /// Writes a size so that [`parse`] reads it back, in the largest unit that divides it.
@@ -107,6 +123,10 @@ mod tests {
             ("64KiB", 64 << 10),
             ("64kib", 64 << 10),
             ("1 GB", 1_000_000_000),
+            ("1.5 GiB", 3 << 29),
+            ("4.35 MB", 4_350_000),
+            ("1.1 KiB", 1126),
+            ("10Mi", 10 << 20),
             ("0 B", 0),
             ("512 B", 512),
             ("18446744073709551615 B", u64::MAX),
@@ -121,7 +141,10 @@ mod tests {
             "",
             "8",
             "8 ",
-            "1.5 MiB",
+            "1.5 B",
+            "1.2.3 MiB",
+            "1,5 MiB",
+            ". MiB",
             "-1 B",
             "MiB",
             "8 M",

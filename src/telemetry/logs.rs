@@ -54,7 +54,7 @@ pub fn check_filter(text: &str) -> Result<(), LogsError> {
 
 /// A word that is not a level would count as a target and silence everything else, so it is refused.
 fn filter(text: &str) -> Result<EnvFilter, LogsError> {
-    let directives: Vec<_> = text.split(',').map(str::trim).collect();
+    let directives: Vec<_> = text.split(',').map(str::trim).map(with_short_level).collect();
     for directive in &directives {
         let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
         if level.parse::<LevelFilter>().is_err() || level.is_empty() {
@@ -69,6 +69,13 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
     EnvFilter::builder()
         .parse(without_messages(&directives).join(","))
         .map_err(|error| LogsError::Filter(error.to_string()))
+}
+
+/// Other programs call the level `warn` `warning`.
+fn with_short_level(directive: &str) -> &str {
+    let level = directive.rsplit('=').next().unwrap_or(directive);
+    let extra = if level.eq_ignore_ascii_case("warning") { "ing".len() } else { 0 };
+    directive.get(..directive.len() - extra).unwrap_or(directive)
 }
 
 /// At `trace` the NATS client logs whole messages. So jetsink lowers its level to `debug` if the filter asks for more.
@@ -119,7 +126,15 @@ mod tests {
 
     #[test]
     fn levels_and_targets_are_understood() {
-        for text in ["info", "WARN", "off", "info,jetsink::nats=debug", "info, async_nats=warn"] {
+        for text in [
+            "info",
+            "WARN",
+            "Warning",
+            "info,jetsink=warning",
+            "off",
+            "info,jetsink::nats=debug",
+            "info, async_nats=warn",
+        ] {
             check_filter(text).unwrap();
         }
     }

@@ -32,7 +32,7 @@ pub enum LogFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdminSettings {
-    /// Address and port, such as `127.0.0.1:9464`; nothing listens when not set. It has no sign-in: keep it on loopback
+    /// Address and port, such as `127.0.0.1:9464`; nothing listens when not set. It has no authentication: keep it on loopback
     /// or a private network.
     #[schemars(with = "Address")]
     pub listen: Option<SocketAddr>,
@@ -53,6 +53,14 @@ impl LoggingSettings {
             "is no filter: a word in it is no level (off, error, warn, info, debug, trace) and no target=level",
             "write a level such as \"info\", or \"info,jetsink::nats=debug\"",
         );
+        let covers_jetsink =
+            |directive: &str| !directive.contains('=') || directive.trim().starts_with("jetsink=");
+        if !self.filter.split(',').any(covers_jetsink) {
+            checks.warn(
+                "logging.filter: it has no level for the targets that it does not name, so not even their errors are logged; \
+                 begin it with \"info,\"",
+            );
+        }
     }
 }
 
@@ -61,7 +69,7 @@ impl AdminSettings {
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         if self.listen.is_some_and(|address| !address.ip().is_loopback()) {
             checks.warn(
-                "admin.listen: other machines can read metrics and health, since the listener has no sign-in",
+                "admin.listen: other machines can read metrics and health, since the listener has no authentication",
             );
         }
     }

@@ -67,11 +67,9 @@ fn complete() -> String {
 
 #[test]
 fn the_complete_file_shows_every_key_with_its_default() {
-    let directory = tempfile::tempdir().unwrap();
-    let path: PathBuf = directory.path().join("complete.toml");
-    std::fs::write(&path, complete()).unwrap();
+    let path = PathBuf::from("complete.toml");
     let mut findings = Findings::default();
-    let mut written = document::parse(&document::read(&path).unwrap(), &path, &mut findings);
+    let mut written = document::parse(&complete(), &path, &mut findings);
     let table = keys::table();
     inspect::inspect(&mut written, table, &path, &mut findings);
     // The file shows all three keys of each secret. In a real file this is a mistake.

@@ -86,7 +86,7 @@ fn signatures_that_make_no_sense_are_refused() {
         "keys = [{ key_id = \"x\", key_env = \"X\", not_before = \"2026-01-02T00:00:00Z\", not_after = \
          \"2026-01-02T00:00:00Z\" }]",
     );
-    let time = rule("keys = [{ key_id = \"x\", key_env = \"X\", not_before = \"2026-01-02\" }]");
+    let time = rule("keys = [{ key_id = \"x\", key_env = \"X\", not_before = \"01/02/2026\" }]");
     let labels = rule(&format!("{KEY}signed_fields = [\"subject\", \"security_labels\"]"));
     all_refused(&[
         ("[message_authenticity]\nenabled = true", "message_authenticity.enabled", "without a rule"),
@@ -202,7 +202,7 @@ fn a_policy_that_makes_no_sense_is_refused() {
         (&rule(""), "pre_sink_policy.rules[0]", "asks for nothing"),
         (&rule("require_mqtt_qos = 0\nsubject = \"a\""), "pre_sink_policy.rules[0]", "asks for nothing"),
         (&rule("required_labels = []\nrequire_json = false"), "pre_sink_policy.rules[0]", "asks for nothing"),
-        (&rule("require_json = 1"), "pre_sink_policy.rules[0].require_json", "true or false"),
+        (&rule("require_json = 2"), "pre_sink_policy.rules[0].require_json", "true or false"),
         (&rule("require_mqtt_qos = 3"), "pre_sink_policy.rules[0].require_mqtt_qos", "0 to 2"),
         (&rule("require_mqtt_qos = -1"), "pre_sink_policy.rules[0].require_mqtt_qos", "0 to 2"),
         (&rule("max_payload_bytes = 5"), "pre_sink_policy.rules[0].max_payload_bytes", "unit is missing"),

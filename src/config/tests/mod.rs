@@ -3,7 +3,9 @@
 mod canary;
 mod documents;
 mod gate;
+mod languages;
 mod pairs;
+mod spellings;
 mod texts;
 
 use std::path::PathBuf;

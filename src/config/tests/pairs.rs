@@ -146,9 +146,9 @@ fn dead_letters_checks_sink_and_operations() {
             "sink.file.record",
             "no payloads",
         ),
-        (&[("admin.listen", "localhost:9464")], "admin.listen", "127.0.0.1:9464"),
+        (&[("admin.listen", "example.com:9464")], "admin.listen", "127.0.0.1:9464"),
         (&[("logging.filter", "info,=[")], "logging.filter", "is no filter"),
-        (&[("logging.filter", "warning")], "logging.filter", "is no level"),
+        (&[("logging.filter", "loud")], "logging.filter", "is no level"),
     ]);
 }
 
@@ -213,7 +213,7 @@ fn what_is_allowed_and_yet_worth_a_word() {
     for (overrides, word) in [
         (&[] as &[(&str, &str)], "dead_letter: not configured"),
         (&[("consumer.max_deliver", "10")], "delivery.crash_limit = 10"),
-        (&[("admin.listen", "0.0.0.0:9464")], "no sign-in"),
+        (&[("admin.listen", "0.0.0.0:9464")], "no authentication"),
         (&[("sink.stdout.record", "payload")], "sink.stdout is written and not used"),
         (&[("sink.file.layout", "one_file_per_message")], "write sink.type = \"files\""),
         (&[("delivery.strict", "true")], "one jetsink"),

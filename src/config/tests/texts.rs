@@ -35,7 +35,7 @@ fn what_is_not_written_has_the_defaults_of_the_components() {
 #[test]
 fn everything_wrong_is_told_at_once() {
     let text = r#"[nats]
-servers = "h:1"
+servers = true
 pasword_file = "x"
 
 [consumer]
@@ -47,7 +47,7 @@ batch_size = 3
 batch_bytes = 1024
 order = "strem"
 linger = "5"
-strict = "yes"
+strict = "maybe"
 crash_limit = 1
 
 [sink]
@@ -58,7 +58,7 @@ typ = "file"
     let found: Vec<String> =
         problems(load_text(text, &environment)).iter().map(ToString::to_string).collect();
     let expected = [
-        "c.toml:2: nats.servers: takes a list, found text; write it as a list in brackets",
+        "c.toml:2: nats.servers: takes a list, found true or false; write it as a list in brackets",
         "c.toml:3: nats.pasword_file: unknown key; did you mean nats.password_file?",
         "c.toml:5: consumer.stream: is missing; write the name as `nats stream ls` or `nats consumer ls` shows it",
         "c.toml:6: consumer.durable: holds one of . * > / \\; write a name of letters, digits, - and _",
@@ -70,13 +70,13 @@ typ = "file"
         "c.toml:12: delivery.order: is not one of \"stream\", \"subject\", \"any\"; did you mean \"stream\"?",
         "c.toml:13: delivery.linger: \"5\": it needs a number and a unit (d, h, m, s, ms, us, ns); write it as \"30s\", \"500ms\" or \
          \"1h30m\"",
-        "c.toml:14: delivery.strict: takes true or false, found text; write it as true or false, without quotes",
+        "c.toml:14: delivery.strict: takes true or false, found text; write it as true or false",
         "c.toml:15: delivery.crash_limit: a message would be called a crash before it had a second chance; write 2 or \
          more",
         "c.toml:17: sink.file.directory: is missing; write the directory that the files go to",
         "c.toml:18: sink.typ: unknown key; did you mean sink.type?",
-        "environment variable JETSINK_DELIVERY__BATCH_SIZE: delivery.batch_size: takes a whole number, found text; write it as a \
-         whole number, without quotes",
+        "environment variable JETSINK_DELIVERY__BATCH_SIZE: delivery.batch_size: takes a whole number, found text; write it as \
+         digits, such as 100",
         "environment variable JETSINK_NO__SUCH: no.such: unknown key; remove it; docs/reference/configuration.md lists every key",
     ];
     assert_eq!(found, expected);
@@ -84,31 +84,17 @@ typ = "file"
 
 #[test]
 fn toml_values_that_no_key_takes_are_told() {
-    let text = "[consumer]\ndurable = 2026-01-01\nfilter_subjects = [\n2026-01-01]\nmax_deliver = 99999999999999999999\n\
+    let text = "[consumer]\nmax_deliver = 99999999999999999999\n\
                 [delivery.retry]\njitter = nan";
     let found: Vec<_> = problems(load_text(text, &Environment::default()))
         .into_iter()
         .map(|problem| format!("{} {} {}", problem.place, problem.key.unwrap(), problem.what))
         .collect();
     for expected in [
-        "c.toml:2 consumer.durable is a date, which no key takes",
-        "c.toml:4 consumer.filter_subjects[0] is a date, which no key takes",
-        "c.toml:5 consumer.max_deliver takes a whole number of 64 bits",
-        "c.toml:7 delivery.retry.jitter is not a finite number",
+        "c.toml:2 consumer.max_deliver takes a whole number of 64 bits",
+        "c.toml:4 delivery.retry.jitter is not a finite number",
     ] {
         assert!(found.contains(&expected.to_owned()), "{expected}: {found:?}");
-    }
-}
-
-#[test]
-fn a_file_in_another_language_is_refused_with_the_command_that_converts_it() {
-    for (extension, command) in
-        [("json", "json2toml "), ("yaml", "yaml2toml "), ("yml", "yaml2toml "), ("ini", "name it .toml")]
-    {
-        let path = std::path::PathBuf::from(format!("/etc/jetsink/c.{extension}"));
-        let error = super::load(&path, &Environment::default()).unwrap_err();
-        assert!(matches!(error, ConfigError::NotToml { .. }));
-        assert!(error.to_string().contains(command), "{error}");
     }
 }
 

@@ -1,0 +1,109 @@
+//! The file: TOML, YAML or JSON, read into values with their lines.
+
+mod language;
+mod toml_values;
+mod yaml_json_values;
+
+use std::path::Path;
+
+use self::language::Language;
+use super::problem::{ConfigError, Place, Problem, printable};
+use super::written::{Findings, Written};
+use crate::input::{Input, InputError, SMALL_FILE};
+use crate::setting::Wrong;
+
+/// The text of the file.
+///
+/// # Errors
+/// The file cannot be read as text.
+pub(super) fn read(input: Input<'_>) -> Result<String, ConfigError> {
+    let path = input.name().to_path_buf();
+    input.text(SMALL_FILE).map_err(|error| match error {
+        InputError::Unreadable(source) => ConfigError::Unreadable { path, source },
+        InputError::TooLarge { limit } | InputError::LineTooLong { limit, .. } => {
+            ConfigError::TooLarge { path, limit }
+        }
+        InputError::NotText { .. } => ConfigError::NotText { path },
+    })
+}
+
+/// The values of a text. If it cannot be parsed, the reason goes to `findings` and the result is empty.
+pub(super) fn parse(text: &str, path: &Path, findings: &mut Findings) -> Written {
+    let mut document = Document { path, text, lines: Lines::of(text), written: Written::default(), findings };
+    let tree = match Language::choose(path, text) {
+        Ok(Language::Toml) => document.toml(),
+        Ok(Language::Yaml) => document.yaml(),
+        Ok(Language::Json) => document.json(),
+        Err(Wrong { what, remedy }) => {
+            document.findings.problems.push(Problem { place: document.place(None), key: None, what, remedy });
+            None
+        }
+    };
+    tree.map(|tree| Written { tree, ..document.written }).unwrap_or_default()
+}
+
+/// A text while it is read.
+struct Document<'run> {
+    path: &'run Path,
+    text: &'run str,
+    lines: Lines,
+    written: Written,
+    findings: &'run mut Findings,
+}
+
+impl Document<'_> {
+    fn place(&self, line: Option<usize>) -> Place {
+        Place::File { path: self.path.to_path_buf(), line }
+    }
+
+    fn note_line(&mut self, path: &str, line: Option<usize>) {
+        self.written.places.insert(path.to_owned(), self.place(line));
+    }
+
+    fn refuse(&mut self, path: &str, line: Option<usize>, wrong: Wrong) {
+        self.findings.refuse(self.place(line), &printable(path), wrong);
+    }
+
+    fn syntax(&mut self, line: Option<usize>, what: String) {
+        self.findings.problems.push(Problem {
+            place: self.place(line),
+            key: None,
+            what,
+            remedy: "correct the text; jetsink has not checked the keys yet".into(),
+        });
+    }
+
+    /// The value of a float. `None`: no key takes it.
+    fn float(&mut self, number: f64, path: &str, line: Option<usize>) -> Option<serde_json::Value> {
+        if !number.is_finite() {
+            self.refuse(path, line, Wrong::new("is not a finite number", "write a number such as 1.5"));
+        }
+        serde_json::Number::from_f64(number).map(Into::into)
+    }
+}
+
+/// Offsets at which lines begin.
+struct Lines(Vec<usize>);
+
+impl Lines {
+    fn of(text: &str) -> Self {
+        Self(std::iter::once(0).chain(text.match_indices('\n').map(|(offset, _)| offset + 1)).collect())
+    }
+
+    /// The line of an offset, from 1.
+    fn at(&self, offset: usize) -> usize {
+        self.0.partition_point(|start| *start <= offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_become_lines() {
+        let lines = Lines::of("a\nbc\n\nd");
+        let found: Vec<_> = (0..7).map(|offset| lines.at(offset)).collect();
+        assert_eq!(found, [1, 1, 2, 2, 2, 3, 4]);
+    }
+}

@@ -1,0 +1,14 @@
+//! Addresses of listeners as people write them.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Reads an IP address and a port. `localhost:9464` is loopback, and `:9464` is every IPv4 interface. Other names are not resolved.
+pub(crate) fn parse(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.rsplit_once(':')?;
+    let ip = match host.to_ascii_lowercase().as_str() {
+        "" => Ipv4Addr::UNSPECIFIED,
+        "localhost" => Ipv4Addr::LOCALHOST,
+        _ => return text.parse().ok(),
+    };
+    Some(SocketAddr::from((ip, port.parse().ok()?)))
+}
