@@ -91,7 +91,8 @@ pub(super) async fn reload_on_hangup(
 impl Started {
     /// Returns what has changed, in words.
     fn reload(&self, gate: &Gate) -> Result<String, String> {
-        let loaded = config::load(&self.file, &Environment::of_process()).map_err(|error| chain(&error))?;
+        let loaded = config::reload(&self.file, &self.effective, &Environment::of_process())
+            .map_err(|error| chain(&error))?;
         gate.replace(loaded.settings.gate).map_err(|error| chain(&error))?;
         self.dead_letter_sequences.send_replace(loaded.settings.delivery.dead_letter_sequences);
         let mut changed = self.effective.changed(&loaded.effective);
