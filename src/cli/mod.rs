@@ -18,17 +18,19 @@ mod run;
 mod show_config;
 mod sign;
 mod signing;
+mod standard_input;
 mod status;
 mod test_cases;
 mod verify;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
 use crate::nats::{Connection, NatsError, Observer, apply_context, chain};
@@ -41,6 +43,9 @@ pub const EXIT_CONFIG: u8 = 78;
 const EXIT_DATA: u8 = 65;
 /// `EX_UNAVAILABLE` of sysexits: the server does not answer, or does not have what was asked for.
 const EXIT_UNAVAILABLE: u8 = 69;
+
+/// The configuration of a command that needs one and has no `-c`.
+const DEFAULT_CONFIG: &str = "jetsink.toml";
 
 /// Carries messages from NATS JetStream into permanent storage without losing one.
 #[derive(Debug, Parser)]
@@ -90,15 +95,15 @@ enum Command {
 /// The configuration file.
 #[derive(Debug, Args)]
 struct ConfigFile {
-    /// The configuration, a TOML file
-    #[arg(short = 'c', long = "config", value_name = "FILE")]
+    /// The configuration: TOML, YAML or JSON; `-` for standard input
+    #[arg(short = 'c', long = "config", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     config: PathBuf,
 }
 
 /// Runs the command in the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    match Cli::try_parse() {
+    match parse() {
         Ok(cli) => dispatch(&cli.command).unwrap_or_else(|failed| failed),
         Err(answer) => {
             // Help and version go to standard output. It is not an error if nobody reads them.
@@ -106,6 +111,15 @@ pub fn main() -> ExitCode {
             ExitCode::from(u8::try_from(answer.exit_code()).unwrap_or(2))
         }
     }
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    let arguments = Cli::command().try_get_matches()?;
+    if standard_input::is_read_twice(&arguments) {
+        let text = "-c - takes standard input, and this command has another input there; name a file for one of them\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
+    }
+    Cli::from_arg_matches(&arguments)
 }
 
 /// What a command ends with: the exit code of its answer, or that of a failure that has been reported.
@@ -132,6 +146,11 @@ fn dispatch(command: &Command) -> Done {
 }
 
 impl ConfigFile {
+    /// The file of an optional `-c`, where the command cannot do without one.
+    fn or_default(config: Option<&Path>) -> Self {
+        Self { config: config.unwrap_or_else(|| Path::new(DEFAULT_CONFIG)).to_owned() }
+    }
+
     /// Loads the configuration with the environment of this process. Reports all problems on standard error.
     fn load(&self) -> Result<Loaded, ExitCode> {
         config::load(&self.config, &Environment::of_process()).map_err(|error| {
@@ -192,14 +211,15 @@ fn report(error: &ConfigError) {
     if let ConfigError::Invalid(problems) = error {
         text.push_str(&format!("\nthe configuration is not valid: {}", counted(problems.len(), "problem")));
     }
+    if matches!(error, ConfigError::Unreadable { path, .. } if path.as_os_str() == DEFAULT_CONFIG) {
+        text.push_str(", or name another file with -c FILE");
+    }
     text.push('\n');
     output::to_stderr(&text);
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
@@ -216,6 +236,9 @@ mod tests {
             &["jetsink", "permissions", "-c", "a.toml", "--for", "dlq"],
             &["jetsink", "show-config", "-c", "a.toml", "--format", "json"],
             &["jetsink", "show-config", "--schema"],
+            &["jetsink", "show-config"],
+            &["jetsink", "check"],
+            &["jetsink", "status", "--address", "localhost:9464"],
             &["jetsink", "config", "import", "a.json"],
             &["jetsink", "completions", "zsh"],
             &["jetsink", "keygen", "--algorithm", "hmac-sha256", "--out", "key"],
@@ -241,10 +264,8 @@ mod tests {
         }
         for arguments in [
             &["jetsink"] as &[&str],
-            &["jetsink", "check"],
             &["jetsink", "consumer", "plan", "-c", "a.toml", "--yes"],
             &["jetsink", "check", "-c", "a.toml", "--format", "json"],
-            &["jetsink", "show-config"],
             &["jetsink", "keygen", "--algorithm", "ed25519"],
             &["jetsink", "sign", "-c", "a.toml", "--algorithm", "ed25519", "--key-id", "k", "--subject", "a"],
             &[

@@ -1,7 +1,5 @@
 //! `jetsink show-config`.
 
-use std::path::PathBuf;
-
 use clap::{Args, ValueEnum};
 
 use super::{ConfigFile, Done, output};
@@ -9,9 +7,8 @@ use crate::config;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// The configuration, a TOML file
-    #[arg(short = 'c', long = "config", value_name = "FILE", required_unless_present = "schema")]
-    config: Option<PathBuf>,
+    #[command(flatten)]
+    file: ConfigFile,
     /// How to write it
     #[arg(long, value_enum, default_value_t = Format::Toml)]
     format: Format,
@@ -27,15 +24,10 @@ enum Format {
 }
 
 pub(super) fn show(arguments: &Arguments) -> Done {
-    let text = match (&arguments.config, arguments.format) {
-        (None, _) => format!("{:#}\n", config::schema()),
-        (Some(config), format) => {
-            let effective = ConfigFile { config: config.clone() }.load()?.effective;
-            match format {
-                Format::Toml => effective.to_toml(),
-                Format::Json => format!("{:#}\n", effective.to_json()),
-            }
-        }
+    let text = match arguments.format {
+        _ if arguments.schema => format!("{:#}\n", config::schema()),
+        Format::Toml => arguments.file.load()?.effective.to_toml(),
+        Format::Json => format!("{:#}\n", arguments.file.load()?.effective.to_json()),
     };
     Ok(output::to_stdout(&text))
 }

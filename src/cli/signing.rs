@@ -7,7 +7,7 @@ use clap::Args;
 use serde::{Deserialize, Deserializer};
 
 use super::message::Message;
-use super::{ConfigFile, one_of};
+use super::{ConfigFile, fail, one_of};
 use crate::checks::GateSettings;
 use crate::checks::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, KeyError,
@@ -16,6 +16,7 @@ use crate::checks::authenticity::{
 use crate::checks::explain::read_metadata;
 use crate::config::Settings;
 use crate::envelope::{Envelope, Metadata, SourceNames};
+use crate::input::expand_home;
 use crate::reason::ReasonCode;
 use crate::secret::{SecretError, SecretSource};
 use crate::subject::SubjectPattern;
@@ -38,16 +39,17 @@ pub(super) struct KeyArguments {
 /// A rule from a configuration, or from its parts.
 #[derive(Debug, Args)]
 pub(super) struct RuleArguments {
-    /// Use the rule for the subject, the header names and the metadata settings of this configuration
+    /// Use the rule for the subject, the header names and the metadata settings of this configuration [default without
+    /// --algorithm: jetsink.toml]
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The algorithm
     #[arg(long, value_name = "ALGORITHM", value_parser = one_of(Algorithm::ALL, Algorithm::as_str),
-          conflicts_with = "config", required_unless_present = "config")]
+          conflicts_with = "config")]
     algorithm: Option<Algorithm>,
     /// What is signed besides the payload
     #[arg(long, value_delimiter = ',', value_name = "FIELD,…", default_value = "subject,message_id",
-          value_parser = one_of(SignedField::ALL, SignedField::as_str), conflicts_with = "config")]
+          value_parser = one_of(SignedField::ALL, SignedField::as_str), conflicts_with = "config", requires = "algorithm")]
     signed_fields: Vec<SignedField>,
 }
 
@@ -74,10 +76,13 @@ impl KeyArguments {
 impl RuleArguments {
     /// The rule. Without a configuration it applies to every subject and has this key.
     pub(super) fn rules(&self, key: Option<&SignWith>) -> Result<Rules, ExitCode> {
-        if let Some(config) = &self.config {
-            let settings = ConfigFile { config: config.clone() }.load()?.settings;
+        let Some(algorithm) = self.algorithm else {
+            if key.is_some() {
+                return Err(fail(2, "a key on the command line needs --algorithm"));
+            }
+            let settings = ConfigFile::or_default(self.config.as_deref()).load()?.settings;
             return Ok(Rules { gate: settings.gate.clone(), settings: Some(settings) });
-        }
+        };
         let keys = key.map(|key| KeySettings {
             key_id: key.key_id.clone(),
             source: key.source.clone(),
@@ -85,7 +90,7 @@ impl RuleArguments {
             not_after: None,
         });
         let signature = SignatureRule {
-            algorithm: self.algorithm.unwrap_or(Algorithm::Ed25519),
+            algorithm,
             keys: keys.into_iter().collect(),
             signed_fields: self.signed_fields.clone(),
         };
@@ -145,7 +150,7 @@ impl SignWith {
     /// Takes the path of the key file as relative to the folder of `file`.
     pub(super) fn beside(mut self, file: &Path) -> Self {
         if let SecretSource::File(path) = &mut self.source {
-            *path = file.with_file_name("").join(&path);
+            *path = file.with_file_name("").join(expand_home(path));
         }
         self
     }

@@ -33,11 +33,11 @@ pub(super) struct Arguments {
 /// The daemon to ask.
 #[derive(Debug, Args)]
 pub(super) struct Target {
-    /// The configuration of the daemon, which has admin.listen
-    #[arg(short = 'c', long = "config", value_name = "FILE", required_unless_present = "address")]
+    /// The configuration of the daemon, which has admin.listen [default: jetsink.toml]
+    #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The address of its admin listener, instead of the configuration
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_address)]
     address: Option<SocketAddr>,
 }
 
@@ -78,8 +78,7 @@ impl Target {
         if let Some(address) = self.address {
             return Ok(Found { address, pipeline: None });
         }
-        let config = self.config.clone().unwrap_or_default();
-        let settings = ConfigFile { config }.load()?.settings;
+        let settings = ConfigFile::or_default(self.config.as_deref()).load()?.settings;
         let destination = settings.sink.chosen().destination();
         let (listen, source) = (settings.admin.listen, settings.consumer);
         let mut address = listen.ok_or_else(|| {
@@ -96,6 +95,10 @@ impl Target {
             pipeline: Some(Pipeline { stream: source.stream, durable: source.durable, destination }),
         })
     }
+}
+
+fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
+    crate::setting::address::parse(text).ok_or("it is not an address and a port, such as 127.0.0.1:9464")
 }
 
 fn ask(found: &Found) -> Result<Status, ExitCode> {

@@ -81,6 +81,8 @@ mod headers_only;
 #[cfg(test)]
 mod http_sink;
 #[cfg(test)]
+mod input_files;
+#[cfg(test)]
 mod interest;
 #[cfg(test)]
 mod leaf_link;

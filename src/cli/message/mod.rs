@@ -4,8 +4,6 @@ mod arguments;
 mod header_lines;
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,6 +17,8 @@ pub(super) use header_lines::HeaderLines;
 
 use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::envelope::{Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames};
+use crate::input::{Input, InputError};
+use crate::json;
 use crate::nats::StreamMessage;
 use crate::subject::{SubjectError, SubjectPattern};
 
@@ -52,11 +52,9 @@ pub(super) struct Document {
 /// Why there is no message. These texts do not quote a header value or a body.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MessageError {
-    #[error("cannot read {}: {source}", place(path))]
-    Unreadable { path: PathBuf, source: io::Error },
-    #[error("{} is larger than {LARGEST} bytes", place(path))]
-    TooLarge { path: PathBuf },
-    #[error("{}: {what}", place(path))]
+    #[error("cannot read {}", Input::argument(path))]
+    Unreadable { path: PathBuf, source: InputError },
+    #[error("{}: {what}", Input::argument(path))]
     Malformed { path: PathBuf, what: String },
     #[error("the subject is not one that a message can have: {0}")]
     Subject(SubjectError),
@@ -99,15 +97,13 @@ impl Message {
 impl Document {
     /// Reads a JSON file, `-` for standard input.
     fn read(path: &Path) -> Result<Message, MessageError> {
-        let bytes = read_bytes(path)?;
-        // The error text of `serde_json` could quote a value.
         let without_values = |error: serde_json::Error| {
-            let what =
-                if error.is_data() { "it is not a message in this form" } else { "it is not valid JSON" };
-            let line = error.line();
-            format!("line {line}: {what}; it takes subject, headers, payload or payload_base64, stored_at")
+            let what = if error.is_data() { "not a message" } else { "not valid JSON" };
+            let cause = json::describe(&error);
+            format!("{what}: {cause}; it takes subject, headers, payload or payload_base64, stored_at")
         };
-        let document = serde_json::from_slice(&bytes).map_err(without_values).and_then(Self::message);
+        let document =
+            serde_json::from_str(&read_text(path)?).map_err(without_values).and_then(Self::message);
         document.map_err(|what| MessageError::Malformed { path: path.to_path_buf(), what })
     }
 
@@ -146,26 +142,14 @@ fn check_subject(subject: &str) -> Result<(), MessageError> {
     if pattern.is_literal() { Ok(()) } else { Err(MessageError::Wildcard) }
 }
 
-/// Reads a whole file, or standard input for the name `-`.
+/// The exact bytes of a payload in a file, or on standard input for the name `-`.
 pub(super) fn read_bytes(path: &Path) -> Result<Bytes, MessageError> {
-    let mut bytes = Vec::new();
-    let limit = LARGEST + 1;
-    let read = if is_stdin(path) {
-        io::stdin().lock().take(limit).read_to_end(&mut bytes)
-    } else {
-        File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
-    };
-    match read {
-        Err(source) => Err(MessageError::Unreadable { path: path.to_path_buf(), source }),
-        Ok(_) if u64::try_from(bytes.len()).is_ok_and(|length| length <= LARGEST) => Ok(bytes.into()),
-        Ok(_) => Err(MessageError::TooLarge { path: path.to_path_buf() }),
-    }
+    let bytes = Input::argument(path).bytes(LARGEST);
+    bytes.map(Bytes::from).map_err(|source| MessageError::Unreadable { path: path.to_path_buf(), source })
 }
 
-fn is_stdin(path: &Path) -> bool {
-    path.as_os_str() == "-"
-}
-
-fn place(path: &Path) -> String {
-    if is_stdin(path) { "standard input".into() } else { path.display().to_string() }
+/// The text of a document in a file, or on standard input for the name `-`.
+pub(super) fn read_text(path: &Path) -> Result<String, MessageError> {
+    let text = Input::argument(path).text(LARGEST);
+    text.map_err(|source| MessageError::Unreadable { path: path.to_path_buf(), source })
 }

@@ -7,8 +7,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
 
-use crate::cli::message::{Document, HeaderLines, Message, MessageError, read_bytes};
+use crate::cli::message::{Document, HeaderLines, Message, MessageError, read_bytes, read_text};
 use crate::cli::signing::SignWith;
+use crate::input::expand_home;
 use crate::reason::{ReasonCode, Stage};
 
 /// One case: a message, and the expected result of the checks.
@@ -36,8 +37,6 @@ const FIELDS: [&str; 6] =
 pub(super) enum CasesError {
     #[error(transparent)]
     Unreadable(MessageError),
-    #[error("{}: it is not UTF-8 text", path.display())]
-    NotText { path: PathBuf },
     #[error("{}: there is no [[case]]", path.display())]
     Empty { path: PathBuf },
     #[error("{}:{line}: {what}", path.display())]
@@ -61,7 +60,8 @@ struct RawCase {
     payload: Option<String>,
     payload_base64: Option<String>,
     payload_file: Option<PathBuf>,
-    stored_at: Option<String>,
+    /// A text, or a time of TOML.
+    stored_at: Option<toml::Value>,
     sign: Option<SignWith>,
     #[serde(default)]
     assume_signed: bool,
@@ -73,8 +73,7 @@ struct RawCase {
 
 /// Reads the cases. Files that they name are relative to the folder of the file.
 pub(super) fn read(path: &Path) -> Result<Vec<Case>, CasesError> {
-    let bytes = read_bytes(path).map_err(CasesError::Unreadable)?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| CasesError::NotText { path: path.to_path_buf() })?;
+    let text = &read_text(path).map_err(CasesError::Unreadable)?;
     let file = CaseFile { path, text };
     let document: Cases = toml::from_str(text)
         .map_err(|error| file.wrong(error.span().map_or(0, |span| span.start), error.message().to_owned()))?;
@@ -118,14 +117,16 @@ impl CaseFile<'_> {
             headers: raw.headers,
             payload: raw.payload,
             payload_base64: raw.payload_base64,
-            stored_at: raw.stored_at,
+            stored_at: raw
+                .stored_at
+                .map(|time| time.as_str().map_or_else(|| time.to_string(), str::to_owned)),
         };
         let mut message = document.message().map_err(wrong)?;
         if let Some(file) = raw.payload_file {
             if has_payload {
                 return Err(wrong("payload, payload_base64 and payload_file: only one of them".into()));
             }
-            let file = self.path.with_file_name("").join(file);
+            let file = self.path.with_file_name("").join(expand_home(&file));
             message.payload = read_bytes(&file).map_err(|error| wrong(error.to_string()))?;
         }
         if let Some(unknown) = raw.metadata.keys().find(|field| !FIELDS.contains(&field.as_str())) {

@@ -8,6 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
+use crate::input::Input;
+use crate::json;
 use crate::nats::error::NatsError;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
 use crate::secret::server_url::{self, ServerError};
@@ -74,19 +76,11 @@ fn apply_from(directory: &Path, name: &str, settings: &mut ConnectionSettings) -
         return Err(wrong(name, "the name of a context has no path in it"));
     }
     let path = directory.join(format!("{name}.json"));
-    let bytes = std::fs::read(&path)
+    let text = Input::File(&path)
+        .secret()
         .map_err(|error| wrong(name, &format!("{} cannot be read: {error}", path.display())))?;
-    // The error text of the parser could quote a value, which can be a secret.
-    let context: Context = serde_json::from_slice(&bytes).map_err(|error| {
-        wrong(
-            name,
-            &format!(
-                "{} is not a context (line {}, column {})",
-                path.display(),
-                error.line(),
-                error.column()
-            ),
-        )
+    let context: Context = serde_json::from_str(&text).map_err(|error| {
+        wrong(name, &format!("{} is not a context: {}", path.display(), json::describe(&error)))
     })?;
     context.apply(settings).map_err(|detail| wrong(name, &detail))?;
     settings.context = Some(name.to_owned());
@@ -266,6 +260,12 @@ mod tests {
 
     fn with_token(base: SignIn) -> SignIn {
         SignIn::WithToken { base: Box::new(base), token: inline("t") }
+    }
+
+    #[test]
+    fn a_context_from_windows_is_read() {
+        let settings = apply("\u{feff}{\r\n\"token\": \"t\"\r\n}\r\n\r\n").unwrap();
+        assert_eq!(settings.sign_in, SignIn::Token(inline("t")));
     }
 
     #[test]

@@ -1,14 +1,15 @@
 //! Checks the TLS files before the first connection. The client accepts a CA file without a certificate, and then trusts no
 //! server.
 
-use std::fs;
 use std::path::Path;
 
 use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{PemObject as _, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use zeroize::Zeroizing;
 
+use crate::input::{CERTIFICATES, Input, InputError};
 use crate::nats::error::NatsError;
 use crate::nats::settings::TlsSettings;
 use crate::secret::SecretSource;
@@ -42,8 +43,25 @@ fn certificates(name: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>,
         .ok_or_else(|| wrong(name, file, "holds no certificate (PEM)"))
 }
 
-fn read(name: &str, file: &Path) -> Result<Vec<u8>, NatsError> {
-    fs::read(file).map_err(|error| wrong(name, file, &format!("cannot be read: {error}")))
+/// The bytes as the client library sees them: it opens these files itself at each connect, and decodes nothing.
+fn read(name: &str, file: &Path) -> Result<Zeroizing<Vec<u8>>, NatsError> {
+    let unreadable = |error: InputError| wrong(name, file, &format!("cannot be read: {error}"));
+    let bytes = Zeroizing::new(Input::File(file).bytes(CERTIFICATES).map_err(unreadable)?);
+    // The library skips a section whose first line has the mark before it, and finds none in UTF-16.
+    let fault = if bytes.starts_with(b"\xef\xbb\xbf-----BEGIN") {
+        "begins with a byte order mark"
+    } else if bytes.windows(4).any(|window| window == b"-\0-\0") {
+        "is UTF-16"
+    } else {
+        return Ok(bytes);
+    };
+    let fault =
+        format!("{fault}, which the NATS client cannot read; save it as UTF-8 without a byte order mark");
+    if <(SectionKind, Vec<u8>)>::from_pem_slice(&bytes).is_err() {
+        return Err(wrong(name, file, &fault));
+    }
+    tracing::warn!("{name}: the first section of the file is ignored: it {fault}");
+    Ok(bytes)
 }
 
 fn wrong(name: &str, file: &Path, fault: &str) -> NatsError {
@@ -52,6 +70,8 @@ fn wrong(name: &str, file: &Path, fault: &str) -> NatsError {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -74,5 +94,22 @@ mod tests {
             }
         }
         assert!(check(&TlsSettings::default()).is_ok());
+    }
+
+    #[test]
+    fn an_encoding_that_the_client_cannot_read_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let tls = TlsSettings { ca_file: Some(file.path().into()), ..TlsSettings::default() };
+        let pem = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
+        fs::write(&file, pem).unwrap();
+        check(&tls).unwrap();
+        let utf16 = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, cause) in
+            [(format!("\u{feff}{pem}").into_bytes(), "begins with a byte order"), (utf16, "is UTF-16")]
+        {
+            fs::write(&file, bytes).unwrap();
+            let error = check(&tls).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 }
