@@ -27,7 +27,7 @@ pub struct ConnectionSettings {
     /// How to sign in.
     #[serde(flatten)]
     pub sign_in: SignIn,
-    /// An existing context of the nats command, by name, instead of servers, sign-in and TLS files.
+    /// An existing context of the nats command, by name, instead of servers, authentication and TLS files.
     pub context: Option<String>,
     /// TLS towards the server.
     pub tls: TlsSettings,

@@ -102,7 +102,7 @@ fn refused(settings: &ConnectionSettings) -> String {
                 .into();
         }
         SignIn::Anonymous => {
-            return "the server asks for a sign-in and none is set: set nats.user and nats.password_file, \
+            return "the server requires authentication and none is set: set nats.user and nats.password_file, \
                     nats.token_file, nats.nkey_seed_file or nats.credentials_file"
                 .into();
         }

@@ -37,7 +37,7 @@ pub struct NatsSettings {
     pub servers: Vec<String>,
     #[serde(flatten)]
     credentials: Credentials,
-    /// A context of the nats command that names other servers, with every kind of sign-in and TLS.
+    /// A context of the nats command that names other servers, with every kind of authentication and TLS.
     pub context: Option<String>,
     /// The JetStream domain of the stream, if it is not that of the server.
     #[schemars(with = "Name")]
