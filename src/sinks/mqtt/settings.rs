@@ -216,6 +216,12 @@ impl SinkSettings for MqttSettings {
         if let Some(expiry) = self.expiry {
             checks.at_least("expiry", expiry, Duration::from_secs(1));
         }
+        if self.expiry.is_some() && self.version == MqttVersion::V311 {
+            checks.warn("sink.mqtt.expiry has no effect: MQTT 3.1.1 has no message expiry");
+        }
+        if self.delete_retained && !self.retain {
+            checks.warn("sink.mqtt.delete_retained has no effect without sink.mqtt.retain = true");
+        }
         checks.needs_bodies("url", "another sink.type");
     }
 

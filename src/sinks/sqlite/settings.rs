@@ -97,6 +97,13 @@ impl SqliteSettings {
 impl SinkSettings for SqliteSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         checks.path("path", &mut self.path, "write the path of the database file");
+        let path = self.path.to_string_lossy();
+        checks.require(
+            !(path == ":memory:" || path.starts_with("file::memory:") || path.contains("mode=memory")),
+            &["path"],
+            "names a database in memory, which would lose every message",
+            "write the path of a database file",
+        );
         self.table.check(checks);
     }
 
