@@ -9,6 +9,8 @@ const DESTINATIONS: [&str; 2] = ["directory", "path"];
 const WITH_PLACEHOLDERS: [&str; 4] = ["directory", "path", "client_id", "status_topic"];
 /// Lists of headers that must not be passed on.
 const HIDDEN_HEADERS: [&str; 2] = ["redact_headers", "omit_headers"];
+/// Keys that name a field of an HTTP response.
+const RESPONSE_FIELDS: [&str; 2] = ["error_field", "success_field"];
 
 /// The warning about the text of the key at `path`.
 pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str> {
@@ -26,6 +28,12 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         Some("a time format is text here; for folders by time use partition")
     } else if HIDDEN_HEADERS.contains(&name) && text.contains('*') {
         Some("* is not a wildcard here, so the headers that it would match are passed on; list each name")
+    } else if RESPONSE_FIELDS.contains(&name)
+        && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
+    {
+        Some(
+            "only dots lead into the response, so this field is probably never found; write it like errors.0.code",
+        )
     } else if form == Form::Subject && text.contains(',') {
         Some("the comma is part of the subject and does not separate subjects")
     } else if form == Form::Duration && has_decimal_comma(text) {

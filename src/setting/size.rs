@@ -70,7 +70,7 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
-    let unit = unit.trim_start_matches(' ');
+    let unit = unit.trim_start();
     let is_unit = |name: &str| {
         let short = name.strip_suffix('B').filter(|short| short.ends_with('i'));
         name.eq_ignore_ascii_case(unit) || short.is_some_and(|short| short.eq_ignore_ascii_case(unit))
@@ -126,6 +126,7 @@ mod tests {
             ("1.5 GiB", 3 << 29),
             ("4.35 MB", 4_350_000),
             ("1.1 KiB", 1126),
+            ("8\u{a0}MiB", 8 << 20),
             ("10Mi", 10 << 20),
             ("0 B", 0),
             ("512 B", 512),

@@ -65,12 +65,18 @@ impl Document<'_> {
     }
 
     fn syntax(&mut self, line: Option<usize>, what: String) {
-        self.findings.problems.push(Problem {
-            place: self.place(line),
-            key: None,
-            what,
-            remedy: "correct the text; jetsink has not checked the keys yet".into(),
-        });
+        let rest = line.and_then(|line| self.text.get(self.lines.start(line)?..)).unwrap_or_default();
+        let text = rest.lines().next().unwrap_or_default();
+        // Editors do not show these, and the parsers do not name them.
+        let remedy = if text.contains(['\u{a0}', '\u{202f}', '\u{200b}']) {
+            "the line has a no-break or zero-width space: write a plain one"
+        } else if text.starts_with('\t') && what.starts_with("not valid YAML") {
+            "indent with spaces, not with tabs"
+        } else {
+            "correct the text"
+        };
+        let remedy = format!("{remedy}; jetsink has not checked the keys yet");
+        self.findings.problems.push(Problem { place: self.place(line), key: None, what, remedy });
     }
 
     /// The value of a float. `None`: no key takes it.
@@ -88,6 +94,11 @@ struct Lines(Vec<usize>);
 impl Lines {
     fn of(text: &str) -> Self {
         Self(std::iter::once(0).chain(text.match_indices('\n').map(|(offset, _)| offset + 1)).collect())
+    }
+
+    /// The offset of a line, from 1.
+    fn start(&self, line: usize) -> Option<usize> {
+        self.0.get(line.checked_sub(1)?).copied()
     }
 
     /// The line of an offset, from 1.
