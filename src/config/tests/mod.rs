@@ -4,7 +4,9 @@ mod canary;
 mod defaults;
 mod documents;
 mod gate;
+mod languages;
 mod pairs;
+mod spellings;
 mod texts;
 
 use std::path::PathBuf;
