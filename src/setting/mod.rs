@@ -19,6 +19,8 @@ pub use form::{
 };
 pub use secret::Password;
 pub use size::ByteSize;
+#[cfg(feature = "postgres")]
+pub(crate) use url::PostgresUrl;
 pub use url::Url;
 
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.

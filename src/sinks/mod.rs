@@ -38,6 +38,14 @@ pub mod table;
     feature = "postgres"
 ))]
 pub mod tls;
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "http",
+    feature = "mqtt",
+    feature = "object_store",
+    feature = "postgres"
+))]
+mod url;
 mod version_0_1;
 #[cfg(any(feature = "clickhouse", feature = "http", feature = "object_store", feature = "otlp"))]
 mod web;
