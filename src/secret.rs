@@ -8,10 +8,13 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use crate::input::{Input, InputError, expand_home};
+
 mod kind;
 pub(crate) mod server_url;
 
 pub use kind::kind_of;
+pub(crate) use kind::names_credential;
 
 /// Shown instead of a secret.
 pub const REDACTED: &str = "[redacted]";
@@ -50,7 +53,7 @@ impl fmt::Display for Secret {
 /// Where a secret is read from. It is read again at every use.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SecretSource {
-    /// A file. One newline at its end is ignored.
+    /// A file in UTF-8 or UTF-16. A byte order mark, and line breaks and blank lines at its end, are ignored.
     File(PathBuf),
     /// An environment variable.
     Environment(String),
@@ -72,7 +75,7 @@ pub enum SecretError {
         source: std::io::Error,
     },
     /// The file is not text.
-    #[error("{place} is not UTF-8 text")]
+    #[error("{place} is not UTF-8 or UTF-16 text; save it as UTF-8")]
     NotText {
         /// The file, in words.
         place: String,
@@ -109,16 +112,22 @@ impl SecretSource {
     }
 
     fn read_file(&self, path: &Path) -> Result<Secret, SecretError> {
-        let bytes =
-            std::fs::read(path).map_err(|source| SecretError::File { place: self.place(), source })?;
-        let mut text = String::from_utf8(bytes).map_err(|_| SecretError::NotText { place: self.place() })?;
-        if text.ends_with('\n') {
-            text.pop();
-            if text.ends_with('\r') {
-                text.pop();
-            }
+        match Input::File(path).secret() {
+            Ok(mut text) => Ok(Secret(std::mem::take(&mut text))),
+            Err(InputError::NotText { .. }) => Err(SecretError::NotText { place: self.place() }),
+            Err(error) => Err(SecretError::File { place: self.place(), source: error.into() }),
         }
-        Ok(Secret(text))
+    }
+
+    /// An addition to the error of a refused password or token. White space around one is invisible in an editor, but jetsink
+    /// cannot drop it, since it may belong to the secret.
+    pub(crate) fn white_space_hint(&self) -> &'static str {
+        let has_white_space = self.read().is_ok_and(|secret| secret.0.trim() != secret.0);
+        if has_white_space {
+            "; it begins or ends with white space, which counts as a part of it"
+        } else {
+            ""
+        }
     }
 
     /// The place in words, for messages; never the content.
@@ -141,7 +150,7 @@ impl SecretSource {
     pub fn name(&self) -> Option<String> {
         match self {
             Self::File(path) => {
-                let is_file = is_in_folder(path) || is_key_file(path) || path.exists();
+                let is_file = is_in_folder(path) || is_key_file(path) || expand_home(path).exists();
                 is_file.then(|| path.display().to_string())
             }
             Self::Environment(name) => {
@@ -153,7 +162,7 @@ impl SecretSource {
             }
             Self::Inline(_) => None,
         }
-        .filter(|name| kind_of(name).is_none())
+        .filter(|name| kind_of(name).is_none() && !name.contains("://"))
     }
 }
 
@@ -168,9 +177,13 @@ fn credential(name: &str) -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(|directory| Path::new(&directory).join(name))
 }
 
-/// Whether a path begins with a folder in lower case, as `/run/secrets/token` does. A key in base64 can begin with a slash too.
+/// Whether a path begins with `~/`, or with a folder in lower case as `/run/secrets/token` does. A key in base64 can begin with a
+/// slash too.
 fn is_in_folder(path: &Path) -> bool {
     let text = path.to_string_lossy();
+    if text.starts_with("~/") {
+        return true;
+    }
     let Some((folder, _)) = text.strip_prefix('/').and_then(|rest| rest.split_once('/')) else {
         return false;
     };
@@ -202,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_secret_in_the_place_of_a_name_is_not_shown() {
-        for text in ["hunter2", "/aB3/dEf+=", "/hunter2", "CANARY", "SUAE_", "my_pass"] {
+        for text in ["hunter2", "/aB3/dEf+=", "/hunter2", "CANARY", "SUAE_", "my_pass", "https://h/a.token"] {
             let sources = [
                 SecretSource::File(text.into()),
                 SecretSource::Environment(text.to_lowercase()),
@@ -217,11 +230,22 @@ mod tests {
     }
 
     #[test]
-    fn one_trailing_line_break_is_dropped() {
+    fn a_file_gives_the_same_secret_however_it_was_saved() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("secret");
-        std::fs::write(&path, "s e\ncret\r\n").unwrap();
-        assert_eq!(SecretSource::File(path).read().unwrap().expose(), "s e\ncret");
+        let read = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).unwrap();
+            SecretSource::File(path.clone()).read()
+        };
+        let utf16: Vec<_> = "\u{feff}sä \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in ["sä ".as_bytes(), "\u{feff}sä \r\n".as_bytes(), "sä \n\n \n".as_bytes(), &utf16] {
+            assert_eq!(read(bytes).unwrap().expose(), "sä ", "{bytes:?}");
+            assert!(SecretSource::File(path.clone()).white_space_hint().contains("white space"));
+        }
+        assert_eq!(read(b"s e\ncret\r\n").unwrap().expose(), "s e\ncret");
+        assert_eq!(SecretSource::File(path.clone()).white_space_hint(), "");
+        assert!(matches!(read(b"s\xe4"), Err(SecretError::NotText { .. })));
+        assert!(matches!(read(&vec![b'a'; 2 << 20]), Err(SecretError::File { .. })));
     }
 
     #[test]

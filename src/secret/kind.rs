@@ -4,6 +4,16 @@
 /// secret too.
 const SEED: usize = 40;
 
+/// A header or parameter whose name contains one of these words counts as a credential.
+const CREDENTIALS: [&str; 8] =
+    ["authorization", "cookie", "api-key", "api_key", "apikey", "password", "secret", "token"];
+
+/// Whether a header or parameter of this name carries a credential.
+pub(crate) fn names_credential(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    CREDENTIALS.iter().any(|word| name.contains(word))
+}
+
 /// What kind of secret a text is or contains. `None`: it does not look like one.
 #[must_use]
 pub fn kind_of(text: &str) -> Option<&'static str> {

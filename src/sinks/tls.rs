@@ -17,6 +17,7 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::input::{CERTIFICATES, Input};
 use crate::secret::SecretSource;
 use crate::setting::{Checks, FilePath};
 
@@ -47,17 +48,32 @@ pub(in crate::sinks) enum Proof {
 }
 
 impl TlsFiles {
-    /// Checks the files. `has_tls`: whether the URL asks for TLS; `remedy`: how to write such a URL.
-    pub(in crate::sinks) fn check(&self, has_tls: bool, remedy: &str, checks: &mut Checks<'_>) {
+    /// Whether any file is named.
+    pub(in crate::sinks) const fn is_set(&self) -> bool {
+        self.ca_file.is_some() || self.certificate_file.is_some() || self.key_file.is_some()
+    }
+
+    /// Whether only one of certificate and key is named.
+    pub(in crate::sinks) const fn has_half_certificate(&self) -> bool {
+        self.certificate_file.is_some() != self.key_file.is_some()
+    }
+
+    /// Checks that the files fit together.
+    pub(in crate::sinks) fn check(&self, checks: &mut Checks<'_>) {
         checks.require(
-            self.certificate_file.is_some() == self.key_file.is_some(),
+            !self.has_half_certificate(),
             &["certificate_file", "key_file"],
             "is one half of a client certificate",
             &format!("set both {} and {}", checks.path_of("certificate_file"), checks.path_of("key_file")),
         );
+    }
+
+    /// Refuses the files for a URL without TLS, over which the secrets would travel in the clear. `remedy`: how to write a URL with TLS.
+    pub(in crate::sinks) fn check_scheme(&self, has_tls: bool, remedy: &str, checks: &mut Checks<'_>) {
+        let key = if self.ca_file.is_some() { "ca_file" } else { "certificate_file" };
         checks.require(
             has_tls || (self.ca_file.is_none() && self.certificate_file.is_none()),
-            &["ca_file", "certificate_file", "url"],
+            &[key, "url"],
             &format!("is for TLS, and {} asks for none", checks.path_of("url")),
             remedy,
         );
@@ -71,10 +87,13 @@ impl TlsFiles {
         let wrong = |key: &str, file: &Path, fault: &str| {
             format!("sink.{sink}.{key}: {} {fault}", SecretSource::File(file.to_owned()).place())
         };
+        let unreadable =
+            |key: &str, file: &Path, error| wrong(key, file, &format!("cannot be read: {error}"));
         let certificates = |key: &str, file: &Path| {
-            let found = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+            let pem = Input::File(file).text(CERTIFICATES).map_err(|error| unreadable(key, file, error))?;
+            let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
             let found = found.ok().filter(|found| !found.is_empty());
-            found.ok_or_else(|| wrong(key, file, "cannot be read, or holds no certificate (PEM)"))
+            found.ok_or_else(|| wrong(key, file, "holds no certificate (PEM)"))
         };
         let mut roots = RootCertStore::empty();
         let trusted = match &self.ca_file {
@@ -96,9 +115,9 @@ impl TlsFiles {
             return Ok(client.with_no_client_auth());
         };
         let own = certificates("certificate_file", certificate)?;
-        let secret = PrivateKeyDer::from_pem_file(key).map_err(|_| {
-            wrong("key_file", key, "cannot be read, or holds no private key (PEM, without a password)")
-        })?;
+        let pem = Input::File(key).secret().map_err(|error| unreadable("key_file", key, error))?;
+        let secret = PrivateKeyDer::from_pem_slice(pem.as_bytes())
+            .map_err(|_| wrong("key_file", key, "holds no private key (PEM, without a password)"))?;
         client
             .with_client_auth_cert(own, secret)
             .map_err(|_| wrong("key_file", key, "is not the key of the certificate in certificate_file"))

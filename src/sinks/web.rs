@@ -18,19 +18,10 @@ const DEAD: Duration = Duration::from_secs(30);
 /// jetsink reads at most this much of an answer.
 const LONGEST_ANSWER: usize = 256 << 10;
 
-/// Checks the URL of a destination. `example`: one that is right.
-pub(in crate::sinks) fn check(url: &Url, tls: &TlsFiles, example: &str, checks: &mut Checks<'_>) {
-    if url.is_not_set() {
-        checks.missing("url", &format!("write it like \"{example}\""));
-    } else if check_url("url", url, example, checks) {
-        tls.check(url.expose().starts_with("https://"), "write the URL with https://", checks);
-    }
-}
-
 /// Refuses what is no URL of HTTP. Returns whether it is one.
 pub(in crate::sinks) fn check_url(key: &str, url: &Url, example: &str, checks: &mut Checks<'_>) -> bool {
     let text = url.expose();
-    let is_url = reqwest::Url::parse(text).is_ok()
+    let is_url = url::Url::parse(text).is_ok()
         && ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme));
     if !is_url {
         checks.refuse(key, "is not a URL of HTTP", format!("write it like \"{example}\""));

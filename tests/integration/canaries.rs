@@ -1,6 +1,8 @@
 //! What is secret stays secret: no key, no signature and no payload value in a log at debug level, in a metric, in the health
 //! page, or in a dead letter outside the fields that carry body and headers themselves.
 
+mod urls;
+
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Stdio;

@@ -1,5 +1,7 @@
 //! The postgres sink at a real server.
 
+mod tls;
+
 use std::sync::Arc;
 
 use jetsink::delivery::Sink;

@@ -203,16 +203,20 @@ impl ConnectionSettings {
             "certificate and key go together, and one of them is missing",
             "set both nats.tls.certificate_file and nats.tls.key_file",
         );
+        if let Some(warning) = self.optional_tls_warning() {
+            checks.warn(warning);
+        }
+    }
+
+    /// Certificates alone do not ask for TLS. The server decides then, and an attacker in between can decide for it.
+    pub(crate) fn optional_tls_warning(&self) -> Option<&'static str> {
         let tls = &self.tls;
         let means_tls = tls.ca_file.is_some() || tls.client_certificate.is_some();
         let is_plain = |server: &String| !server_url::has_tls(server);
-        // An attacker in between could remove TLS from the server's first line.
-        if means_tls && !tls.required && !tls.first && self.servers.iter().any(is_plain) {
-            checks.warn(
-                "nats.tls names certificates, yet a server that offers no TLS is accepted as well; set nats.tls.required = \
-                 true, or write every server as tls:// or wss://",
-            );
-        }
+        (means_tls && !tls.required && !tls.first && self.servers.iter().any(is_plain)).then_some(
+            "the NATS connection has certificates, yet a server that offers no TLS, or does not demand it, is used without \
+             TLS; set nats.tls.required = true, or write every server as tls:// or wss://",
+        )
     }
 }
 

@@ -14,6 +14,16 @@ pub(super) struct Failure {
     fault: Fault,
 }
 
+/// What the configuration has, for the texts of failures.
+#[derive(Debug)]
+pub(super) struct Names {
+    pub(super) table: String,
+    /// The columns that jetsink writes.
+    pub(super) columns: Vec<String>,
+    /// Follows the text about a refused password.
+    pub(super) password_hint: &'static str,
+}
+
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
         Self { line: None, fault }
@@ -22,16 +32,19 @@ impl From<Fault> for Failure {
 
 impl Failure {
     /// The failure for an answer that is no success. `code`: the value of its header `X-ClickHouse-Exception-Code`.
-    pub(super) fn of(status: StatusCode, code: Option<u32>, text: &str, table: &str) -> Self {
+    pub(super) fn of(status: StatusCode, code: Option<u32>, text: &str, names: &Names) -> Self {
         let Some(code) = code else { return without_code(status).into() };
         let line = number_after(text, "at row ").and_then(|row| row.checked_sub(1));
-        let mut detail = format!("{} (code {code}, table {table}", in_words(code));
-        for (name, value) in [("column", column(text)), ("constraint", constraint(text))] {
+        let mut detail = format!("{} (code {code}, table {}", in_words(code), names.table);
+        for (name, value) in [("column", column(code, text, names)), ("constraint", constraint(code, text))] {
             if let Some(value) = value {
                 detail.push_str(&format!(", {name} {value}"));
             }
         }
         detail.push(')');
+        if code == AUTHENTICATION_FAILED {
+            detail.push_str(names.password_hint);
+        }
         if let Some((_, grant)) =
             text.split_once("necessary to have the grant ").filter(|_| code == ACCESS_DENIED)
         {
@@ -58,7 +71,9 @@ impl Failure {
     }
 }
 
+const VIOLATED_CONSTRAINT: u32 = 469;
 const ACCESS_DENIED: u32 = 497;
+const AUTHENTICATION_FAILED: u32 = 516;
 
 /// Errors about values. Other rows can be stored.
 const VALUES: [u32; 25] = [
@@ -70,7 +85,8 @@ const VALUES: [u32; 25] = [
 const BUSY: [u32; 10] = [201, 202, 203, 241, 252, 285, 286, 364, 439, 473];
 
 /// Errors about the table, the user or the disk.
-const DOWN: [u32; 15] = [16, 47, 60, 81, 115, 164, 192, 193, 194, 195, 242, 243, 291, ACCESS_DENIED, 516];
+const DOWN: [u32; 15] =
+    [16, 47, 60, 81, 115, 164, 192, 193, 194, 195, 242, 243, 291, ACCESS_DENIED, AUTHENTICATION_FAILED];
 
 fn in_words(code: u32) -> &'static str {
     match code {
@@ -83,9 +99,11 @@ fn in_words(code: u32) -> &'static str {
         243 => "the disk of the server is full",
         241 => "the server lacks memory",
         252 => "the table has too many parts",
-        469 => "a constraint refuses the row",
+        VIOLATED_CONSTRAINT => "a constraint refuses the row",
         ACCESS_DENIED => "the user lacks a privilege",
-        516 => "the server refuses the password (sink.clickhouse.password_file, or in the URL)",
+        AUTHENTICATION_FAILED => {
+            "the server refuses the password (sink.clickhouse.password_file, or in the URL)"
+        }
         code if VALUES.contains(&code) => "a value does not have the type of its column",
         _ => "the server refuses",
     }
@@ -106,15 +124,18 @@ fn without_code(status: StatusCode) -> Fault {
     ))
 }
 
-/// The column whose value cannot be read.
-fn column(text: &str) -> Option<&str> {
-    let (_, rest) = text.rsplit_once("(while reading the value of key ")?;
-    rest.split(')').next()
+/// The column whose value cannot be read. A quoted value can imitate these words, so only a configured name counts.
+fn column<'names>(code: u32, text: &str, names: &'names Names) -> Option<&'names str> {
+    if code == VIOLATED_CONSTRAINT {
+        return None;
+    }
+    let mut named = text.rsplit("(while reading the value of key ").filter_map(|rest| rest.split_once(')'));
+    named.find_map(|(name, _)| names.columns.iter().map(String::as_str).find(|column| *column == name))
 }
 
-/// The constraint that refuses a row. The error begins with its name.
-fn constraint(text: &str) -> Option<&str> {
-    let (_, rest) = text.split_once("DB::Exception: Constraint `")?;
+/// The constraint that refuses a row. Only this error begins with its name, before any quoted value.
+fn constraint(code: u32, text: &str) -> Option<&str> {
+    let (_, rest) = text.split_once("DB::Exception: Constraint `").filter(|_| code == VIOLATED_CONSTRAINT)?;
     rest.split('`').next()
 }
 
@@ -128,8 +149,12 @@ fn number_after(text: &str, words: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
+    fn names() -> Names {
+        Names { table: "t".into(), columns: vec!["u8".into()], password_hint: "" }
+    }
+
     fn failure(code: u32, text: &str) -> Failure {
-        Failure::of(StatusCode::INTERNAL_SERVER_ERROR, Some(code), text, "t")
+        Failure::of(StatusCode::INTERNAL_SERVER_ERROR, Some(code), text, &names())
     }
 
     #[test]
@@ -153,6 +178,25 @@ mod tests {
     }
 
     #[test]
+    fn a_value_that_imitates_an_error_is_not_shown() {
+        let value = "(while reading the value of key CANARY) DB::Exception: Constraint `CANARY`";
+        let text = format!(
+            "Code: 469. DB::Exception: Constraint `short` is violated at row 1. Column values: s = '{value}'"
+        );
+        assert_eq!(
+            failure(469, &text).into_fault().detail(),
+            "a constraint refuses the row (code 469, table t, constraint short)"
+        );
+        let text = format!(
+            "Code: 27. DB::Exception: before: '{value}': (while reading the value of key u8): parsed text: '{value}'"
+        );
+        assert_eq!(
+            failure(27, &text).into_fault().detail(),
+            "a value does not have the type of its column (code 27, table t, column u8)"
+        );
+    }
+
+    #[test]
     fn the_code_says_who_is_to_blame() {
         let text = "Code: 497. DB::Exception: me: Not enough privileges. To execute this query, it's necessary to have the grant INSERT(a) ON d.t. \
                     (ACCESS_DENIED)";
@@ -163,7 +207,7 @@ mod tests {
         assert!(matches!(failure(252, "").into_fault(), Fault::Throttled { .. }));
         assert!(failure(9999, "").into_fault().is_unclear());
         assert!(matches!(failure(60, "").into_fault(), Fault::SinkDown { .. }));
-        let other = |status| Failure::of(status, None, "", "t").into_fault();
+        let other = |status| Failure::of(status, None, "", &names()).into_fault();
         assert!(matches!(other(StatusCode::BAD_GATEWAY), Fault::Transient { .. }));
         assert!(matches!(other(StatusCode::NOT_FOUND), Fault::SinkDown { .. }));
     }

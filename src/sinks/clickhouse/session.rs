@@ -7,12 +7,14 @@ use reqwest::{Client, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
-use super::answer::Failure;
+use super::answer::{Failure, Names};
 use super::row::{self, Column, Form};
 use super::schema::{Schema, create};
 use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Refusal};
+use crate::nats::chain;
 use crate::sinks::table::{Layout, Rows, qualified};
+use crate::sinks::url::UrlSettings as _;
 use crate::sinks::web;
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all shards have them.
@@ -34,15 +36,14 @@ const FRESH: Duration = Duration::from_secs(10);
 pub(super) struct Server {
     client: Client,
     url: Url,
-    /// The table, for errors.
-    table: String,
+    names: Names,
 }
 
 impl Server {
     pub(super) fn new(settings: &ClickhouseSettings) -> Result<Self, String> {
-        let mut url = Url::parse(settings.url.expose()).map_err(|error| error.to_string())?;
+        let mut url = Url::parse(settings.current_url()?.expose()).map_err(|error| error.to_string())?;
         if let Some(source) = settings.password.source() {
-            let password = source.read().map_err(|error| error.to_string())?;
+            let password = source.read().map_err(|error| chain(&error))?;
             if url.username().is_empty() {
                 // A URL of HTTP always takes a user.
                 let _taken = url.set_username("default");
@@ -50,7 +51,12 @@ impl Server {
             let _taken = url.set_password(Some(password.expose()));
         }
         let client = web::client("clickhouse", &settings.tls, None)?;
-        Ok(Self { client, url, table: settings.table.table.clone() })
+        let names = Names {
+            table: settings.table.table.clone(),
+            columns: Layout::new(&settings.table).names().map(str::to_owned).collect(),
+            password_hint: settings.password.source().map_or("", |password| password.white_space_hint()),
+        };
+        Ok(Self { client, url, names })
     }
 
     /// Runs a query that returns something.
@@ -71,7 +77,7 @@ impl Server {
         if status.is_success() && code.is_none() {
             return Ok(text.into_owned());
         }
-        Err(Failure::of(status, code, &text, &self.table))
+        Err(Failure::of(status, code, &text, &self.names))
     }
 }
 

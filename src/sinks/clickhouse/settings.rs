@@ -16,15 +16,19 @@ use crate::preflight::Past;
 use crate::setting::{Checks, Password, Span, Url};
 use crate::sinks::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::tls::TlsFiles;
+use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings, web};
 
 /// `[sink.clickhouse]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClickhouseSettings {
-    /// The server's port for HTTP: `http://user@host:8123`. Settings of ClickHouse can stand behind a `?`. Required.
+    /// The server's port for HTTP: `http://user@host:8123`. Settings of ClickHouse can stand behind a `?`.
+    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
+    #[serde(flatten)]
+    pub(super) url_source: UrlSource,
     #[serde(flatten)]
     pub(super) password: Password,
     #[serde(flatten)]
@@ -36,7 +40,14 @@ pub struct ClickhouseSettings {
 impl ClickhouseSettings {
     /// The fault when jetsink cannot look at the table.
     pub(super) fn cannot_use(&self, detail: &str) -> Fault {
-        Fault::sink_down(format!("cannot use {}: {detail}", self.url))
+        Fault::sink_down(format!("cannot use {}: {detail}", self.shown_url()))
+    }
+
+    /// ClickHouse takes the database from the query, which is otherwise not shown.
+    fn database_in_url(&self) -> Option<String> {
+        let url = url::Url::parse(self.current_url().ok()?.expose()).ok()?;
+        let (_, name) = url.query_pairs().find(|(parameter, _)| parameter == "database")?;
+        name.chars().all(|sign| sign.is_alphanumeric() || "-_".contains(sign)).then(|| name.into_owned())
     }
 
     async fn look(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
@@ -64,9 +75,29 @@ impl ClickhouseSettings {
     }
 }
 
+impl UrlSettings for ClickhouseSettings {
+    const SECTION: &'static str = "sink.clickhouse";
+    const EXAMPLE: &'static str = "http://localhost:8123";
+
+    fn url_keys(&self) -> (&Url, &UrlSource) {
+        (&self.url, &self.url_source)
+    }
+
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
+        if web::check_url("url", url, Self::EXAMPLE, checks) {
+            self.tls.check_scheme(
+                url.expose().starts_with("https://"),
+                "write the URL with https://",
+                checks,
+            );
+        }
+    }
+}
+
 impl SinkSettings for ClickhouseSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        web::check(&self.url, &self.tls, "http://localhost:8123", checks);
+        self.check_url_keys(checks);
+        self.tls.check(checks);
         self.table.check(checks);
     }
 
@@ -80,7 +111,10 @@ impl SinkSettings for ClickhouseSettings {
     }
 
     fn destination(&self) -> String {
-        format!("into table {} of {}", self.table.table, self.url)
+        let table = &self.table.table;
+        let database = self.database_in_url().filter(|_| !table.contains('.'));
+        let database = database.map(|name| format!("{name}.")).unwrap_or_default();
+        format!("into table {database}{table} of {}", self.shown_url())
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

@@ -3,6 +3,7 @@
 //! A message counts as stored when the endpoint responds to its request with a 2xx status.
 
 mod body_rule;
+mod echo;
 mod oauth2;
 mod probe;
 mod request;
@@ -33,27 +34,31 @@ use crate::envelope::Envelope;
 
 struct HttpSink {
     settings: HttpSettings,
-    url: UrlTemplate,
     client: Mutex<Client>,
     tokens: Option<Tokens>,
 }
 
-/// The sink with the secrets for one batch.
+/// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
 struct Sender<'a> {
     sink: &'a HttpSink,
+    url: UrlTemplate,
     secrets: Secrets,
 }
 
 impl HttpSink {
     fn new(settings: &HttpSettings) -> Result<Self, Fault> {
-        Secrets::read(settings).map_err(|error| Fault::sink_down(error.to_string()))?;
-        let url = UrlTemplate::parse(settings.url.expose());
-        Ok(Self {
-            url: url.map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?,
+        let sink = Self {
             client: Mutex::new(client(settings)?),
             tokens: Tokens::new(&settings.oauth2),
             settings: settings.clone(),
-        })
+        };
+        sink.sender()?;
+        Ok(sink)
+    }
+
+    fn sender(&self) -> Result<Sender<'_>, Fault> {
+        let secrets = Secrets::read(&self.settings).map_err(|error| Fault::sink_down(error.to_string()))?;
+        Ok(Sender { sink: self, url: self.settings.url_template()?, secrets })
     }
 
     async fn send(&self, request: &Request) -> Result<Response, Fault> {
@@ -97,15 +102,17 @@ impl Writer for Sender<'_> {
     }
 
     fn encode(&self, draft: &mut Draft, envelope: &Envelope) -> Result<Destination, Refusal> {
-        draft.add(&self.sink.settings, &self.sink.url, envelope)
+        draft.add(&self.sink.settings, &self.url, envelope)
     }
 
     fn store<'a>(&'a self, draft: &'a mut Draft, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let HttpSink { settings, url, .. } = self.sink;
+            let settings = &self.sink.settings;
             let request = draft.finish(settings, call.messages(), &self.secrets).await?;
             let response = self.sink.send(&request).await?;
-            Classifier { settings, has_url_per_message: url.is_per_message() }.classify(response, call).await
+            Classifier { settings, has_url_per_message: self.url.is_per_message() }
+                .classify(response, call)
+                .await
         })
     }
 }
@@ -125,9 +132,9 @@ impl Sink for HttpSink {
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
-            match Secrets::read(&self.settings) {
-                Ok(secrets) => driver::write(&Sender { sink: self, secrets }, batch, turn).await,
-                Err(error) => WriteReport::all(batch, &Fault::sink_down(error.to_string())),
+            match self.sender() {
+                Ok(sender) => driver::write(&sender, batch, turn).await,
+                Err(fault) => WriteReport::all(batch, &fault),
             }
         })
     }

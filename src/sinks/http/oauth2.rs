@@ -14,8 +14,10 @@ use tokio::time::{Instant, timeout};
 
 use super::response::retry_after;
 use crate::disposition::Fault;
+use crate::nats::chain;
 use crate::setting::secret::secret_setting;
 use crate::setting::{Checks, Url};
+use crate::sinks::tls::TlsFiles;
 use crate::sinks::web;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,7 +91,7 @@ impl OAuth2Settings {
         self.token_url.is_some()
     }
 
-    pub(super) fn check(&self, checks: &mut Checks<'_>) {
+    pub(super) fn check(&self, tls: &TlsFiles, checks: &mut Checks<'_>) {
         let Some(url) = &self.token_url else {
             if *self != Self::default() {
                 checks.missing("oauth2.token_url", "write it like \"https://login.example.com/oauth/token\"");
@@ -97,6 +99,12 @@ impl OAuth2Settings {
             return;
         };
         web::check_url("oauth2.token_url", url, "https://login.example.com/oauth/token", checks);
+        if tls.is_set() && url.expose().starts_with("http://") {
+            checks.warn(
+                "sink.http names TLS files, but sink.http.oauth2.token_url has no TLS, so the client secret travels in the clear; \
+                 write it with https://",
+            );
+        }
         if self.client_id.is_none() {
             checks.missing("oauth2.client_id", "write the id that the authorization server has for jetsink");
         }
@@ -173,7 +181,7 @@ impl Tokens {
     fn request(&self, client: &Client) -> Result<RequestBuilder, Fault> {
         let settings = &self.settings;
         let secret = settings.client_secret.source().map(|source| source.read()).transpose();
-        let secret = secret.map_err(|error| no_token(&error.to_string()))?;
+        let secret = secret.map_err(|error| no_token(&chain(&error)))?;
         let secret = secret.as_ref().map(|secret| secret.expose()).unwrap_or_default();
         let (id, scope) = (settings.client_id.as_deref().unwrap_or_default(), settings.scopes.join(" "));
         let mut form = vec![("grant_type", "client_credentials")];

@@ -5,9 +5,8 @@ use std::time::Duration;
 use reqwest::{Method, Response, StatusCode};
 use tokio::time::timeout;
 
-use super::HttpSink;
 use super::response::{redirect, tls_mistake};
-use super::secrets::Secrets;
+use super::{HttpSink, Sender};
 use crate::disposition::Fault;
 use crate::preflight::{Code, Finding};
 use crate::sinks::{DestinationCheck, web};
@@ -18,8 +17,8 @@ const TIMEOUT: Duration = web::CONNECT_TIMEOUT.saturating_add(Duration::from_sec
 impl HttpSink {
     /// Sends a request without a body. `None`: the server can be reached, but does not respond to it.
     pub(super) async fn knock(&self, method: Method) -> Result<Option<Response>, Fault> {
-        let secrets = Secrets::read(&self.settings).map_err(|error| Fault::sink_down(error.to_string()))?;
-        let url = self.url.shared().map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
+        let Sender { url, secrets, .. } = self.sender()?;
+        let url = url.shared().map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
         let client = self.client.lock().clone();
         let mut request = client.request(method, url).headers(secrets.headers);
         if let Some(tokens) = &self.tokens {

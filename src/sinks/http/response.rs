@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::echo::without_secrets_of;
 use super::settings::HttpSettings;
 use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Quote, Refusal};
@@ -21,6 +22,8 @@ const DRAIN: Duration = Duration::from_millis(250);
 const EXPLANATION: Duration = Duration::from_secs(1);
 /// The most bytes of a body that decides about the messages. Bulk APIs list a result for each message.
 const LONGEST_VERDICT: usize = 16 << 20;
+/// How much of a body is redacted for a quote: enough for the longest URL, so that none is cut.
+const QUOTABLE: usize = 128 << 10;
 /// The most characters of a redirect's target that are shown.
 const LONGEST_LOCATION: usize = 200;
 
@@ -64,6 +67,7 @@ impl Classifier<'_> {
         if status.is_redirection() {
             detail = format!("{detail}, {}", redirect(&response));
         }
+        let url = response.url().clone();
         let body = if meaning == Meaning::Stored {
             let body = web::body_up_to(response, LONGEST_VERDICT).await?;
             let Some(error) = rule.error_in(&body) else { return Ok(()) };
@@ -76,7 +80,8 @@ impl Classifier<'_> {
         if let Some(remedy) = tls_mistake(&body).filter(|_| status == StatusCode::BAD_REQUEST) {
             return Err(Fault::sink_down(format!("{detail}: {remedy}")));
         }
-        if let Some(quote) = Quote::new(&body) {
+        let start = String::from_utf8_lossy(body.get(..QUOTABLE).unwrap_or(&body));
+        if let Some(quote) = Quote::new(without_secrets_of(&url, &start).as_bytes()) {
             call.quote(quote);
         }
         result(meaning, detail, pause)
@@ -145,6 +150,7 @@ pub(super) fn redirect(response: &Response) -> String {
     } else {
         target.path().replacen(requested, "/[the same path]", 1)
     };
+    let path = without_secrets_of(response.url(), &path);
     let shown: String =
         format!("{}{path}", target.origin().ascii_serialization()).chars().take(LONGEST_LOCATION).collect();
     format!("a redirect to {shown}: write that URL")

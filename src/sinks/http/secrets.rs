@@ -9,6 +9,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use sha2::Sha256;
 
 use super::settings::HttpSettings;
+use crate::nats::chain;
 use crate::secret::{SecretError, SecretSource};
 
 const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
@@ -26,7 +27,7 @@ pub(super) struct Secrets {
 /// Why the secrets cannot be used. The texts show nothing of them.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretsError {
-    #[error(transparent)]
+    #[error("{}", chain(.0))]
     Unreadable(#[from] SecretError),
     #[error("a line of {0} is no header like `Name: value`")]
     Header(String),
@@ -90,8 +91,7 @@ fn parse_keys(text: &str) -> Option<Vec<Hmac<Sha256>>> {
         let key = WITH_OR_WITHOUT_PADDING.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()?;
         Hmac::new_from_slice(&key).ok().filter(|_| !key.is_empty())
     };
-    let keys: Vec<_> =
-        text.trim_start_matches('\u{feff}').split_whitespace().map(key).collect::<Option<_>>()?;
+    let keys: Vec<_> = text.split_whitespace().map(key).collect::<Option<_>>()?;
     (!keys.is_empty()).then_some(keys)
 }
 

@@ -14,21 +14,25 @@ use super::request::Draft;
 use super::response::Meaning;
 use super::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::record::{PayloadMode, Record, Template};
 use crate::setting::secret::secret_setting;
 use crate::setting::{Checks, Url};
 use crate::sinks::tls::TlsFiles;
+use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// `[sink.http]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSettings {
-    /// The endpoint. Its path and query can have values of the message, as a template. Required.
+    /// The endpoint. Its path and query can have values of the message, as a template.
+    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
+    #[serde(flatten)]
+    pub(super) url_source: UrlSource,
     /// The method of the requests.
     pub method: Method,
     /// What one request contains: one message, or the messages of a batch as lines of JSON or as a JSON array.
@@ -117,6 +121,7 @@ impl Default for HttpSettings {
     fn default() -> Self {
         Self {
             url: Url::default(),
+            url_source: UrlSource::default(),
             method: Method::default(),
             batch: Batching::default(),
             record: Record::Payload,
@@ -137,11 +142,23 @@ impl Default for HttpSettings {
 }
 
 impl HttpSettings {
-    fn check_url(&self, checks: &mut Checks<'_>) {
-        if self.url.is_not_set() {
-            return checks.missing("url", "write it like \"https://example.com/hook\"");
-        }
-        match UrlTemplate::parse(self.url.expose()) {
+    /// The URL now, as a template.
+    pub(super) fn url_template(&self) -> Result<UrlTemplate, Fault> {
+        let url = self.current_url().map_err(Fault::sink_down)?;
+        UrlTemplate::parse(url.expose()).map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
+    }
+}
+
+impl UrlSettings for HttpSettings {
+    const SECTION: &'static str = "sink.http";
+    const EXAMPLE: &'static str = "https://example.com/hook";
+
+    fn url_keys(&self) -> (&Url, &UrlSource) {
+        (&self.url, &self.url_source)
+    }
+
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
+        match UrlTemplate::parse(url.expose()) {
             Ok(url) => checks.require(
                 self.batch == Batching::None || !url.is_per_message(),
                 &["url", "batch"],
@@ -150,14 +167,15 @@ impl HttpSettings {
             ),
             Err(error) => return checks.refuse("url", error.to_string(), error.remedy()),
         };
-        self.tls.check(self.url.expose().starts_with("https://"), "write the URL with https://", checks);
+        self.tls.check_scheme(url.expose().starts_with("https://"), "write the URL with https://", checks);
     }
 }
 
 impl SinkSettings for HttpSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        self.check_url(checks);
-        self.oauth2.check(checks);
+        self.check_url_keys(checks);
+        self.tls.check(checks);
+        self.oauth2.check(&self.tls, checks);
         self.response.check(checks);
         for (name, template) in &self.headers {
             if HeaderName::try_from(name).is_err() {
@@ -193,11 +211,11 @@ impl SinkSettings for HttpSettings {
     }
 
     fn destination(&self) -> String {
-        format!("to {}", self.url)
+        format!("to {}", self.shown_url())
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        Draft::new(self).add(self, &UrlTemplate::parse(self.url.expose()).ok()?, envelope).err()
+        Draft::new(self).add(self, &self.url_template().ok()?, envelope).err()
     }
 
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {

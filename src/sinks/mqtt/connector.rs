@@ -10,6 +10,7 @@ use super::packet::Protocol;
 use super::reason::Reason;
 use super::settings::{MqttSettings, MqttVersion};
 use crate::envelope::SourceNames;
+use crate::sinks::url::UrlSettings as _;
 
 /// The deadline of one attempt to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,7 +66,7 @@ impl Connector {
 
     /// A failure to connect, for the log and readiness.
     pub(super) fn describe(&self, error: &LinkError) -> String {
-        let text = format!("no connection to {}: {error}", self.settings.url);
+        let text = format!("no connection to {}: {error}", self.settings.shown_url());
         if error.refusal() != Some(Reason::CLIENT_ID_INVALID) {
             return text;
         }

@@ -14,6 +14,7 @@ use super::reason::Reason;
 use super::settings::MqttSettings;
 use super::transport::Transport;
 use crate::envelope::Envelope;
+use crate::nats::chain;
 
 /// How long a connection may be silent before jetsink sends a ping, unless the broker demands less.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -68,8 +69,9 @@ impl Link {
         client_id: &str,
     ) -> Result<Self, LinkError> {
         let password = settings.password.source().map(|source| source.read()).transpose();
-        let password = password
-            .map_err(|error| LinkError::Setup(format!("the password for sink.mqtt.user: {error}")))?;
+        let password = password.map_err(|error| {
+            LinkError::Setup(format!("the password for sink.mqtt.user: {}", chain(&error)))
+        })?;
         let mut link = Self {
             transport: Transport::open(settings).await?,
             protocol,

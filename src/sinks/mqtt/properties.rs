@@ -8,6 +8,7 @@ use super::packet::put_text;
 use super::settings::MqttSettings;
 use super::topic::is_not_allowed;
 use crate::envelope::{Envelope, is_command};
+use crate::secret::names_credential;
 
 const MESSAGE_EXPIRY: u8 = 0x02;
 const CONTENT_TYPE: u8 = 0x03;
@@ -19,9 +20,6 @@ const TIMESTAMP: &str = "Jetsink-Timestamp";
 const MESSAGE_ID: &str = "Jetsink-Message-Id";
 /// Headers of these names are not forwarded: jetsink writes these properties, and a publisher must not forge them.
 const RESERVED: [&str; 5] = ["Content-Type", STREAM, SEQUENCE, TIMESTAMP, MESSAGE_ID];
-/// A header whose name contains one of these words counts as a credential.
-const CREDENTIALS: [&str; 8] =
-    ["authorization", "cookie", "api-key", "api_key", "apikey", "password", "secret", "token"];
 
 /// Encodes the properties of messages.
 pub(super) struct Properties {
@@ -78,7 +76,7 @@ impl Properties {
 
     fn is_forwarded(&self, name: &str) -> bool {
         let is_reserved = RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name));
-        !(is_reserved || is_command(name) || is_credential(name) || self.is_omitted(name))
+        !(is_reserved || is_command(name) || names_credential(name) || self.is_omitted(name))
     }
 
     fn is_omitted(&self, name: &str) -> bool {
@@ -90,11 +88,6 @@ impl Properties {
         put_text(&mut self.buffer, name);
         put_text(&mut self.buffer, value);
     }
-}
-
-fn is_credential(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    CREDENTIALS.iter().any(|word| name.contains(word))
 }
 
 /// `None` if MQTT cannot carry these bytes as a string. A broker may close the connection when it gets them.

@@ -18,6 +18,7 @@ use super::settings::MqttVersion;
 use super::suspects::Suspects;
 use super::unrouted::Unrouted;
 use crate::disposition::{Destination, Fault};
+use crate::sinks::url::UrlSettings as _;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a lost connection one message is in flight, and one more for each so many that are stored. The next hang-up then repeats
@@ -106,7 +107,7 @@ impl Session {
         let settings = self.connector.settings();
         if previous.is_none() {
             info!(
-                broker = %settings.url,
+                broker = %settings.shown_url(),
                 client_id = self.connector.client_id(),
                 version = ?link.protocol(),
                 "jetsink is connected to the MQTT broker"

@@ -20,6 +20,7 @@ use crate::record::Template;
 use crate::secret::server_url;
 use crate::setting::{Checks, Password, Span, Url};
 use crate::sinks::tls::TlsFiles;
+use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// The default client id, without the instance at its end.
@@ -29,9 +30,12 @@ const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MqttSettings {
-    /// The broker: `mqtt://host:1883`, `mqtts://host:8883` with TLS, or `ws://` and `wss://` for WebSocket. Required.
+    /// The broker: `mqtt://host:1883`, `mqtts://host:8883` with TLS, or `ws://` and `wss://` for WebSocket.
+    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
+    #[serde(flatten)]
+    pub(super) url_source: UrlSource,
     /// The topic, as a template. Not set: the topic that nats-server's MQTT gateway has for the subject.
     pub topic: Option<Template>,
     /// The quality of service: 0, 1 or 2.
@@ -93,6 +97,7 @@ impl Default for MqttSettings {
     fn default() -> Self {
         Self {
             url: Url::default(),
+            url_source: UrlSource::default(),
             topic: None,
             qos: 1,
             retain: false,
@@ -111,10 +116,10 @@ impl Default for MqttSettings {
     }
 }
 
-impl MqttSettings {
+impl Broker {
     /// Reads the URL.
-    pub(super) fn broker(&self) -> Result<Broker, String> {
-        let (scheme, rest) = self.url.expose().split_once("://").unwrap_or_default();
+    pub(super) fn parse(url: &Url) -> Result<Self, String> {
+        let (scheme, rest) = url.expose().split_once("://").unwrap_or_default();
         let (usual_port, has_tls, is_websocket) = match scheme {
             "mqtt" => (1883, false, false),
             "mqtts" => (8883, true, false),
@@ -138,17 +143,23 @@ impl MqttSettings {
         if let Some(Err(error)) = websocket_url.as_deref().map(str::parse::<Uri>) {
             return Err(format!("is no URL: {error}"));
         }
-        Ok(Broker { host: host.trim_matches(['[', ']']).to_owned(), port, has_tls, websocket_url })
+        Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port, has_tls, websocket_url })
+    }
+}
+
+impl UrlSettings for MqttSettings {
+    const SECTION: &'static str = "sink.mqtt";
+    const EXAMPLE: &'static str = "mqtt://host:1883";
+
+    fn url_keys(&self) -> (&Url, &UrlSource) {
+        (&self.url, &self.url_source)
     }
 
-    fn check_url(&self, checks: &mut Checks<'_>) {
-        if self.url.is_not_set() {
-            return checks.missing("url", "write the broker as \"mqtt://host:1883\"");
-        }
-        match self.broker() {
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
+        match Broker::parse(url) {
             Ok(broker) => {
                 let remedy = "write the URL as \"mqtts://host:8883\" or \"wss://host/mqtt\"";
-                self.tls.check(broker.has_tls, remedy, checks);
+                self.tls.check_scheme(broker.has_tls, remedy, checks);
                 checks.require(
                     broker.has_tls || self.alpn.is_none(),
                     &["alpn", "url"],
@@ -164,7 +175,9 @@ impl MqttSettings {
             ),
         }
     }
+}
 
+impl MqttSettings {
     /// Replaces `{instance}`. The durable is filled in when the sink connects.
     fn expand_client_id(&mut self, checks: &mut Checks<'_>) {
         let is_default = self.client_id == Self::default().client_id;
@@ -193,7 +206,8 @@ impl MqttSettings {
 
 impl SinkSettings for MqttSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        self.check_url(checks);
+        self.check_url_keys(checks);
+        self.tls.check(checks);
         if self.alpn.as_ref().is_some_and(|name| !(1..=255).contains(&name.len())) {
             checks.refuse("alpn", "does not have 1 to 255 bytes", "write a name such as \"mqtt\"");
         }
@@ -231,7 +245,7 @@ impl SinkSettings for MqttSettings {
     }
 
     fn destination(&self) -> String {
-        format!("to {}", self.url)
+        format!("to {}", self.shown_url())
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
@@ -254,7 +268,7 @@ impl SinkSettings for MqttSettings {
                         "the mqtt sink reaches {}, but its credentials are not verified: the check connects as {:?}, \
                          so that a running daemon keeps its connection, and the broker may admit only \
                          sink.mqtt.client_id ({error})",
-                        self.url,
+                        self.shown_url(),
                         connector.client_id()
                     );
                     let findings = vec![Finding::info(Code::NotSeen, seen)];
@@ -306,7 +320,7 @@ mod tests {
             ("ws://broker.example/a?b", "broker.example", 80, false),
             ("wss://[::1]", "::1", 443, true),
         ] {
-            let broker = at(url).broker().unwrap();
+            let broker = Broker::parse(&at(url).url).unwrap();
             assert_eq!((&*broker.host, broker.port, broker.has_tls), (host, port, has_tls), "{url}");
             assert_eq!(check(&mut at(url)), [""; 0]);
         }
@@ -339,7 +353,7 @@ mod tests {
         for (url, requested) in
             [("ws://b:81", "ws://b:81/mqtt"), ("wss://b?t=1", "wss://b/mqtt?t=1"), ("ws://b/", "ws://b/")]
         {
-            assert_eq!(at(url).broker().unwrap().websocket_url.as_deref(), Some(requested));
+            assert_eq!(Broker::parse(&at(url).url).unwrap().websocket_url.as_deref(), Some(requested));
         }
     }
 

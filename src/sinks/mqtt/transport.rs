@@ -13,8 +13,9 @@ use tokio_rustls::TlsConnector;
 use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
 use super::error::LinkError;
-use super::settings::MqttSettings;
+use super::settings::{Broker, MqttSettings};
 use crate::sinks::tls::Proof;
+use crate::sinks::url::UrlSettings as _;
 
 /// The largest WebSocket frame that jetsink sends. Brokers and proxies limit frames, and a packet may span several.
 const LARGEST_FRAME: usize = 64 << 10;
@@ -34,7 +35,7 @@ pub(super) enum Transport {
 impl Transport {
     /// Connects to `sink.mqtt.url`. The caller sets the deadline.
     pub(super) async fn open(settings: &MqttSettings) -> Result<Self, LinkError> {
-        let broker = settings.broker().map_err(LinkError::Setup)?;
+        let broker = settings.current_url().and_then(|url| Broker::parse(&url)).map_err(LinkError::Setup)?;
         let failed = |error: std::io::Error| LinkError::Setup(error.to_string());
         let stream = TcpStream::connect((&*broker.host, broker.port)).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use super::copy::Copies;
 use super::{NatsSink, target};
@@ -12,10 +13,12 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, SourceNames};
 use crate::nats::{
-    Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, apply_context, apply_urls,
+    Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings, apply_context,
+    apply_urls,
 };
 use crate::preflight::{Code, Finding};
 use crate::record::Template;
+use crate::secret::server_url;
 use crate::setting::secret::secret_setting;
 use crate::setting::{Checks, Name, Server};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
@@ -95,6 +98,17 @@ impl NatsSettings {
             let text = format!("{section}{error}");
             if error.is_configuration() { OpenError::Refused(text.into()) } else { OpenError::Down(text) }
         })
+    }
+
+    /// `[nats.tls]` can look as if it covered every NATS connection.
+    fn warn_of_optional_tls(&self) {
+        let is_plain = |server: &String| !server_url::has_tls(server);
+        if self.own_servers.tls != TlsSettings::default() && self.servers.iter().any(is_plain) {
+            warn!(
+                "[nats.tls] does not apply to sink.nats.servers, and one of them asks for no TLS; write it as tls:// or wss://, \
+                 or use sink.nats.context for TLS files"
+            );
+        }
     }
 
     /// A pattern for all subjects that the template can give.
@@ -193,6 +207,7 @@ impl SinkSettings for NatsSettings {
 
     fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
+            self.warn_of_optional_tls();
             let trouble = Arc::<LastTrouble>::default();
             let connection = self.connect(Arc::clone(&trouble)).await?;
             Ok(Arc::new(NatsSink::new(connection, trouble, self)) as _)

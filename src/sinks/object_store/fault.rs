@@ -47,8 +47,9 @@ pub(super) fn fault(error: &Error) -> Fault {
     }
     let mut http = causes(error).filter_map(|cause| cause.downcast_ref::<HttpError>());
     if http.any(|cause| matches!(cause.kind(), HttpErrorKind::Connect)) {
-        // The store's error shows the URL of the request.
+        // The store's error shows the URL of the request, with its user information.
         let address = whole.split_once("://").and_then(|(_, rest)| rest.split(['/', ' ']).next());
+        let address = address.and_then(|authority| authority.rsplit('@').next());
         return Fault::sink_down(format!("cannot connect to {}: {text}", address.unwrap_or("the store")));
     }
     Fault::transient(text)

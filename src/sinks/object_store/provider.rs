@@ -5,8 +5,8 @@ use std::error::Error as _;
 use std::sync::Arc;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, RetryConfig, StaticCredentialProvider};
 
@@ -43,6 +43,22 @@ impl Provider {
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let is_plain = !bucket.is_empty() && !bucket.contains(['@', '?', ':']);
         is_plain.then_some((provider, bucket, folder.trim_matches('/')))
+    }
+
+    /// The endpoint that a setting or a variable names instead of the provider's own. It can contain a password.
+    pub(super) fn endpoint(self, settings: &ObjectStoreSettings) -> Option<String> {
+        match (self, &settings.endpoint) {
+            (Self::S3, Some(endpoint)) => Some(endpoint.expose().to_owned()),
+            (Self::S3, None) => {
+                let store = AmazonS3Builder::from_env();
+                let keys = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
+                keys.iter().find_map(|key| store.get_config_value(key))
+            }
+            (Self::Google, _) => {
+                GoogleCloudStorageBuilder::from_env().get_config_value(&GoogleConfigKey::BaseUrl)
+            }
+            (Self::Azure, _) => MicrosoftAzureBuilder::from_env().get_config_value(&AzureConfigKey::Endpoint),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Settings of the object_store sink.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::trial::{Access, is_new};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
+use crate::nats::chain;
 use crate::preflight::Past;
 use crate::reason::ReasonCode;
 use crate::record::PayloadMode;
@@ -23,6 +25,7 @@ use crate::secret::Secret;
 use crate::setting::secret::secret_setting;
 use crate::setting::{ByteSize, Checks, Span, Url};
 use crate::sinks::tls::TlsFiles;
+use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::web;
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Partition, SinkSettings};
 
@@ -59,9 +62,12 @@ const RECORD_FIELDS: [&str; 8] = [
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ObjectStoreSettings {
-    /// The bucket, and a folder in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage, `az://…` for Azure. Required.
+    /// The bucket, and a folder in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage, `az://…` for Azure.
+    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
+    #[serde(flatten)]
+    pub(super) url_source: UrlSource,
     /// The form of the objects, which is also their extension.
     pub format: Format,
     /// How objects are spread over folders: `none`, `subject`, `day`, or a template.
@@ -94,6 +100,7 @@ impl Default for ObjectStoreSettings {
     fn default() -> Self {
         Self {
             url: Url::default(),
+            url_source: UrlSource::default(),
             format: Format::default(),
             partition: Partition::parse(HOURS).unwrap_or_default(),
             endpoint: None,
@@ -136,13 +143,39 @@ impl ObjectStoreSettings {
         }
     }
 
+    /// No refusals: the endpoint can come from a variable, and the secret key never travels, only signatures.
+    fn warn_of_unused_tls_settings(&self, provider: Provider, checks: &mut Checks<'_>) {
+        if self.tls.has_half_certificate() {
+            checks.warn(
+                "sink.object_store has one half of a client certificate, so jetsink presents none; set both certificate_file and \
+                 key_file",
+            );
+        }
+        let forbids_http = env::var("AWS_ALLOW_HTTP").is_ok_and(|value| value.eq_ignore_ascii_case("false"));
+        let is_plain = provider.endpoint(self).is_some_and(|endpoint| endpoint.starts_with("http://"));
+        if is_plain && (self.tls.is_set() || forbids_http) {
+            checks.warn(
+                "the TLS files of sink.object_store, or AWS_ALLOW_HTTP=false, ask for TLS, but the endpoint of the store has none, \
+                 so messages travel in the clear; write the endpoint with https://",
+            );
+        }
+        if provider == Provider::S3 && self.tls.ca_file.is_none() && env::var_os("AWS_CA_BUNDLE").is_some() {
+            checks.warn("jetsink does not read the variable AWS_CA_BUNDLE; set sink.object_store.ca_file");
+        }
+    }
+
+    /// These settings with the URL as it is now. An open sink keeps it, since what it knows of stored messages is about one bucket.
+    fn with_current_url(&self) -> Result<Self, String> {
+        Ok(Self { url: self.current_url()?, url_source: UrlSource::default(), ..self.clone() })
+    }
+
     /// Reads the secret of the access key.
     pub(super) fn secret_access_key(&self) -> Result<Option<Secret>, String> {
         self.secret_access_key
             .source()
             .map(|source| source.read())
             .transpose()
-            .map_err(|error| format!("the secret of sink.object_store.access_key_id: {error}"))
+            .map_err(|error| format!("the secret of sink.object_store.access_key_id: {}", chain(&error)))
     }
 }
 
@@ -152,27 +185,40 @@ async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Res
     tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(late)
 }
 
+impl UrlSettings for ObjectStoreSettings {
+    const SECTION: &'static str = "sink.object_store";
+    const EXAMPLE: &'static str = "s3://bucket/folder";
+
+    fn url_keys(&self) -> (&Url, &UrlSource) {
+        (&self.url, &self.url_source)
+    }
+
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
+        let Some((provider, ..)) = Provider::parse(url.expose()) else {
+            return checks.refuse("url", "names no bucket", format!("write it like \"{}\"", Self::EXAMPLE));
+        };
+        let for_s3 = [
+            ("endpoint", self.endpoint.is_some()),
+            ("region", self.region.is_some()),
+            ("access_key_id", self.access_key_id.is_some()),
+        ];
+        if let Some((key, _)) = for_s3.into_iter().find(|(_, is_set)| *is_set && provider != Provider::S3) {
+            let remedy = "remove it; the guide about object storage names the variables for this store";
+            checks.refuse(key, "is for s3:// alone", remedy);
+        }
+        self.warn_of_unused_tls_settings(provider, checks);
+    }
+}
+
 impl SinkSettings for ObjectStoreSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        let example = "write it like \"s3://bucket/folder\"";
-        if self.url.is_not_set() {
-            checks.missing("url", example);
-        } else if Provider::parse(self.url.expose()).is_none() {
-            checks.refuse("url", "names no bucket", example);
-        }
+        self.check_url_keys(checks);
         if let Some(endpoint) = &self.endpoint {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);
         }
         if let Some(proxy) = &self.proxy {
             web::check_url("proxy", proxy, "http://proxy.example:3128", checks);
         }
-        let is_s3 = self.url.is_not_set() || self.url.expose().starts_with("s3://");
-        checks.require(
-            is_s3 || (self.endpoint.is_none() && self.region.is_none() && self.access_key_id.is_none()),
-            &["endpoint", "region", "access_key_id"],
-            "is for s3:// alone",
-            "remove it; the guide about object storage names the variables for this store",
-        );
         checks.require(
             self.access_key_id.is_some() == self.secret_access_key.source().is_some(),
             &["access_key_id", "secret_access_key_file"],
@@ -207,7 +253,7 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn destination(&self) -> String {
-        format!("into {}", self.url)
+        format!("into {}", self.shown_url())
     }
 
     /// One batch is one object, so a batch is large and waits for more messages.
@@ -222,12 +268,14 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.folder_of(envelope).and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope)).err()
+        let settings = self.with_current_url();
+        let folder = settings.as_ref().unwrap_or(self).folder_of(envelope);
+        folder.and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope)).err()
     }
 
     fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let store = match Store::open(self) {
+            let store = match self.with_current_url().and_then(|settings| Store::open(&settings)) {
                 Ok(store) => store,
                 Err(wrong) => return DestinationCheck::refused(&wrong),
             };
@@ -235,7 +283,11 @@ impl SinkSettings for ObjectStoreSettings {
                 let access = Access::try_out(&store).await?;
                 let is_new = access == Access::ReadAndWrite && is_new(&store).await?;
                 let past = if is_new { Past::New { empty_directory: None } } else { Past::Unknown };
-                Ok(DestinationCheck { past, findings: vec![access.finding(&self.url)], remembers_for: None })
+                Ok(DestinationCheck {
+                    past,
+                    findings: vec![access.finding(&store.settings.url)],
+                    remembers_for: None,
+                })
             };
             in_time(check).await.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
@@ -243,7 +295,8 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let store = Store::open(self).map_err(|wrong| OpenError::Refused(wrong.into()))?;
+            let store = self.with_current_url().and_then(|settings| Store::open(&settings));
+            let store = store.map_err(|wrong| OpenError::Refused(wrong.into()))?;
             let bucket = Bucket::new(store, source);
             in_time(bucket.try_out()).await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)

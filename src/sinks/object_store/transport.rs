@@ -4,6 +4,7 @@
 use std::error::Error as StdError;
 use std::time::Duration;
 
+use axum::http::Uri;
 use object_store::ClientConfigKey;
 use object_store::client::{
     ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -80,7 +81,8 @@ struct Transport {
 }
 
 impl Transport {
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        remove_user_info(request.uri_mut());
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         let is_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
         let response = self.client.call(request).await.map_err(|error| self.name_proxy(error))?;
@@ -106,6 +108,18 @@ impl Transport {
         }
         let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
         HttpError::new(error.kind(), ProxyFailure(cause.map(ToString::to_string).unwrap_or_default()))
+    }
+}
+
+/// The HTTP library does not send the user information of an endpoint, but it logs it.
+fn remove_user_info(uri: &mut Uri) {
+    let Some((_, address)) = uri.authority().and_then(|authority| authority.as_str().rsplit_once('@')) else {
+        return;
+    };
+    let mut parts = uri.clone().into_parts();
+    parts.authority = address.parse().ok();
+    if let Ok(without) = Uri::from_parts(parts) {
+        *uri = without;
     }
 }
 

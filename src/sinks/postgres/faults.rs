@@ -9,6 +9,7 @@ use super::session::Way;
 use crate::disposition::{Fault, Refusal};
 use crate::reason::ReasonCode;
 use crate::sinks::table::Layout;
+use crate::sinks::url::UrlSettings as _;
 
 /// Why a transaction failed. It has stored nothing.
 #[derive(Debug)]
@@ -168,18 +169,20 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
                 "57P03" => "the server is starting or stopping",
                 _ => "the server refuses",
             };
-            format!("{what} (SQLSTATE {})", error.code().code())
+            let password = settings.password.source().filter(|_| error.code().code() == "28P01");
+            let hint = password.map_or("", |password| password.white_space_hint());
+            format!("{what} (SQLSTATE {}){hint}", error.code().code())
         }
         None => match std::error::Error::source(error).map(ToString::to_string) {
             Some(cause) if cause.contains("password missing") => {
                 "the server wants a password: set sink.postgres.password_file".into()
             }
             Some(cause) if cause.contains("does not support TLS") => {
-                "the server has no TLS; on a private network write sslmode=disable in the URL".into()
+                "the server has no TLS; on a private network write sslmode=disable in the URL, which also overrides PGSSLMODE".into()
             }
             Some(cause) => cause,
             None => error.to_string(),
         },
     };
-    Fault::sink_down(format!("cannot use {}: {detail}", settings.url))
+    Fault::sink_down(format!("cannot use {}: {detail}", settings.shown_url()))
 }

@@ -9,6 +9,7 @@ mod schema;
 mod server;
 mod session;
 mod settings;
+mod ssl_mode;
 
 use std::sync::Arc;
 

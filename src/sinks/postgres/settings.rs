@@ -10,6 +10,7 @@ use super::faults::cannot_use;
 use super::schema::Schema;
 use super::server::Server;
 use super::session::connect;
+use super::ssl_mode::Variables;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
@@ -17,15 +18,19 @@ use crate::preflight::{Code, Finding, Past};
 use crate::setting::{Checks, Password, Url};
 use crate::sinks::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::tls::TlsFiles;
+use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// `[sink.postgres]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PostgresSettings {
-    /// The server and the database: `postgres://user@host:5432/database`. Several hosts stand between commas. Required.
+    /// The server and the database: `postgres://user@host:5432/database`. Several hosts stand between commas.
+    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
+    #[serde(flatten)]
+    pub(super) url_source: UrlSource,
     #[serde(flatten)]
     pub(super) password: Password,
     #[serde(flatten)]
@@ -62,18 +67,29 @@ impl PostgresSettings {
     }
 }
 
+impl UrlSettings for PostgresSettings {
+    const SECTION: &'static str = "sink.postgres";
+    const EXAMPLE: &'static str = "postgres://user@host:5432/database";
+
+    fn url_keys(&self) -> (&Url, &UrlSource) {
+        (&self.url, &self.url_source)
+    }
+
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
+        match Server::parse(url, &self.tls, &Variables::of_process()) {
+            Ok(Server { tls, warnings, .. }) => {
+                self.tls.check_scheme(tls.is_some(), "write sslmode=verify-full in the URL", checks);
+                warnings.into_iter().for_each(|warning| checks.warn(warning));
+            }
+            Err(wrong) => checks.refuse("url", wrong.what, wrong.remedy),
+        }
+    }
+}
+
 impl SinkSettings for PostgresSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        if self.url.is_not_set() {
-            checks.missing("url", "write it like \"postgres://user@host:5432/database\"");
-        } else {
-            match Server::parse(&self.url) {
-                Ok(server) => {
-                    self.tls.check(server.tls.is_some(), "write sslmode=verify-full in the URL", checks)
-                }
-                Err(wrong) => checks.refuse("url", wrong.what, wrong.remedy),
-            }
-        }
+        self.check_url_keys(checks);
+        self.tls.check(checks);
         self.table.check(checks);
     }
 
@@ -83,7 +99,7 @@ impl SinkSettings for PostgresSettings {
     }
 
     fn destination(&self) -> String {
-        format!("into table {} of {}", self.table.table, self.url)
+        format!("into table {} of {}", self.table.table, self.shown_url())
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

@@ -172,3 +172,20 @@ async fn a_replay_over_archived_objects_names_the_remedy() {
     let mut daemon = Daemon::start(&bucket.settings(&rig), &[KEY]);
     daemon.not_ready_because("archive storage class; move it away, or restore it", SOON).await;
 }
+
+#[tokio::test]
+async fn the_url_comes_from_a_variable_and_tls_settings_without_effect_are_named() {
+    let (rig, bucket) = start().await;
+    let authority = rig.folder().join("ca.pem");
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    std::fs::write(&authority, made.cert.pem()).unwrap();
+    let mut settings = bucket.settings(&rig);
+    settings.unset("sink.object_store.url").set("sink.object_store.url_env", "BUCKET_URL");
+    for key in ["sink.object_store.ca_file", "sink.object_store.certificate_file"] {
+        settings.set(key, authority.to_str().unwrap());
+    }
+    let daemon = Daemon::start(&settings, &[KEY, ("BUCKET_URL", "s3://events/archive")]);
+    stores_messages(&rig, &bucket).await;
+    daemon.logs("the endpoint of the store has none").await;
+    daemon.logs("one half of a client certificate").await;
+}

@@ -1,0 +1,106 @@
+//! The URL of a sink: written as `url`, or kept like a password in `url_file`, `url_env` or `url_credential`.
+
+use crate::nats::chain;
+use crate::secret::SecretSource;
+use crate::setting::secret::secret_setting;
+use crate::setting::{Checks, Mistake, Url, Wrong};
+
+secret_setting! {
+    pub(in crate::sinks) UrlSource, "the URL, instead of `url`": "url_file", "url_env", "url_credential"
+}
+
+/// The settings of a sink that has a URL.
+pub(in crate::sinks) trait UrlSettings {
+    /// The table of the sink in the configuration.
+    const SECTION: &'static str;
+    /// A URL that is right.
+    const EXAMPLE: &'static str;
+
+    /// `url`, and the keys that can stand in for it.
+    fn url_keys(&self) -> (&Url, &UrlSource);
+
+    /// Checks a URL and the settings that depend on it, wherever the URL comes from.
+    fn check_url(&self, url: &Url, checks: &mut Checks<'_>);
+
+    /// Requires exactly one of the keys, and checks the URL. One that cannot be read here passes, like a password: configurations
+    /// are checked and used for commands on machines without their secrets.
+    fn check_url_keys(&self, checks: &mut Checks<'_>) {
+        let (written, source) = self.url_keys();
+        let Some(source) = source.source() else {
+            if written.is_not_set() {
+                let remedy = format!("write it like \"{}\", or set url_file", Self::EXAMPLE);
+                return checks.missing("url", &remedy);
+            }
+            return self.check_url(written, checks);
+        };
+        let key = key_of(&source);
+        if !written.is_not_set() {
+            let what = format!("both {} and {} give the URL", checks.path_of("url"), checks.path_of(key));
+            return checks.refuse_together(&[key, "url"], what, "keep one of them");
+        }
+        if let Ok(url) = read(&source) {
+            let (mistakes, warnings) = check_secret_url(self, &url, &source);
+            mistakes.into_iter().for_each(|Wrong { what, remedy }| checks.refuse(key, what, remedy));
+            warnings.into_iter().for_each(|warning| checks.warn(warning));
+        }
+    }
+
+    /// The URL now. A file can change, so this reads and checks it each time.
+    ///
+    /// # Errors
+    /// It cannot be read or used. The text names the key and the cause.
+    fn current_url(&self) -> Result<Url, String> {
+        let (written, source) = self.url_keys();
+        let Some(source) = source.source() else { return Ok(written.clone()) };
+        let with_key = |cause: String| format!("{}.{}: {cause}", Self::SECTION, key_of(&source));
+        let url = read(&source).map_err(with_key)?;
+        match check_secret_url(self, &url, &source).0.first() {
+            Some(Wrong { what, remedy }) => Err(with_key(format!("{what}; {remedy}"))),
+            None => Ok(url),
+        }
+    }
+
+    /// The URL without its secrets, or where it is if it cannot be read.
+    fn shown_url(&self) -> String {
+        let (written, source) = self.url_keys();
+        let Some(source) = source.source() else { return written.to_string() };
+        self.current_url().map_or_else(|_| format!("the URL in {}", source.place()), |url| url.to_string())
+    }
+}
+
+const fn key_of(source: &SecretSource) -> &'static str {
+    match source {
+        SecretSource::File(_) => "url_file",
+        SecretSource::Environment(_) => "url_env",
+        SecretSource::Credential(_) => "url_credential",
+        SecretSource::Inline(_) => "url",
+    }
+}
+
+/// Unlike a password, a URL never begins or ends with white space.
+fn read(source: &SecretSource) -> Result<Url, String> {
+    Ok(source.read().map_err(|error| chain(&error))?.expose().trim().to_owned().into())
+}
+
+/// The mistakes and the warnings of a URL that is kept outside the configuration.
+fn check_secret_url<S: UrlSettings + ?Sized>(
+    settings: &S,
+    url: &Url,
+    source: &SecretSource,
+) -> (Vec<Wrong>, Vec<String>) {
+    let place = source.place();
+    // A URL parser would drop the line breaks and join the lines.
+    if url.is_not_set() || url.expose().contains(char::is_control) {
+        let what = if url.is_not_set() { "is empty" } else { "has several lines or a control character" };
+        let remedy = format!("write only the URL there, like {}", S::EXAMPLE);
+        return (vec![Wrong::new(format!("{place} {what}"), remedy)], Vec::new());
+    }
+    let mut checks = Checks::new(S::SECTION, Vec::new());
+    settings.check_url(url, &mut checks);
+    let (mistakes, warnings) = checks.into_findings();
+    let with_place = |Mistake { keys, wrong }| {
+        let key = keys.into_iter().next().unwrap_or_default();
+        Wrong::new(format!("with the URL in {place}, {key}: {}", wrong.what), wrong.remedy)
+    };
+    (mistakes.into_iter().map(with_place).collect(), warnings)
+}

@@ -1,0 +1,60 @@
+//! Each TLS setting has its effect at a real server.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use jetsink::testing::conformance::{messages, write_now};
+
+use super::{open, refusal, stored};
+use crate::harness::{Daemon, Postgres, Rig, SOON};
+
+/// Writes a self-signed certificate for `localhost` as `name.pem`, and its key as `name.key`.
+fn certificate(folder: &Path, name: &str) -> PathBuf {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let file = folder.join(format!("{name}.pem"));
+    fs::write(&file, made.cert.pem()).unwrap();
+    let key = file.with_extension("key");
+    fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
+    file
+}
+
+#[tokio::test]
+async fn a_ca_file_decides_which_server_is_trusted() {
+    let folder = tempfile::tempdir().unwrap();
+    let (own, foreign) = (certificate(folder.path(), "own"), certificate(folder.path(), "foreign"));
+    let mut server = Postgres::start().await;
+    let key = own.with_extension("key");
+    for (name, value) in [("ssl", Path::new("on")), ("ssl_cert_file", &own), ("ssl_key_file", &key)] {
+        server.sql(&format!("ALTER SYSTEM SET {name} = '{}'", value.display())).await;
+    }
+    server.restart().await;
+    let with = |file: &Path| format!("table = \"orders\"\nca_file = {file:?}");
+    // As Notepad saves it.
+    let text = format!("\u{feff}{}", fs::read_to_string(&own).unwrap().replace('\n', "\r\n"));
+    let utf16 = folder.path().join("utf16.pem");
+    fs::write(&utf16, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+
+    let by_name = server.url().replace("127.0.0.1", "localhost") + "?hostaddr=127.0.0.1";
+    for (sequence, url) in [(1, format!("{}?sslmode=require", server.url())), (2, by_name)] {
+        let why = refusal(&url, &with(&foreign)).await;
+        assert!(why.contains("certificate"), "{why}");
+        let sink = open(&url, &with(&utf16)).await.unwrap();
+        assert_eq!(write_now(&*sink, messages([sequence])).await, []);
+    }
+    assert_eq!(stored(&server, "orders").await, [1, 2]);
+}
+
+#[tokio::test]
+async fn the_variables_of_libpq_take_effect_or_get_a_warning() {
+    let (rig, server) = (Rig::start().await, Postgres::start().await);
+    let mut settings = rig.settings();
+    settings.unset("sink").set("sink.type", "postgres");
+    settings.set("sink.postgres.url", server.url()).set("sink.postgres.table", "orders");
+    let mut daemon =
+        Daemon::start(&settings, &[("PGSSLMODE", "verify-full"), ("PGSSLROOTCERT", "/etc/ca.pem")]);
+    daemon.not_ready_because("the server has no TLS", SOON).await;
+    daemon.logs("does not read the variable PGSSLROOTCERT").await;
+    assert_eq!(server.sql("SELECT to_regclass('orders')").await, ["NULL"]);
+}
