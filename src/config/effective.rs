@@ -11,7 +11,7 @@ use super::problem::Place;
 use super::settings::Sections;
 use super::written::{Written, insert};
 use crate::dead_letter::Redaction;
-use crate::secret::{REDACTED, Secret, SecretSource, kind_of, server_url};
+use crate::secret::{REDACTED, Secret, SecretSource, kind_of, names_credential, server_url};
 use crate::setting::{Form, Url};
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
@@ -192,7 +192,12 @@ fn redacted(value: &Value, kind: &Kind) -> Value {
             keys.collect()
         }
         (Kind::Map(member), Value::Object(values)) => {
-            values.iter().map(|(name, value)| (name.clone(), redacted(value, member))).collect()
+            // Headers and parameters of requests. Other tables, such as columns, hold no secrets.
+            let is_free_text = matches!(**member, Kind::Text(Form::Template | Form::Line));
+            let shown = |name: &str, value| {
+                if is_free_text && names_credential(name) { REDACTED.into() } else { redacted(value, member) }
+            };
+            values.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect()
         }
         (Kind::Text(form), Value::String(text)) => shown(text, *form).into(),
         _ => value.clone(),

@@ -11,8 +11,9 @@ const CANARY: &str = "ANARY";
 fn shown(result: &Result<Loaded, ConfigError>) -> String {
     match result {
         Ok(loaded) => format!(
-            "{loaded:?}\n{:#?}\n{}\n{}\n{}",
+            "{loaded:?}\n{:#?}\n{}\n{}\n{}\n{}",
             loaded.settings,
+            loaded.settings.sink.chosen().destination(),
             loaded.settings.warnings.join("\n"),
             loaded.effective.to_toml(),
             loaded.effective.to_json()
@@ -134,6 +135,69 @@ fn secrets_in_server_urls_that_are_refused() {
         let text = MINIMAL.replace("nats://127.0.0.1:4222", server);
         assert_silent(&text, &Environment::default(), false);
     }
+}
+
+/// Sink, key, and a valid URL with a secret.
+const URLS: [(&str, &str, &str); 17] = [
+    ("http", "url", "https://hooks.example/services/T0/B0/CANARY"),
+    ("http", "url", "https://hooks.example/a@CANARY/{payload.id}?key=CANARY#CANARY"),
+    ("http", "url", "https://CANARY:CANARY@h"),
+    ("http", "url", "https://CANARY:12/CANARY@h"),
+    ("http", "proxy", "http://u:CANARY@proxy:3128"),
+    ("http", "proxy", "u:CANARY@proxy:3128"),
+    ("clickhouse", "url", "http://h:8123/?user=me@shop&password=CANARY"),
+    ("clickhouse", "url", "http://h:8123/?password=x@CANARY&database=sales"),
+    ("postgres", "url", "postgres://CANARY:CANARY@a:1,b:2/app"),
+    ("postgres", "url", "postgres://me:CANARY/CANARY?CANARY#CANARY@db/app"),
+    ("postgres", "url", "postgres://me:CANARY@CANARY@db/app"),
+    ("postgres", "url", "postgres://me@db/app?application_name=me@shop&password=CANARY"),
+    ("postgres", "url", "postgres://db/app?user=me@shop&password=CANARY"),
+    ("postgres", "url", "postgres://me:CANARY@/app?host=/run/postgresql"),
+    ("mqtt", "url", "wss://broker/CANARY?token=a@CANARY"),
+    ("object_store", "endpoint", "https://u:CANARY@s3.example/CANARY"),
+    ("object_store", "proxy", "http://u:CANARY@proxy"),
+];
+
+/// A configuration with this sink. It has these lines, and a table if the sink needs one.
+fn with_sink(sink: &str, lines: &str) -> String {
+    let (others, _) = MINIMAL.split_once("[sink").unwrap();
+    let table = if ["clickhouse", "postgres"].contains(&sink) { "table = \"t\"" } else { "" };
+    format!("{others}[sink]\ntype = \"{sink}\"\n[sink.{sink}]\n{table}\n{lines}\n")
+}
+
+#[test]
+fn secrets_in_the_urls_of_sinks() {
+    let environment = Environment::with([("JETSINK_INSTANCE", "host-1")]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let in_file = format!("url_file = {:?}", file.path());
+    for (sink, key, url) in URLS {
+        let other = match (sink, key) {
+            (_, "url") => "",
+            ("http", _) => "url = \"https://h\"",
+            _ => "url = \"s3://events\"",
+        };
+        assert_silent(&with_sink(sink, &format!("{key} = {url:?}\n{other}")), &environment, true);
+        if key != "url" {
+            continue;
+        }
+        for (content, is_valid) in
+            [(url.into(), true), (format!("x{url}"), false), (format!("{url}\n{url}"), false)]
+        {
+            std::fs::write(&file, content).unwrap();
+            assert_silent(&with_sink(sink, &in_file), &environment, is_valid);
+        }
+        assert_silent(&with_sink(sink, &format!("url = {url:?}\n{in_file}")), &environment, false);
+        // The URL itself, written where its file belongs.
+        let shown = shown(&load_text(&with_sink(sink, &format!("url_file = {url:?}")), &environment));
+        assert!(!shown.contains(CANARY), "{shown}");
+    }
+}
+
+#[test]
+fn show_config_hides_credentials_among_the_headers() {
+    let lines = "url = \"https://h\"\nheaders = { Authorization = \"Bearer CANARY\", X-Tenant = \"shop\" }";
+    let shown = load_text(&with_sink("http", lines), &Environment::default()).unwrap().effective.to_toml();
+    assert!(shown.contains("shop") && !shown.contains(CANARY), "{shown}");
 }
 
 #[test]
