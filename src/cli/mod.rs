@@ -179,9 +179,17 @@ async fn connect(
 ) -> Result<Connection, NatsError> {
     if let Some(context) = settings.context.clone() {
         apply_context(&context, &mut settings.connection)?;
+        warn_of_optional_tls(&settings.connection);
     }
     settings.connection.name = format!("{} {command}", settings.connection.name);
     Connection::open(&settings.connection, observer).await
+}
+
+/// For certificates from a context or a flag, which the check of the configuration does not see.
+fn warn_of_optional_tls(connection: &crate::nats::ConnectionSettings) {
+    if let Some(warning) = connection.optional_tls_warning() {
+        output::to_stderr(&format!("warning: {warning}\n"));
+    }
 }
 
 /// The parser of an argument that takes one of these values, by its name.

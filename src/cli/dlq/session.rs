@@ -154,6 +154,7 @@ impl Target {
             Some(context) => apply_context(&context, &mut settings)?,
             None => apply_urls(&server.unwrap_or_default(), &mut settings)?,
         }
+        crate::cli::warn_of_optional_tls(&settings);
         if let Some(file) = &self.creds {
             settings.sign_in = SignIn::Credentials(SecretSource::File(file.clone()));
         } else if let Some(file) = &self.nkey {

@@ -96,6 +96,10 @@ impl Connection {
             NatsError::Settings(format!("{}: {}", key_of_sign_in(settings), chain(&error)))
         })?;
         tls_files::check(&settings.tls)?;
+        // The check of the configuration does not see what a context gives.
+        if let Some(warning) = settings.optional_tls_warning().filter(|_| settings.context.is_some()) {
+            warn!(connection = settings.name, "{warning}");
+        }
         let addresses = addresses(settings)?;
         let closed = Arc::new(Notify::new());
         let denied = Arc::new(Denied::default());

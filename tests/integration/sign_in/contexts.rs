@@ -13,7 +13,7 @@ use tokio::process::Command;
 
 use super::tls::Site;
 use super::{Account, Authority, Operator, Way};
-use crate::harness::{Rig, RigPlan, skipped};
+use crate::harness::{Rig, RigPlan, dlq, skipped};
 use crate::nats_command::folder_of_nats;
 
 const TOKEN: &str = "CANARY-TOKEN-CANARY";
@@ -122,6 +122,16 @@ async fn a_context_brings_tls_files() {
     context["key"] = "".into();
     let half = way(rig.folder(), &context);
     half.does_not_start("", &["nats.context \"production\"", "only one"]).await;
+}
+
+#[tokio::test]
+async fn a_ca_that_a_server_without_tls_leaves_unused_is_named() {
+    let rig = RigPlan::patient().start().await;
+    let ca = Authority::new("CA").write(&rig.folder().join("ca.pem"));
+    let context = json!({ "url": rig.server.url(), "ca": ca.to_str().unwrap() });
+    way(rig.folder(), &context).start(&rig).logs("is used without TLS").await;
+    let listed = dlq(&rig.server, &["ls", "--stream", "DLQ", "--tls-ca", ca.to_str().unwrap()]).await.fine();
+    assert!(listed.err.contains("is used without TLS"), "{}", listed.err);
 }
 
 #[tokio::test]
