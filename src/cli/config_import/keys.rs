@@ -1,7 +1,7 @@
 //! The keys of nats-sinks 0.4.3, and what jetsink has for each.
 
 use super::translate::Here::{
-    self, Always, Is, List, Named, Never, Secret, Servers, Tables, Templates, Text,
+    self, Always, Is, List, Named, Never, OneOf, Secret, Servers, Tables, Templates, Text, Url,
 };
 
 /// Sections that have no effect there until `enabled` is true, with the settings that have no effect here.
@@ -10,7 +10,6 @@ pub(super) const OFF: &[(&str, &[(&str, &str)])] = &[
     ("custody", &[]),
     ("dead_letter", &[]),
     ("delivery.priority_lanes", &[]),
-    ("encryption", &[]),
     ("message_authenticity", &[]),
     ("metrics", &[]),
     ("mission_metadata", &[("message_metadata.mission_metadata_header", "Not-Read")]),
@@ -49,6 +48,8 @@ pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
     ("sink.http", "body_format", "envelope"),
     // nats-sinks has no such key: it always sends one message after the other.
     ("sink.http", "order", "stream"),
+    ("sink.s3", "compression", "none"),
+    ("sink.s3", "object_format", "envelope"),
 ];
 
 /// Tables in which all other keys have the same name and meaning in jetsink.
@@ -62,17 +63,24 @@ pub(super) const NO_EFFECT: &str = "
     delivery.batch_timeout_ms delivery.max_in_flight_batches delivery.ack_policy delivery.prefer_safe_duplication
     delivery.in_progress delivery.ack_confirmation.timeout_ms delivery.ack_confirmation.unsupported_action
     dead_letter.enabled mission_metadata.enabled size_policy.enabled
-    sink.file.mode sink.file.compression_level sink.file.create_directory sink.file.fsync
-    sink.http.endpoint_allowed_hosts sink.http.allow_http_for_local_testing sink.http.user_agent
-    sink.http.max_response_bytes sink.http.include_metadata sink.http.include_mission_metadata
-    sink.http.include_security_labels sink.http.include_custody sink.http.idempotency.enabled
-    sink.http.idempotency.required sink.http.retry";
+    sink.file.mode sink.file.compression_level sink.file.fsync
+    sink.http.allow_http_for_local_testing sink.http.user_agent sink.http.max_response_bytes
+    sink.http.include_custody sink.http.idempotency.enabled sink.http.idempotency.required sink.http.retry
+    sink.s3.allow_http_for_local_testing sink.s3.profile_name sink.s3.durability sink.s3.request_timeout_seconds
+    sink.s3.max_retries sink.s3.retry_backoff_ms sink.s3.retry_max_backoff_ms sink.s3.retry_backoff_mode
+    sink.s3.retry_backoff_multiplier sink.s3.retry_jitter";
+
+/// Details of an object that holds one message. The line about `object_format` says that there are no such objects here.
+pub(super) const OF_SINGLE_OBJECTS: &str = "
+    sink.s3.key_prefix sink.s3.object_suffix sink.s3.sidecar_suffix sink.s3.metadata_mode sink.s3.content_type
+    sink.s3.max_key_bytes sink.s3.max_metadata_bytes";
 
 const ONE_SINK_EACH: &str = "run one jetsink for each sink, each with its own durable and filter_subjects";
 const NO_WEBSOCKET_HEADERS: &str =
     "jetsink sends no headers with the WebSocket upgrade: authenticate with the keys of [nats]";
 const NO_PROFILES: &str =
     "jetsink checks no profiles; allowed_mission_metadata_keys of a rule limits the keys";
+const FULL_RECORD: &str = "the endpoint would get what this key withholds, since a full record has it; set sink.http.record = \"payload\"";
 const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, SQLite and ClickHouse";
 const OVER_HTTP: &str = "add a [sink]: its http sink can send to a service that passes messages on";
 
@@ -193,10 +201,13 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("sink.coherence", Never(OVER_HTTP)),
     ("sink.foundry", Never(OVER_HTTP)),
     ("sink.gotham", Never(OVER_HTTP)),
-    ("sink.s3", Never("add a [sink] of type \"object_store\"")),
     ("sink.spool", Never("add the [sink] behind the spool: messages wait on the stream while it is away")),
     ("sink.file.type", Named("sink.type", &[("file", "files")])),
     ("sink.file.directory", Is("sink.files.directory")),
+    (
+        "sink.file.create_directory",
+        Always("true", "jetsink creates a missing directory: mount its disk first"),
+    ),
     ("sink.file.filename_strategy", Always("stream_sequence", "jetsink names files by stream and sequence")),
     ("sink.file.duplicate_policy", Always("skip_existing", "jetsink never writes a message again")),
     ("sink.file.payload_mode", Is("sink.files.payload_mode")),
@@ -213,7 +224,16 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("sink.file.pretty", Always("false", "jq prints the files with line breaks")),
     ("sink.http.type", Is("sink.type")),
     ("sink.http.order", Is("delivery.order")),
-    ("sink.http.url", Is("sink.http.url")),
+    ("sink.http.url", Url("sink.http.url", "sink.http.url_file")),
+    (
+        "sink.http.endpoint_allowed_hosts",
+        Never(
+            "jetsink has no such list; it sends only to the host of sink.http.url, and follows no redirects",
+        ),
+    ),
+    ("sink.http.include_metadata", Always("true", FULL_RECORD)),
+    ("sink.http.include_mission_metadata", Always("true", FULL_RECORD)),
+    ("sink.http.include_security_labels", Always("true", FULL_RECORD)),
     ("sink.http.method", Is("sink.http.method")),
     ("sink.http.body_format", Named("sink.http.record", &[("envelope", "full")])),
     (
@@ -241,4 +261,47 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         Always("Idempotency-Key", "add it to sink.http.headers: \"{idempotency_key}\""),
     ),
     ("sink.http.idempotency.strategy", Always("idempotency_key", "add a header to sink.http.headers")),
+    ("sink.s3.type", Named("sink.type", &[("s3", "object_store")])),
+    // By now it is a URL with the prefix.
+    ("sink.s3.bucket", Is("sink.object_store.url")),
+    ("sink.s3.endpoint_url", Is("sink.object_store.endpoint")),
+    ("sink.s3.region_name", Is("sink.object_store.region")),
+    ("sink.s3.payload_mode", Is("sink.object_store.payload_mode")),
+    ("sink.s3.compression", Named("sink.object_store.format", &[("none", "ndjson"), ("gzip", "ndjson.gz")])),
+    (
+        "sink.s3.object_format",
+        Never(
+            "an object has many messages, as full records with their headers, and another name: see docs/guides/object-storage.md",
+        ),
+    ),
+    (
+        "sink.s3.key_strategy",
+        OneOf(
+            &["idempotency_key", "stream_sequence"],
+            "jetsink recognizes a repeated message by stream and sequence",
+        ),
+    ),
+    ("sink.s3.duplicate_policy", Always("skip_existing", "jetsink never writes a message again")),
+    ("sink.s3.object_metadata", Never("jetsink sets no metadata on objects")),
+    ("sink.s3.max_object_bytes", Always("16777216", "set size_policy.max_payload_bytes")),
+    (
+        "sink.s3.server_side_encryption",
+        Always(
+            "none",
+            "jetsink asks for it only with the variable AWS_SERVER_SIDE_ENCRYPTION=AES256: set it",
+        ),
+    ),
+    (
+        "sink.s3.credential_mode",
+        OneOf(
+            &["default_chain", "environment"],
+            "jetsink reads no profiles: set sink.object_store.access_key_id and secret_access_key_file",
+        ),
+    ),
+    ("sink.s3.aws_access_key_id_env", Always("AWS_ACCESS_KEY_ID", "name the variable AWS_ACCESS_KEY_ID")),
+    (
+        "sink.s3.aws_secret_access_key_env",
+        Always("AWS_SECRET_ACCESS_KEY", "name the variable AWS_SECRET_ACCESS_KEY"),
+    ),
+    ("sink.s3.aws_session_token_env", Always("AWS_SESSION_TOKEN", "name the variable AWS_SESSION_TOKEN")),
 ];

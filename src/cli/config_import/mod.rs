@@ -4,6 +4,7 @@
 //! that only the operator knows.
 
 mod keys;
+mod protections;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -16,7 +17,8 @@ use serde_json::{Map, Value, json};
 
 use self::translate::{Translation, translate};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, fail, output, report};
-use crate::config::{self, Environment};
+use crate::config::{self, ConfigError, Environment};
+use crate::input::{Input, SMALL_FILE};
 
 /// What to do with the configuration of another program.
 #[derive(Debug, Subcommand)]
@@ -27,7 +29,7 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// The configuration of nats-sinks, a JSON file
+    /// The configuration of nats-sinks, a JSON file; - is standard input
     file: PathBuf,
 }
 
@@ -53,26 +55,43 @@ const SECTIONS: [&str; 11] = [
 ];
 
 pub(super) fn run(Command::Import(Arguments { file }): &Command) -> Done {
-    let text = std::fs::read_to_string(file).map_err(|error| refuse(file, &error.to_string()))?;
-    let theirs =
-        serde_json::from_str(&text).map_err(|error| refuse(file, &format!("not valid JSON: {error}")))?;
-    let Value::Object(theirs) = theirs else { return Err(refuse(file, "it is not a JSON object")) };
-    let Translation { settings, left_out } = translate(&theirs);
+    let input = Input::argument(file);
+    let theirs = read(input).map_err(|why| fail(EXIT_DATA, &format!("{input}: {why}")))?;
+    let Translation { settings, mut left_out } = translate(&theirs);
+    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    left_out.extend(protections::switches_among(variables));
     let text = toml(&settings).map_err(|error| fail(1, &format!("cannot write the answer: {error}")))?;
     let written = output::to_stdout(&text);
     for line in &left_out {
         output::to_stderr(&format!("{line}\n"));
     }
-    if let Err(error) = config::parse(&text, Path::new("the printed configuration"), &Environment::default())
-    {
-        report(&error);
-        return Err(ExitCode::from(EXIT_CONFIG));
-    }
+    check(&text, settings.contains_key("sink"))?;
     Ok(if left_out.is_empty() { written } else { ExitCode::FAILURE })
 }
 
-fn refuse(file: &Path, why: &str) -> ExitCode {
-    fail(EXIT_DATA, &format!("{}: {why}", file.display()))
+fn read(input: Input<'_>) -> Result<Map<String, Value>, String> {
+    let text = input.text(SMALL_FILE).map_err(|error| error.to_string())?;
+    match serde_json::from_str(&text) {
+        Ok(Value::Object(theirs)) => Ok(theirs),
+        Ok(_) => Err("it is not a JSON object".into()),
+        Err(error) => Err(format!("not valid JSON: {error}")),
+    }
+}
+
+/// Reports what is wrong with the printed configuration.
+fn check(text: &str, has_sink: bool) -> Result<(), ExitCode> {
+    let name = "the printed configuration";
+    let Err(mut error) = config::parse(text, Path::new(name), &Environment::default()) else { return Ok(()) };
+    if !has_sink && let ConfigError::Invalid(problems) = &mut error {
+        // They are about the default sink, which nobody has chosen.
+        problems.retain(|problem| !problem.key.as_ref().is_some_and(|key| key.starts_with("sink.")));
+        output::to_stderr(&format!("{name} has no [sink] yet, so it is not valid\n"));
+        if problems.is_empty() {
+            return Err(ExitCode::from(EXIT_CONFIG));
+        }
+    }
+    report(&error);
+    Err(ExitCode::from(EXIT_CONFIG))
 }
 
 fn toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {

@@ -98,13 +98,14 @@ fn a_pipeline_to_an_endpoint() {
         "headers": { "X-Route": "{a}" }, "headers_env": { "Authorization": "HOOK_TOKEN" },
         "success_statuses": [200, 201, 202, 204]
     });
-    let (_, left_out, loaded) = import(&example(&sink, &json!({})));
+    let (text, left_out, loaded) = import(&example(&sink, &json!({})));
     assert_eq!(left_out, ["sink.headers_env"]);
+    assert!(text.contains("url = \"https://example.com/hook\""), "{text}");
     assert_settings(
         &loaded,
         &json!({
             "sink.type": "http",
-            "sink.http.url": "https://example.com/hook",
+            "sink.http.url": "https://example.com/[redacted]",
             "sink.http.method": "PUT",
             "sink.http.record": "payload",
             "sink.http.headers": { "X-Route": "{{a}}" },
@@ -192,6 +193,76 @@ fn what_jetsink_lacks_is_named_with_a_remedy() {
 }
 
 #[test]
+fn a_pipeline_into_a_bucket() {
+    let sink = json!({
+        "type": "s3", "bucket": "events", "prefix": "a/b", "endpoint_url": "https://s3.example", "region_name": "eu",
+        "compression": "gzip", "key_strategy": "stream_sequence", "credential_mode": "environment",
+        "aws_access_key_id_env": "AWS_ACCESS_KEY_ID", "aws_secret_access_key_env": "AWS_SECRET_ACCESS_KEY"
+    });
+    let (_, left_out, loaded) = import(&example(&sink, &json!({})));
+    assert_eq!(left_out, ["sink.object_format"]);
+    assert_settings(
+        &loaded,
+        &json!({
+            "sink.type": "object_store",
+            "sink.object_store.url": "s3://events/a/b",
+            "sink.object_store.endpoint": "https://s3.example",
+            "sink.object_store.region": "eu",
+            "sink.object_store.format": "ndjson.gz",
+        }),
+    );
+}
+
+#[test]
+fn encryption_is_named_whenever_any_subject_has_it() {
+    let files = json!({ "type": "file", "directory": "/a" });
+    for (encryption, is_named) in [
+        (json!({ "enabled": false, "rules": [{ "subject": "a", "enabled": true }] }), true),
+        (json!({ "rules": [{ "subject": "a", "enabled": false }, { "subject": "b" }] }), true),
+        (json!({ "enabled": "yes" }), true),
+        (json!({ "enabled": false, "key_id": "k", "rules": [{ "subject": "a", "enabled": false }] }), false),
+        (json!({ "key_id": "k" }), false),
+    ] {
+        let (_, left_out, _) = import(&example(&files, &json!({ "encryption": encryption })));
+        assert_eq!(left_out, Vec::from_iter(is_named.then_some("encryption")), "{encryption}");
+    }
+}
+
+#[test]
+fn a_rule_that_relied_on_their_encryption_stays_and_is_named() {
+    let files = json!({ "type": "file", "directory": "/a" });
+    let policy =
+        json!({ "enabled": true, "rules": [{ "subject": "orders.>", "require_encrypted_payload": true }] });
+    let (text, left_out, _) =
+        import(&example(&files, &json!({ "pre_sink_policy": policy, "encryption": { "enabled": true } })));
+    assert_eq!(left_out, ["encryption", "pre_sink_policy.rules[0].require_encrypted_payload"]);
+    assert!(text.contains("require_encrypted_payload = true"), "{text}");
+    assert_eq!(import(&example(&files, &json!({ "pre_sink_policy": policy }))).1, [""; 0]);
+}
+
+#[test]
+fn the_protections_of_a_sink_are_named() {
+    let http = json!({ "type": "http", "url": "https://example.com" });
+    let s3 = json!({ "type": "s3", "bucket": "events" });
+    for (sink, key, value) in [
+        (&json!({ "type": "file", "directory": "/a" }), "create_directory", json!(false)),
+        (&http, "endpoint_allowed_hosts", json!(["example.com"])),
+        (&http, "include_metadata", json!(false)),
+        (&http, "include_mission_metadata", json!(false)),
+        (&http, "include_security_labels", json!(false)),
+        (&http, "url", json!("https://example.com/hook?key=CANARY")),
+        (&s3, "server_side_encryption", json!("AES256")),
+        (&s3, "credential_mode", json!("profile")),
+    ] {
+        let mut sink = sink.clone();
+        sink[key] = value;
+        let (text, left_out, _) = import(&example(&sink, &json!({})));
+        assert!(left_out.contains(&format!("sink.{key}")), "{key}: {left_out:?}");
+        assert!(!text.contains("CANARY"), "{text}");
+    }
+}
+
+#[test]
 fn no_secret_is_printed() {
     let (text, left_out, loaded) = import(&json!({
         "nats": { "urls": ["nats://u:CANARY@h", "nats://i"], "stream": "S", "consumer": "c", "subject": "a" },
@@ -216,6 +287,7 @@ fn each_key_leads_to_a_setting() {
         | Here::Named(own, _)
         | Here::List(own)
         | Here::Tables(own)
+        | Here::Url(_, own)
         | Here::Secret(own, _)) = here
         else {
             continue;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OFF, SAME};
+use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
+use super::protections::{encrypts, rules_that_relied_on_encryption};
 use crate::config::insert;
 use crate::secret::server_url::{self, UserInfo};
 use crate::setting::{duration, size};
@@ -25,12 +26,16 @@ pub(super) enum Here {
     Tables(&'static str),
     /// This table of templates.
     Templates(&'static str),
+    /// This key for a URL, or the second one for a file with a URL that has credentials or a query.
+    Url(&'static str, &'static str),
     /// The servers, and the sign-in that a URL can have.
     Servers,
     /// This key for a file with the secret, and the name of the file.
     Secret(&'static str, &'static str),
     /// jetsink always does as with this value. For other values: what to do instead.
     Always(&'static str, &'static str),
+    /// jetsink always does as with any of these texts. For others: what to do instead.
+    OneOf(&'static [&'static str], &'static str),
     /// jetsink does not have it. What to do instead.
     Never(&'static str),
 }
@@ -46,8 +51,29 @@ pub(super) fn translate(theirs: &Table) -> Translation {
     let mut translator =
         Translator { sink: sink.unwrap_or_default().trim().to_lowercase(), left_out: Vec::new() };
     let mut settings = Table::new();
-    translator.table("", &without_overruled(theirs.clone()), &mut settings);
+    let mut effective = without_overruled(theirs.clone());
+    if !encrypts(theirs) {
+        effective.remove("encryption");
+    }
+    if let Some(Value::Object(sink)) = effective.get_mut("sink") {
+        combine_keys(sink);
+    }
+    translator.table("", &effective, &mut settings);
+    translator.left_out.extend(rules_that_relied_on_encryption(theirs));
     Translation { settings, left_out: translator.left_out }
+}
+
+/// Resolves the keys of a sink that depend on each other.
+fn combine_keys(sink: &mut Table) {
+    if let Some(Value::String(bucket)) = sink.get("bucket").cloned() {
+        let prefix = sink.remove("prefix");
+        let folder = prefix.as_ref().and_then(Value::as_str).map(|prefix| format!("/{prefix}"));
+        sink.insert("bucket".into(), format!("s3://{bucket}{}", folder.unwrap_or_default()).into());
+    }
+    // A bare payload has none of the fields that these keys include.
+    if sink.get("body_format").is_some_and(|format| format == "payload") {
+        sink.retain(|key, _| !key.starts_with("include_"));
+    }
 }
 
 /// Two keys have an older twin that counts only where they are empty.
@@ -90,17 +116,27 @@ impl Translator {
 
     fn key(&mut self, key: &str, value: &Value, ours: &mut Table) {
         let path = self.path(key);
-        let is_off = matches!(value.get("enabled"), None | Some(Value::Bool(false)));
+        let is_section = value.is_object() || value.is_null();
+        let is_off = is_section && matches!(value.get("enabled"), None | Some(Value::Bool(false)));
         if let Some((_, instead)) = OFF.iter().find(|(section, _)| is_off && *section == path) {
             instead.iter().for_each(|(key, value)| insert(ours, key, json(value)));
             return;
         }
-        if NO_EFFECT.split_whitespace().any(|known| known == path) {
+        if [NO_EFFECT, OF_SINGLE_OBJECTS]
+            .iter()
+            .flat_map(|keys| keys.split_whitespace())
+            .any(|known| known == path)
+        {
             return;
         }
         let mut known = KEYS.iter().filter(|(known, _)| *known == path).peekable();
         if known.peek().is_some() {
             known.for_each(|(_, here)| self.translate(here, key, value, ours));
+        } else if key == "sink" && !KEYS.iter().any(|(known, _)| *known == format!("{path}.type")) {
+            self.leave_out(
+                key,
+                "its type is not a sink of nats-sinks 0.4.3; for a plug-in see docs/guides/writing-a-sink.md",
+            );
         } else if let Value::Object(table) = value {
             self.table(key, table, ours);
         } else if SAME.iter().any(|table| path.starts_with(table)) {
@@ -147,10 +183,21 @@ impl Translator {
                 let table = escaped.strip_prefix('{').and_then(|text| text.strip_suffix('}'));
                 insert(ours, own, json(table.unwrap_or_default()));
             }
+            (Here::Url(_, in_file), Value::String(url)) if url.contains(['@', '?']) => {
+                self.secret(in_file, "sink-url", key, ours);
+            }
+            (Here::Url(own, _), Value::String(url)) => {
+                // Here braces would be a template.
+                insert(ours, own, url.replace('{', "%7B").replace('}', "%7D").into());
+            }
+            (Here::Url(own, _), _) => insert(ours, own, value.clone()),
             (Here::Servers, _) => self.servers(key, value, ours),
             (Here::Secret(own, file), _) => self.secret(own, file, key, ours),
             (Here::Always(same, _), _) if *value == json(same) => {}
-            (Here::Always(_, remedy) | Here::Never(remedy), _) => self.leave_out(key, remedy),
+            (Here::OneOf(same, _), Value::String(text)) if same.contains(&text.as_str()) => {}
+            (Here::Always(_, remedy) | Here::OneOf(_, remedy) | Here::Never(remedy), _) => {
+                self.leave_out(key, remedy)
+            }
         }
     }
 
