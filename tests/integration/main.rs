@@ -17,6 +17,8 @@ mod changed_durable;
 #[cfg(test)]
 mod clickhouse_sink;
 #[cfg(test)]
+mod config_import;
+#[cfg(test)]
 mod consumer;
 #[cfg(test)]
 mod created_time;
@@ -130,6 +132,8 @@ mod reason_codes;
 mod reload;
 #[cfg(test)]
 mod republish;
+#[cfg(test)]
+mod secret_urls;
 #[cfg(test)]
 mod server_trouble;
 #[cfg(test)]
