@@ -39,6 +39,7 @@ fn a_file_from_windows_gives_the_same_configuration() {
 fn a_file_that_cannot_be_used_is_refused_with_cause_and_position() {
     for (content, words) in [
         ("{\n\"nats\": {},\n}".to_owned(), ["trailing comma", "line 3"]),
+        ("{\"encryption\": {\"enabled\": true},\n\"encryption\": {}}".to_owned(), ["a key twice", "line 2"]),
         (" ".repeat(2 << 20), ["larger than the limit", "1 MiB"]),
     ] {
         let (code, out, err) = import(content, &[]);

@@ -19,6 +19,7 @@ use self::translate::{Translation, translate};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, fail, output, report};
 use crate::config::{self, ConfigError, Environment};
 use crate::input::{Input, SMALL_FILE};
+use crate::json;
 
 /// What to do with the configuration of another program.
 #[derive(Debug, Subcommand)]
@@ -71,11 +72,10 @@ pub(super) fn run(Command::Import(Arguments { file }): &Command) -> Done {
 
 fn read(input: Input<'_>) -> Result<Map<String, Value>, String> {
     let text = input.text(SMALL_FILE).map_err(|error| error.to_string())?;
-    match serde_json::from_str(&text) {
-        Ok(Value::Object(theirs)) => Ok(theirs),
-        Ok(_) => Err("it is not a JSON object".into()),
-        Err(error) => Err(format!("not valid JSON: {error}")),
-    }
+    // Strict, like nats-sinks: of a key that is there twice, the value that is lost could be a protection.
+    let text = json::strict(text.as_bytes())
+        .ok_or_else(|| format!("not valid JSON: {}", json::why_not_strict(text.as_bytes())))?;
+    serde_json::from_str(text).map_err(|_| "it is not a JSON object".into())
 }
 
 /// Reports what is wrong with the printed configuration.
