@@ -100,7 +100,7 @@ impl TlsFiles {
             Some(file) => certificates("ca_file", file)?,
             None => rustls_native_certs::load_native_certs().certs,
         };
-        let (_trusted, _unreadable) = roots.add_parsable_certificates(trusted);
+        let (_trusted, _unreadable) = roots.add_parsable_certificates(trusted.iter().cloned());
         let provider = Arc::new(ring::default_provider());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -108,7 +108,7 @@ impl TlsFiles {
         let client = if proof == Proof::Host {
             client.with_root_certificates(roots)
         } else {
-            let verifier = Lenient::new(proof, roots, provider)?;
+            let verifier = Lenient::new(proof, roots, trusted, provider)?;
             client.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         };
         let (Some(certificate), Some(key)) = (&self.certificate_file, &self.key_file) else {
@@ -136,15 +136,26 @@ impl std::fmt::Debug for TlsFiles {
 struct Lenient {
     /// `None`: every certificate is accepted.
     authorities: Option<Arc<WebPkiServerVerifier>>,
+    /// The certificates of the authorities.
+    trusted: Vec<CertificateDer<'static>>,
     provider: Arc<CryptoProvider>,
 }
 
 impl Lenient {
-    fn new(proof: Proof, roots: RootCertStore, provider: Arc<CryptoProvider>) -> Result<Self, String> {
+    fn new(
+        proof: Proof,
+        roots: RootCertStore,
+        trusted: Vec<CertificateDer<'static>>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, String> {
         let authorities = (proof != Proof::Nothing).then(|| {
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()
         });
-        Ok(Self { authorities: authorities.transpose().map_err(|error| error.to_string())?, provider })
+        Ok(Self {
+            authorities: authorities.transpose().map_err(|error| error.to_string())?,
+            trusted,
+            provider,
+        })
     }
 }
 
@@ -162,6 +173,13 @@ impl ServerCertVerifier for Lenient {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) => Ok(ServerCertVerified::assertion()),
+            // `openssl req -x509` marks a self-signed certificate as a CA. libpq accepts such a server if its certificate is itself
+            // trusted, and webpki does not. An expired one has another error.
+            Err(Error::InvalidCertificate(CertificateError::Other(_)))
+                if self.trusted.contains(certificate) =>
+            {
+                Ok(ServerCertVerified::assertion())
+            }
             other => other,
         }
     }

@@ -5,32 +5,42 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use jetsink::testing::conformance::{messages, write_now};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 
 use super::{open, refusal, stored};
 use crate::harness::{Daemon, Postgres, Rig, SOON};
 
 /// Writes a self-signed certificate for `localhost` as `name.pem`, and its key as `name.key`.
-fn certificate(folder: &Path, name: &str) -> PathBuf {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+fn certificate(folder: &Path, name: &str, change: impl FnOnce(&mut CertificateParams)) -> PathBuf {
+    let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+    change(&mut params);
+    let pair = KeyPair::generate().unwrap();
     let file = folder.join(format!("{name}.pem"));
-    fs::write(&file, made.cert.pem()).unwrap();
+    fs::write(&file, params.self_signed(&pair).unwrap().pem()).unwrap();
     let key = file.with_extension("key");
-    fs::write(&key, made.signing_key.serialize_pem()).unwrap();
+    fs::write(&key, pair.serialize_pem()).unwrap();
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
     file
+}
+
+async fn restart_with(server: &mut Postgres, certificate: &Path) {
+    let key = certificate.with_extension("key");
+    for (name, value) in [("ssl", Path::new("on")), ("ssl_cert_file", certificate), ("ssl_key_file", &key)] {
+        server.sql(&format!("ALTER SYSTEM SET {name} = '{}'", value.display())).await;
+    }
+    server.restart().await;
+}
+
+fn with(ca_file: &Path) -> String {
+    format!("table = \"orders\"\nca_file = {ca_file:?}")
 }
 
 #[tokio::test]
 async fn a_ca_file_decides_which_server_is_trusted() {
     let folder = tempfile::tempdir().unwrap();
-    let (own, foreign) = (certificate(folder.path(), "own"), certificate(folder.path(), "foreign"));
+    let [own, foreign] = ["own", "foreign"].map(|name| certificate(folder.path(), name, |_| {}));
     let mut server = Postgres::start().await;
-    let key = own.with_extension("key");
-    for (name, value) in [("ssl", Path::new("on")), ("ssl_cert_file", &own), ("ssl_key_file", &key)] {
-        server.sql(&format!("ALTER SYSTEM SET {name} = '{}'", value.display())).await;
-    }
-    server.restart().await;
-    let with = |file: &Path| format!("table = \"orders\"\nca_file = {file:?}");
+    restart_with(&mut server, &own).await;
     // As Notepad saves it.
     let text = format!("\u{feff}{}", fs::read_to_string(&own).unwrap().replace('\n', "\r\n"));
     let utf16 = folder.path().join("utf16.pem");
@@ -44,6 +54,25 @@ async fn a_ca_file_decides_which_server_is_trusted() {
         assert_eq!(write_now(&*sink, messages([sequence])).await, []);
     }
     assert_eq!(stored(&server, "orders").await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_self_signed_ca_can_be_the_servers_certificate_until_it_expires() {
+    let folder = tempfile::tempdir().unwrap();
+    let [own, foreign, expired] =
+        [("own", 4000), ("foreign", 4000), ("expired", 2001)].map(|(name, year)| {
+            certificate(folder.path(), name, |params| {
+                params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+                params.not_after = date_time_ymd(year, 1, 1);
+            })
+        });
+    let mut server = Postgres::start().await;
+    let url = format!("{}?sslmode=require", server.url());
+    restart_with(&mut server, &own).await;
+    assert!(refusal(&url, &with(&foreign)).await.contains("certificate"));
+    assert_eq!(write_now(&*open(&url, &with(&own)).await.unwrap(), messages([1])).await, []);
+    restart_with(&mut server, &expired).await;
+    assert!(refusal(&url, &with(&expired)).await.contains("expired"));
 }
 
 #[tokio::test]
