@@ -119,14 +119,15 @@ impl SecretSource {
         }
     }
 
-    /// An addition to the error of a refused password or token. White space around one is invisible in an editor, but jetsink
-    /// cannot drop it, since it may belong to the secret.
-    pub(crate) fn white_space_hint(&self) -> &'static str {
-        let has_white_space = self.read().is_ok_and(|secret| secret.0.trim() != secret.0);
-        if has_white_space {
-            "; it begins or ends with white space, which counts as a part of it"
-        } else {
-            ""
+    /// An addition to the error of a refused password or token, for what an editor does not show. jetsink cannot drop white space,
+    /// since it may belong to the secret.
+    pub(crate) fn refusal_hint(&self) -> &'static str {
+        match self.read() {
+            Ok(Secret(text)) if text.is_empty() => "; it is empty",
+            Ok(Secret(text)) if text.trim() != text => {
+                "; it begins or ends with white space, which counts as a part of it"
+            }
+            Ok(_) | Err(_) => "",
         }
     }
 
@@ -240,10 +241,12 @@ mod tests {
         let utf16: Vec<_> = "\u{feff}sä \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in ["sä ".as_bytes(), "\u{feff}sä \r\n".as_bytes(), "sä \n\n \n".as_bytes(), &utf16] {
             assert_eq!(read(bytes).unwrap().expose(), "sä ", "{bytes:?}");
-            assert!(SecretSource::File(path.clone()).white_space_hint().contains("white space"));
+            assert!(SecretSource::File(path.clone()).refusal_hint().contains("white space"));
         }
         assert_eq!(read(b"s e\ncret\r\n").unwrap().expose(), "s e\ncret");
-        assert_eq!(SecretSource::File(path.clone()).white_space_hint(), "");
+        assert_eq!(SecretSource::File(path.clone()).refusal_hint(), "");
+        assert_eq!(read(b"\n").unwrap().expose(), "");
+        assert_eq!(SecretSource::File(path.clone()).refusal_hint(), "; it is empty");
         assert!(matches!(read(b"s\xe4"), Err(SecretError::NotText { .. })));
         assert!(matches!(read(&vec![b'a'; 2 << 20]), Err(SecretError::File { .. })));
     }

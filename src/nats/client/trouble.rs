@@ -125,7 +125,7 @@ fn refused(settings: &ConnectionSettings) -> String {
     let (place, key) = (place(settings, source), key_of_sign_in(settings));
     let again = renewal(source);
     let is_sent_as_it_is = matches!(settings.sign_in, SignIn::UserPassword { .. } | SignIn::Token(_));
-    let hint = if is_sent_as_it_is { source.white_space_hint() } else { "" };
+    let hint = if is_sent_as_it_is { source.refusal_hint() } else { "" };
     let now = i128::from(SystemClock.now().0);
     match sign_in::expiry(&settings.sign_in).filter(|end| end.as_nanosecond() <= now) {
         Some(end) => {

@@ -54,7 +54,7 @@ impl Server {
         let names = Names {
             table: settings.table.table.clone(),
             columns: Layout::new(&settings.table).names().map(str::to_owned).collect(),
-            password_hint: settings.password.source().map_or("", |password| password.white_space_hint()),
+            password_hint: settings.password.source().map_or("", |password| password.refusal_hint()),
         };
         Ok(Self { client, url, names })
     }

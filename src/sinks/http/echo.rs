@@ -9,13 +9,13 @@ use crate::secret::REDACTED;
 /// useful explanations.
 const SHORTEST_TOKEN: usize = 10;
 
-/// The text without the password, path and query of the URL, and without their long parts.
+/// The text without the path and the query of the URL, and without their long parts.
 pub(super) fn without_secrets_of(url: &Url, text: &str) -> String {
     let (path, query) = (url.path().trim_end_matches('/'), url.query().unwrap_or_default());
     let values = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
     let tokens = path.split('/').chain(values).filter(|part| part.len() >= SHORTEST_TOKEN);
     let mut text = text.to_owned();
-    for secret in [path, query, url.password().unwrap_or_default()].into_iter().chain(tokens) {
+    for secret in [path, query].into_iter().chain(tokens) {
         if !secret.is_empty() {
             let decoded = percent_decode_str(secret).decode_utf8_lossy();
             text = text.replace(secret, REDACTED).replace(&*decoded, REDACTED);

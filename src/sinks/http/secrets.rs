@@ -91,7 +91,8 @@ fn parse_keys(text: &str) -> Option<Vec<Hmac<Sha256>>> {
         let key = WITH_OR_WITHOUT_PADDING.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()?;
         Hmac::new_from_slice(&key).ok().filter(|_| !key.is_empty())
     };
-    let keys: Vec<_> = text.split_whitespace().map(key).collect::<Option<_>>()?;
+    let keys: Vec<_> =
+        text.trim_start_matches('\u{feff}').split_whitespace().map(key).collect::<Option<_>>()?;
     (!keys.is_empty()).then_some(keys)
 }
 

@@ -170,7 +170,7 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
                 _ => "the server refuses",
             };
             let password = settings.password.source().filter(|_| error.code().code() == "28P01");
-            let hint = password.map_or("", |password| password.white_space_hint());
+            let hint = password.map_or("", |password| password.refusal_hint());
             format!("{what} (SQLSTATE {}){hint}", error.code().code())
         }
         None => match std::error::Error::source(error).map(ToString::to_string) {
