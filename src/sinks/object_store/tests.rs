@@ -219,8 +219,10 @@ fn a_folder_with_the_name_of_a_column_gets_a_warning() {
         let text = format!("url = 's3://events'\nformat = '{format}'\npartition = '{name}={{tokens[1]}}'");
         let mut checks = Checks::new("sink.object_store", Vec::new());
         toml::from_str::<ObjectStoreSettings>(&text).unwrap().check_values(&mut checks);
-        let findings = checks.into_findings();
-        assert_eq!((findings.0.len(), findings.1.len()), (0, warnings), "{name}");
+        let (mistakes, found) = checks.into_findings();
+        // Variables of the machine can add others.
+        let about_folders = found.iter().filter(|warning| warning.contains("has the folder")).count();
+        assert_eq!((mistakes.len(), about_folders), (0, warnings), "{name}");
     }
 }
 
