@@ -218,10 +218,11 @@ fn shown(text: &str, form: Form) -> String {
     } else {
         return text.to_owned();
     };
-    place.name().unwrap_or_else(|| if names_a_secret(text) { text } else { REDACTED }.into())
+    let is_name = form == Form::VariableName && names_a_secret(text);
+    place.name().unwrap_or_else(|| if is_name { text } else { REDACTED }.into())
 }
 
-/// Whether a text says what it holds, as `pw` and `PGPASSWORD` do. It is a name then, also on a machine without that variable or file.
+/// Whether a text says what it holds, as `pw` and `PGPASSWORD` do. It is a name then, also on a machine without that variable.
 fn names_a_secret(text: &str) -> bool {
     const ENDINGS: [&str; 11] = [
         "pw",
