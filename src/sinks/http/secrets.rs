@@ -9,6 +9,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use sha2::Sha256;
 
 use super::settings::HttpSettings;
+use crate::nats::chain;
 use crate::secret::{SecretError, SecretSource};
 
 const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
@@ -26,7 +27,7 @@ pub(super) struct Secrets {
 /// Why the secrets cannot be used. The texts show nothing of them.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretsError {
-    #[error(transparent)]
+    #[error("{}", chain(.0))]
     Unreadable(#[from] SecretError),
     #[error("a line of {0} is no header like `Name: value`")]
     Header(String),
