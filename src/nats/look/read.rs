@@ -204,7 +204,7 @@ impl FactsReader {
         facts
     }
 
-    async fn consumers(&self, stream: &str) -> Seen<Vec<ConsumerInfo>> {
+    pub(crate) async fn consumers(&self, stream: &str) -> Seen<Vec<ConsumerInfo>> {
         let operation = format!("CONSUMER.LIST.{stream}");
         let mut found = Vec::new();
         loop {
