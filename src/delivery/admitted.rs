@@ -183,8 +183,20 @@ pub async fn write(
     deadline: Duration,
     order: BatchOrder,
 ) -> WriteOutcome {
-    let pacing = Arc::new(Pacing::standalone(deadline));
-    write_paced(records, sink, turn, pacing.write_deadline(deadline), order, Arc::clone(&pacing)).await
+    write_with(records, sink, turn, order, Pacing::standalone(deadline)).await
+}
+
+/// As [`write`], under the limits and with the deadline of `pacing`.
+pub(crate) async fn write_with(
+    records: Vec<Admitted>,
+    sink: &dyn Sink,
+    turn: Turn,
+    order: BatchOrder,
+    pacing: Pacing,
+) -> WriteOutcome {
+    let pacing = Arc::new(pacing);
+    let end = pacing.write_deadline(pacing.request_timeout);
+    write_paced(records, sink, turn, end, order, Arc::clone(&pacing)).await
 }
 
 /// Writes the records until the future `end` gives a reason to stop.
