@@ -9,7 +9,6 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::name::{MAX_NAME_BYTES, escape, unescape};
-#[cfg(feature = "object_store")]
 use crate::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::envelope::Envelope;
@@ -107,6 +106,13 @@ impl Partition {
         Some(names.collect::<Option<Vec<_>>>()?.join("/"))
     }
 
+    /// The folders that can have a message of this time, each with whether the message is in a folder below it.
+    pub(in crate::sinks) fn folders_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
+        let mut folders = vec![folder_at(&self.levels, stored_at), folder_at(&self.former_levels, stored_at)];
+        folders.dedup();
+        folders
+    }
+
     /// Joins the levels. `name_of` turns the text of a level into the name of its folder.
     fn path_of(
         &self,
@@ -158,7 +164,6 @@ fn escape_for_table(level: &Template, text: &str) -> String {
 }
 
 /// The folders for messages of this time, up to the first one that needs more than the time. Says whether others follow.
-#[cfg(feature = "object_store")]
 fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
     let names: Vec<_> =
         levels.iter().map_while(|level| level.at(stored_at)).map(|name| escape(&name)).collect();
@@ -187,13 +192,6 @@ impl Partition {
     /// The names of the levels with the form `name=value`.
     pub(in crate::sinks) fn columns(&self) -> impl Iterator<Item = &str> {
         self.levels.iter().filter_map(|level| Some(level.prefix().split_once('=')?.0))
-    }
-
-    /// The folders that can have a message of this time, each with whether the message is in a folder below it.
-    pub(in crate::sinks) fn folders_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
-        let mut folders = vec![folder_at(&self.levels, stored_at), folder_at(&self.former_levels, stored_at)];
-        folders.dedup();
-        folders
     }
 
     /// Whether all messages of one second have the same folder.
