@@ -4,17 +4,21 @@
 //! else to remember. jetsink writes a file again only if it contains just the beginning of its record, as after an
 //! interrupted copy.
 
+mod memory;
 mod settings;
 mod store;
 
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
+
 pub use settings::FilesSettings;
 
 use super::OpenError;
 use super::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
-use crate::envelope::SourceNames;
+use crate::clock::Timestamp;
+use crate::envelope::{Identity, SourceNames};
 use store::FilesStore;
 
 pub(super) type FilesSink = DiskSink<FilesStore>;
@@ -31,6 +35,18 @@ impl Store for FilesStore {
 
     fn commit(&mut self, batch: EncodedBatch) -> Outcome {
         self.commit_batch(batch)
+    }
+
+    fn remembers(&mut self, identity: Identity) -> Option<bool> {
+        self.memory.has(identity).ok()
+    }
+
+    fn count_remembered(
+        &mut self,
+        sequences: &RangeInclusive<u64>,
+        at: &RangeInclusive<Timestamp>,
+    ) -> Option<u64> {
+        self.memory.count(sequences, at).ok()
     }
 
     fn probe(&mut self) -> Result<(), FileFailure> {

@@ -2,17 +2,14 @@
 //!
 //! A file gets its final name when it is complete and synced. The folders are synced once per batch, before anything is reported.
 
-use std::collections::HashSet;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
-use rustix::io::Errno;
-
+use super::memory::{Memory, readable};
 use super::settings::FilesSettings;
-use crate::record::Record;
 use crate::sinks::disk::{
     Crew, EncodedBatch, FileFailure, Folder, Job, Line, Lock, Opened, Outcome, Part, Partition, Trouble,
-    message_file, side_by_side, stream_part, temporary_name,
+    side_by_side, temporary_name,
 };
 
 /// Threads that write and sync files side by side.
@@ -21,13 +18,10 @@ const THREADS: usize = 8;
 /// The files of a directory.
 #[derive(Debug)]
 pub(in crate::sinks) struct FilesStore {
-    stream_part: String,
-    ending: &'static str,
+    pub(super) memory: Memory,
     partition: Partition,
     base: Arc<Folder>,
     state: Arc<Folder>,
-    /// Files whose names are perhaps not on the disk, since jetsink could not sync the folder. It writes them again.
-    unproven: HashSet<String>,
     trouble: Option<Trouble>,
     crew: Crew,
     #[expect(dead_code, reason = "the store keeps the lock")]
@@ -48,17 +42,11 @@ impl FilesStore {
         .collect::<Result<(), _>>()?;
         base.sync()?;
         state.sync()?;
-        let ending = match settings.record {
-            Record::Full => "json",
-            Record::Payload => "payload",
-        };
         Ok(Self {
-            stream_part: stream_part(&stream),
-            ending,
+            memory: Memory::new(settings, &base, &stream),
             partition: settings.partition.clone(),
             base,
             state,
-            unproven: HashSet::new(),
             trouble: None,
             crew: Crew::start(THREADS)?,
             lock,
@@ -100,10 +88,7 @@ impl FilesStore {
     /// The folder in which version 0.1.0 stored the messages of this partition, if it is another and still there.
     fn former_folder(&self, partition: &str) -> Result<Option<Arc<Folder>>, FileFailure> {
         let Some(former) = self.partition.former_folder(partition) else { return Ok(None) };
-        match self.base.partition(&former) {
-            Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => Ok(None),
-            folder => folder.map(Some),
-        }
+        readable(self.base.partition(&former))
     }
 
     /// Writes the files of one folder. Reports either all of them as stored, or none.
@@ -112,11 +97,14 @@ impl FilesStore {
         let mut files = Vec::new();
         let mut start = 0;
         for line in &part.lines {
-            let name = message_file(&self.stream_part, line.identity, self.ending);
+            self.memory.note(line.identity);
+            let name = self.memory.name(line.identity);
             let record = part.data.get(start..line.end).unwrap_or_default();
             let is_in_former =
                 former.as_ref().map_or(Ok(false), |former| holds_record(former, &name, record))?;
-            if !is_in_former && (self.unproven.contains(&name) || !holds_record(folder, &name, record)?) {
+            if !is_in_former
+                && (self.memory.unproven.contains(&name) || !holds_record(folder, &name, record)?)
+            {
                 files.push(Content { name, start, line: *line });
             }
             start = line.end;
@@ -160,12 +148,12 @@ impl FilesStore {
                         "jetsink cannot sync the folder of this file, so the file may be lost in a power failure: jetsink will write it again"
                     );
                 }
-                self.unproven.insert(file.name);
+                self.memory.unproven.insert(file.name);
             }
             return Err(failure);
         }
         for file in &files {
-            self.unproven.remove(&file.name);
+            self.memory.unproven.remove(&file.name);
         }
         Ok(())
     }
@@ -178,11 +166,7 @@ impl FilesStore {
 
 /// Removes unfinished files from the folder of a partition and syncs the names in it.
 fn settle_folder(base: &Arc<Folder>, state: &Folder, name: &str) -> Result<(), FileFailure> {
-    let folder = match base.partition(name) {
-        // The operator moved the folder away, or took jetsink's right to read it.
-        Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => return Ok(()),
-        other => other?,
-    };
+    let Some(folder) = readable(base.partition(name))? else { return Ok(()) };
     if !folder.shares_disk_with(state)? {
         folder.finished_files()?;
     }

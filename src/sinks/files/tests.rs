@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
+use crate::delivery::Sink as _;
 use crate::envelope::Envelope;
 use crate::record::{PayloadMode, Record};
 use crate::sinks::disk::Partition;
@@ -103,4 +104,41 @@ async fn files_in_the_date_folders_of_version_0_1_are_recognized() {
     write_ok(&open(&with("{timestamp:%m/%d/%y}")), messages(1..=3)).await;
     let count = |path| fs::read_dir(folder.path().join(path)).unwrap().count();
     assert_eq!((count("11%2F30%2F26"), count("11/30/26")), (2, 1));
+}
+
+#[tokio::test]
+async fn stored_messages_are_found_in_every_kind_of_folder() {
+    let always = || Timestamp(0)..=Timestamp(i64::MAX);
+    for template in ["none", "subject", "day", "{timestamp:%Y}/{subject}"] {
+        for record in [Record::Full, Record::Payload] {
+            let folder = TempDir::new().unwrap();
+            let partition = Partition::parse(template).unwrap();
+            let settings = FilesSettings { record, partition, ..settings(folder.path()) };
+            write_ok(&open(&settings), messages(1..=3)).await;
+            let sink = open(&settings);
+            assert_eq!(sink.remembers(message(2).identity()).await, Some(true), "{template}");
+            assert_eq!(sink.remembers(message(4).identity()).await, Some(false));
+            let later = Timestamp(message(3).stored_at.0 + 1);
+            let namesake = Envelope { stored_at: later, ..message(2) };
+            assert_eq!(sink.remembers(namesake.identity()).await, Some(false));
+            assert_eq!(sink.count_remembered(2..=9, always()).await, Some(2), "{template}");
+            assert_eq!(sink.count_remembered(1..=9, later..=Timestamp(i64::MAX)).await, Some(0));
+            write_ok(&sink, messages([4])).await;
+            assert_eq!(sink.count_remembered(4..=4, always()).await, Some(1), "written after the listing");
+        }
+    }
+}
+
+#[tokio::test]
+async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_answer() {
+    let folder = TempDir::new().unwrap();
+    let directory = folder.path().join("sink");
+    let sink = open(&settings(&directory));
+    write_ok(&sink, messages([1])).await;
+    let name = contents(&directory).into_keys().next().unwrap();
+    fs::OpenOptions::new().write(true).open(directory.join(name)).unwrap().set_len(9).unwrap();
+    assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
+    fs::rename(&directory, folder.path().join("away")).unwrap();
+    assert_eq!(sink.remembers(message(1).identity()).await, None);
+    assert_eq!(sink.count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX)).await, None);
 }

@@ -2,6 +2,7 @@
 //! crashes and beside other daemons.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+use tracing::warn;
 
 use super::fault::{fault, is_archived};
 use super::format::{Entry, read};
@@ -25,6 +28,10 @@ const MOST: usize = 1000;
 const READS: usize = 8;
 /// The clocks of the store and of NATS differ by less than this.
 const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3600);
+/// A count stops after this time if it has listed [`LARGE_LISTING`] objects. The reader of advisories waits five seconds and then
+/// asks again. Without this limit it would never get an answer from a large bucket, and never record a loss.
+const COUNTING: Duration = Duration::from_secs(3);
+const LARGE_LISTING: usize = 1000;
 
 /// The messages of one object.
 #[derive(Clone, Debug)]
@@ -73,6 +80,14 @@ pub(super) struct Wanted<'a> {
     pub(super) subject: Option<&'a str>,
 }
 
+/// Messages to count, whose exact times are not known.
+#[derive(Clone, Debug)]
+pub(super) struct Span {
+    pub(super) sequences: RangeInclusive<u64>,
+    pub(super) stored_at: RangeInclusive<Timestamp>,
+    pub(super) stream: StreamTag,
+}
+
 impl Memory {
     /// Notes what a new object has.
     pub(super) fn note(&self, object: Path, content: Arc<Content>) {
@@ -106,6 +121,59 @@ impl Memory {
             found.extend(positions?);
         }
         Ok(found)
+    }
+
+    /// How many of these messages are below `root`. It makes one listing for each of `offsets`, until it has found them all.
+    pub(super) async fn count(
+        &self,
+        store: &dyn ObjectStore,
+        root: &Path,
+        offsets: &[Path],
+        span: &Span,
+    ) -> Result<u64, Fault> {
+        let (first, last) = span.sequences.clone().into_inner();
+        let (began, mut listed, mut found) = (Instant::now(), 0, RoaringTreemap::new());
+        let mut objects = stream::iter(offsets).flat_map(|offset| store.list_with_offset(Some(root), offset));
+        while let Some(object) = objects.next().await {
+            let object = object.map_err(|error| fault(&error))?.location;
+            let name = object.filename().and_then(Name::parse);
+            // Without the exact time, only the tag tells this stream from others that use the same sequences.
+            if name.is_some_and(|name| name.stream() == span.stream && name.overlaps(first, last)) {
+                let sequences = self.stored_within(store, object, &span.stored_at).await?;
+                found.extend(sequences.iter().filter(|sequence| span.sequences.contains(sequence)));
+                if found.len() > last.saturating_sub(first) {
+                    break;
+                }
+            }
+            listed += 1;
+            if listed > LARGE_LISTING && began.elapsed() > COUNTING {
+                warn!(
+                    first,
+                    last,
+                    "the bucket is too large to search all of it for these sequences, so jetsink may report stored messages as lost"
+                );
+                break;
+            }
+        }
+        Ok(found.len())
+    }
+
+    /// The sequences of those messages in an object that the stream stored in this time.
+    async fn stored_within(
+        &self,
+        store: &dyn ObjectStore,
+        object: Path,
+        time: &RangeInclusive<Timestamp>,
+    ) -> Result<RoaringTreemap, Fault> {
+        let known = self.0.lock().get(&object).cloned();
+        if let Some(content) =
+            known.filter(|content| time.contains(&content.times.0) && time.contains(&content.times.1))
+        {
+            return Ok(content.sequences.clone());
+        }
+        let identities: Vec<_> = download(store, &object).await?.iter().map(|entry| entry.identity).collect();
+        self.note(object, Arc::new(Content::of(&identities)));
+        Ok(identities.iter().filter(|own| time.contains(&own.stored_at)).map(|own| own.sequence).collect())
     }
 
     /// The positions of those messages that one object has.

@@ -18,23 +18,30 @@ mod transport;
 mod trial;
 mod writer;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
+
+use object_store::path::Path;
 
 pub use format::Format;
 pub use parquet::{Column, ColumnType};
 pub use settings::ObjectStoreSettings;
 
-use self::memory::{Memory, Place, Wanted};
-use self::name::StreamTag;
+use self::memory::{Memory, Place, Span, Wanted};
+use self::name::{Name, StreamTag};
 use self::store::Store;
 use self::trial::Access;
 use self::writer::BatchWriter;
+use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
 use crate::envelope::{Identity, SourceNames};
 use crate::sinks::driver;
+
+/// Messages that are reported as lost are mostly younger than this, in nanoseconds.
+const RECENT: i64 = 24 * 3600 * 1_000_000_000;
 
 struct Bucket {
     store: Store,
@@ -90,6 +97,19 @@ impl Bucket {
         let place = Place { store: self.store.client(), folder, and_below, stream: self.stream() };
         self.memory.find(place, messages).await
     }
+
+    /// Where the listings for a count begin. Names are listed in order, which for most partitions is that of time. So the recent
+    /// folders come first, and then everything.
+    fn offsets(&self, span: &Span) -> Vec<Path> {
+        let (root, partition) = (&self.store.root, &self.store.settings.partition);
+        if partition.is_none() {
+            return vec![root.clone().join(Name::before(*span.sequences.start()))];
+        }
+        let latest = SystemClock.now().min(*span.stored_at.end());
+        let recent = partition.folders_at(Timestamp(latest.0.saturating_sub(RECENT))).into_iter().next();
+        let recent = recent.filter(|(path, _)| !path.is_empty()).map(|(path, _)| self.store.folder(&path));
+        recent.into_iter().chain([root.clone()]).collect()
+    }
 }
 
 impl Sink for Bucket {
@@ -131,6 +151,20 @@ impl Sink for Bucket {
                 }
             }
             Some(false)
+        })
+    }
+
+    fn count_remembered(
+        &self,
+        sequences: RangeInclusive<u64>,
+        stored_at: RangeInclusive<Timestamp>,
+    ) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async move {
+            if self.access() == Access::WriteOnly {
+                return Some(0);
+            }
+            let span = Span { sequences, stored_at, stream: self.stream() };
+            self.memory.count(&*self.store.client(), &self.store.root, &self.offsets(&span), &span).await.ok()
         })
     }
 

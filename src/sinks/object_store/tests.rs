@@ -74,6 +74,25 @@ async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
 }
 
 #[tokio::test]
+async fn stored_messages_are_counted_in_every_kind_of_folder() {
+    let always = || Timestamp(0)..=Timestamp(i64::MAX);
+    for settings in ["", "partition = \"none\"", "partition = \"{subject}/{timestamp:%d}\""] {
+        let store = Arc::new(InMemory::new());
+        for batch in [messages([1, 2, 4]), messages(5..=6)] {
+            assert_eq!(write_now(&bucket(&store, settings), batch).await, []);
+        }
+        let sink = bucket(&store, settings);
+        for (sequences, count) in [(2..=5, 3), (3..=3, 0), (6..=6, 1), (7..=9, 0)] {
+            assert_eq!(sink.count_remembered(sequences, always()).await, Some(count), "{settings}");
+        }
+        let later = Timestamp(message(6).stored_at.0 + 1)..=Timestamp(i64::MAX);
+        assert_eq!(sink.count_remembered(1..=9, later).await, Some(0));
+        sink.note_stream(EPOCH - 2).await;
+        assert_eq!(sink.count_remembered(1..=9, always()).await, Some(0), "they are from another stream");
+    }
+}
+
+#[tokio::test]
 async fn folders_follow_the_stored_time_and_the_subject() {
     let store = Arc::new(InMemory::new());
     assert_eq!(write_now(&bucket(&store, ""), messages([1])).await, []);
