@@ -1,4 +1,4 @@
-//! For tests: dead letters of many parts. jetsink 0.1.0 wrote them, and `jetsink dlq` still reads them.
+//! For tests: dead letters with any number of parts.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::text::part_sha256;
 use super::{NEXT_SHA256, Part};
 
-/// Cuts a letter of two messages into more parts, with the headers that version 0.1.0 gave them.
+/// Cuts a letter of two messages into more parts.
 #[must_use]
 pub fn chain(halves: &[Part], of: usize) -> Vec<Part> {
     let data = Bytes::from(halves.iter().flat_map(|half| half.body.to_vec()).collect::<Vec<_>>());

@@ -12,11 +12,20 @@ const USUAL_LENGTH: usize = 112;
 pub enum PartNumber {
     /// The dead letter is one message.
     Whole,
-    /// The dead letter is two messages.
+    /// The same as [`Part`](Self::Part) with `of: 2`.
     Half {
         /// 1 or 2.
         number: usize,
         /// Bytes of the data that both carry.
+        size: usize,
+    },
+    /// The dead letter is several messages.
+    Part {
+        /// Which of them, from 1.
+        number: usize,
+        /// How many there are.
+        of: usize,
+        /// Bytes of the data that they carry together.
         size: usize,
     },
 }
@@ -24,8 +33,8 @@ pub enum PartNumber {
 /// The message id of a dead letter. It consists of the message's identity, its stream and the durable.
 ///
 /// After a crash the letter is published again under the same id, so the dead-letter stream stores it once. Two durables, two
-/// messages with the same id of their own, or a stream that was created again never share an id. The id of a half also has the
-/// size of the data, which decides where the data is cut.
+/// messages with the same id of their own, or a stream that was created again never share an id. The id of a part also has the
+/// number of parts and the size of the data, which decide where the data is cut.
 ///
 /// The id is printable ASCII. Dots, wildcards and other bytes of the names are written as `%XX`.
 #[must_use]
@@ -41,6 +50,7 @@ pub fn message_id(identity: Identity, stream: &str, durable: &str, part: PartNum
     let _written = match part {
         PartNumber::Whole => Ok(()),
         PartNumber::Half { number, size } => write!(id, ".{number}of2.{size}"),
+        PartNumber::Part { number, of, size } => write!(id, ".{number}of{of}.{size}"),
     };
     id
 }
@@ -88,6 +98,7 @@ mod tests {
             id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 3 }),
             id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 4 }),
             id(1, 1, "A", "b", PartNumber::Half { number: 2, size: 3 }),
+            id(1, 1, "A", "b", PartNumber::Part { number: 2, of: 3, size: 3 }),
         ];
         for (index, id) in ids.iter().enumerate() {
             assert!(id.bytes().all(|byte| byte.is_ascii_graphic()), "{id}");

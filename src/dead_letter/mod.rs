@@ -2,8 +2,8 @@
 //! (docs/reference/dead-letter-record.md). Pure.
 //!
 //! A letter that does not fit in the configured form takes the other form, then two messages. The body is left out only when the
-//! source stream keeps the message anyway, or the operator allows the loss. Headers of the original never become headers of the
-//! letter, since every `Nats-*` header is a command to the server.
+//! source stream keeps the message anyway, or the operator allows the loss. Otherwise the letter takes more messages. Headers of
+//! the original never become headers of the letter, since every `Nats-*` header is a command to the server.
 
 #[cfg(any(test, feature = "testing"))]
 mod chain;
@@ -25,6 +25,7 @@ use bytes::Bytes;
 pub use chain::chain;
 pub use message_id::{PartNumber, message_id};
 pub use read::{Form, ParseError, PartId, Recovered, Summary, carries_the_same, parse, part, summarise};
+pub(crate) use read::{is_newer, part_number};
 pub use redact::REDACTED;
 pub use settings::{Format, RecordSettings, Redaction, SubjectToken};
 pub use subject::LetterSubject;
@@ -41,6 +42,11 @@ pub const SCHEMA: &str = "jetsink.dead_letter.v1";
 const NOT_INCLUDED: &str = "not_included";
 /// This header of one part has the digest of the next part.
 const NEXT_SHA256: &str = "Jetsink-Next-Part-Sha256";
+/// The most parts of one dead letter.
+const MOST_PARTS: usize = 1000;
+/// The numbers of parts that jetsink tries where two are too few. The steps are wide, so that a repeated dead letter is cut at the
+/// same places although its headers have grown a little.
+const PART_COUNTS: [usize; 9] = [4, 8, 16, 32, 64, 128, 256, 512, MOST_PARTS];
 /// The server refuses a larger header block for a stream (error 10097).
 const MAX_HEADER_BLOCK: usize = 65_535;
 /// Room for the headers that the server adds when it republishes a part or answers a direct get. It is as large as the
@@ -89,7 +95,7 @@ pub struct TooLarge {
     pub max_payload: usize,
 }
 
-/// Renders the dead letter: one message, or two that must both be confirmed before the original is settled.
+/// Renders the dead letter: one message, or several that must all be confirmed before the original is settled.
 ///
 /// # Errors
 /// [`TooLarge`] when no permitted form fits. The original must not be settled then.
@@ -108,7 +114,8 @@ pub fn render(
     let settings = changed.as_ref().unwrap_or(settings);
     let record = Record::of(letter, settings);
     // The JSON objects of the metadata can be large. They are left out before the message itself is.
-    let mut records = vec![record.clone(), record.clone().without_objects()];
+    let lean = record.clone().without_objects();
+    let mut records = vec![record.clone(), lean.clone()];
     if budget.source_keeps_body || settings.allow_body_loss {
         let without_body = record.without_body();
         let without_headers = without_body.clone().without_headers();
@@ -120,8 +127,9 @@ pub fn render(
         Format::Original => [original::whole, record::json, original::halves],
     };
     let mut needed = usize::MAX;
-    for (record, form) in records.iter().flat_map(|record| forms.map(|form| (record, form))) {
-        let parts = form(record);
+    let few_parts = records.iter().flat_map(|record| forms.into_iter().map(move |form| form(record)));
+    let many_parts = PART_COUNTS.into_iter().map(|count| original::parts(&lean, count));
+    for parts in few_parts.chain(many_parts) {
         let largest = parts.iter().map(Part::needs).max().unwrap_or(usize::MAX);
         if largest <= budget.max_payload {
             return Ok(parts);

@@ -24,39 +24,51 @@ pub(super) fn whole(record: &Record<'_>) -> Vec<Part> {
     vec![Part { headers, body: record.payload_base64.clone().unwrap_or_default() }]
 }
 
-/// The dead letter in two messages; none if there is too little to divide. Their joined bodies are the original's header block
-/// and body. A subject that a header cannot hold comes before them. Headers of the first message state how many bytes the subject
-/// and the block have.
+/// The dead letter in two messages.
 pub(super) fn halves(record: &Record<'_>) -> Vec<Part> {
+    parts(record, 2)
+}
+
+/// The dead letter in at most `count` messages; none if there is too little to divide. Their joined bodies are the original's
+/// header block and body. A subject that a header cannot hold comes before them. Headers of the first message state how many bytes
+/// the subject and the block have.
+pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
     let subject = if has_plain_subject(record) { &[][..] } else { record.subject.as_bytes() };
     let block = header_block(record);
     let data = Bytes::from([subject, &block, record.payload_base64.as_deref().unwrap_or_default()].concat());
-    // Only the size decides where the data is cut. If jetsink crashes between the two messages it publishes both again, and each
-    // half must be the same as before.
-    let (size, middle) = (data.len(), data.len().div_ceil(2));
+    let size = data.len();
     if size < 2 {
         return Vec::new();
     }
-    let half = |number, offset: usize, body: Bytes| {
-        let mut headers = common_headers(record.letter, PartNumber::Half { number, size });
+    // Only size and count decide where the data is cut. If jetsink crashes between two parts it publishes all of them again, and
+    // each must be the same as before.
+    let length = size.div_ceil(count);
+    let of = size.div_ceil(length);
+    let mut parts = Vec::with_capacity(of);
+    // Each part names the digest of the next one, so that a tool recognises a forged part. So the last one is made first.
+    let mut next_sha256: Option<String> = None;
+    for number in (1..=of).rev() {
+        let offset = (number - 1) * length;
+        let body = data.slice(offset..size.min(offset + length));
+        let mut headers = common_headers(record.letter, PartNumber::Part { number, of, size });
         headers.extend([
-            (Cow::Borrowed("Jetsink-Part"), format!("{number}/2")),
+            (Cow::Borrowed("Jetsink-Part"), format!("{number}/{of}")),
             (Cow::Borrowed("Jetsink-Part-Offset"), offset.to_string()),
             (Cow::Borrowed("Jetsink-Data-Bytes"), size.to_string()),
         ]);
-        Part { headers, body }
-    };
-    let (mut first, second) = (half(1, 0, data.slice(..middle)), half(2, middle, data.slice(middle..)));
-    first.headers.extend([
-        // The first part names the digest of the second part. So a tool recognises a forged second part.
-        (Cow::Borrowed(NEXT_SHA256), text::part_sha256(&second.body, None)),
-        (Cow::Borrowed("Jetsink-Original-Headers-Bytes"), block.len().to_string()),
-    ]);
-    if !subject.is_empty() {
-        first.headers.push((Cow::Borrowed("Jetsink-Subject-Bytes"), subject.len().to_string()));
+        let sha256 = text::part_sha256(&body, next_sha256.as_deref());
+        headers.extend(next_sha256.replace(sha256).map(|next| (Cow::Borrowed(NEXT_SHA256), next)));
+        if number == 1 {
+            headers.push((Cow::Borrowed("Jetsink-Original-Headers-Bytes"), block.len().to_string()));
+            if !subject.is_empty() {
+                headers.push((Cow::Borrowed("Jetsink-Subject-Bytes"), subject.len().to_string()));
+            }
+            headers.extend(fact_headers(record).filter(|(name, _)| name != "Jetsink-Subject-Base64"));
+        }
+        parts.push(Part { headers, body });
     }
-    first.headers.extend(fact_headers(record).filter(|(name, _)| name != "Jetsink-Subject-Base64"));
-    vec![first, second]
+    parts.reverse();
+    parts
 }
 
 /// Whether a header can hold the subject unchanged.

@@ -2,6 +2,7 @@
 //! as well: the same JSON object with fewer fields.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -12,12 +13,12 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use super::text::part_sha256;
-use super::{NEXT_SHA256, NOT_INCLUDED, Part};
+use super::{MOST_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA};
 use crate::clock::Timestamp;
 use crate::envelope::Headers;
 
-/// Parts of one dead letter. jetsink 0.1.0 wrote up to this number; later versions write two.
-const MOST_PARTS: usize = 1000;
+/// What the schemas of all versions begin with.
+const ANY_SCHEMA: &str = "jetsink.dead_letter.";
 /// Bytes of the longest subject that is read from a body. The MQTT gateway accepts no longer subjects.
 const LONGEST_SUBJECT: usize = 128 << 10;
 /// Where the data of a part begins.
@@ -121,11 +122,14 @@ pub enum ParseError {
     /// The parts are not those of one dead letter, or one of them is forged or damaged.
     #[error("these are not the parts of one letter")]
     NotOneLetter,
+    /// The dead letter has a later version of the format.
+    #[error("it was made by a newer jetsink; use that version to read it")]
+    Newer,
 }
 
 /// Identifies one part of one dead letter by its content and its place. Each part contains the digest of the next part. So jetsink
 /// notices when somebody has replaced a part.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartId {
     stream: String,
     stream_sequence: u64,
@@ -161,11 +165,37 @@ impl PartId {
     }
 }
 
-/// Reads the summary of a stored message; `None` where it is not a dead letter.
+/// Whether a stored message is a dead letter in a later version of the format.
+pub(crate) fn is_newer(headers: &Headers, body: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Versioned {
+        schema: String,
+    }
+    let schema = if is_json(headers) {
+        serde_json::from_slice(body).ok().map(|record: Versioned| Cow::Owned(record.schema))
+    } else {
+        text(headers, "Jetsink-Schema")
+    };
+    schema.is_some_and(|schema| schema.starts_with(ANY_SCHEMA) && schema != SCHEMA)
+}
+
+/// Whether a dead letter with these headers has its fields in its body. Otherwise the body is the original's.
+fn is_json(headers: &Headers) -> bool {
+    headers.get("Jetsink-Part").is_none() && headers.get("Jetsink-Schema").is_none()
+}
+
+/// Which part of its dead letter a stored message is, from 1. `None` where it is not a part.
+pub(crate) fn part_number(headers: &Headers) -> Option<usize> {
+    let header = text(headers, "Jetsink-Part")?;
+    let (number, of) = header.split_once('/')?;
+    let (number, of) = (number.parse().ok()?, of.parse().ok()?);
+    ((2..=MOST_PARTS).contains(&of) && (1..=of).contains(&number)).then_some(number)
+}
+
+/// Reads the summary of a stored message; `None` where it is not a dead letter that this version can read.
 #[must_use]
 pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
-    let part = text(headers, "Jetsink-Part");
-    if part.is_none() && headers.get("Jetsink-Schema").is_none() {
+    if is_json(headers) {
         let mut summary: Summary = body.starts_with(b"{").then(|| serde_json::from_slice(body).ok())??;
         if !summary.has_body {
             summary.body_unavailable.get_or_insert_with(|| NOT_INCLUDED.to_owned());
@@ -174,16 +204,13 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         summary.error_type = summary.error_type.or_else(error_type);
         return Some(summary);
     }
-    let form = match part {
+    if is_newer(headers, body) {
+        return None;
+    }
+    let form = match headers.get("Jetsink-Part") {
         None => Form::Original,
-        Some(place) => {
-            let (part, of) = place.split_once('/')?;
-            let (part, of) = (part.parse::<usize>().ok()?, of.parse().ok()?);
-            if !(2..=MOST_PARTS).contains(&of) || !(1..=of).contains(&part) {
-                return None;
-            }
-            if part == 1 { Form::FirstPart } else { Form::LaterPart }
-        }
+        Some(_) if part_number(headers)? == 1 => Form::FirstPart,
+        Some(_) => Form::LaterPart,
     };
     let own = |name: &str| text(headers, name).map(Cow::into_owned);
     let time = |name: &str| text(headers, name).and_then(|text| Timestamp::from_rfc3339(&text));
@@ -225,7 +252,10 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
 pub fn parse(parts: &[Part]) -> Result<Recovered, ParseError> {
     let parts: Vec<_> = parts.iter().map(|part| (headers_of(part), &part.body)).collect();
     let summaries = parts.iter().map(|(headers, body)| summarise(headers, body));
-    let summaries = summaries.collect::<Option<Vec<_>>>().ok_or(ParseError::Malformed("the record"))?;
+    let summaries = summaries.collect::<Option<Vec<_>>>().ok_or_else(|| {
+        let is_newer = parts.iter().any(|(headers, body)| is_newer(headers, body));
+        if is_newer { ParseError::Newer } else { ParseError::Malformed("the record") }
+    })?;
     let mut firsts = (0..).zip(summaries).filter(|(_, summary)| summary.form != Form::LaterPart);
     let (Some((place, mut summary)), None) = (firsts.next(), firsts.next()) else {
         return Err(ParseError::NotOneLetter);
@@ -259,9 +289,10 @@ fn joined(parts: &[(Headers, &Bytes)], first: (&Headers, &Bytes)) -> Result<Byte
     let mut data = BytesMut::from(&first.1[..]);
     let mut next = PartId::after(first.0, first.1);
     let mut count = 1;
+    let by_id: HashMap<_, _> =
+        parts.iter().filter_map(|part| Some((PartId::of(&part.0, part.1)?, part))).collect();
     while let Some(id) = next {
-        let is_next = |(headers, body): &&(Headers, &Bytes)| PartId::of(headers, body).as_ref() == Some(&id);
-        let (headers, body) = parts.iter().find(is_next).ok_or(ParseError::NotOneLetter)?;
+        let (headers, body) = by_id.get(&id).ok_or(ParseError::NotOneLetter)?;
         data.extend_from_slice(body);
         next = PartId::after(headers, body);
         count += 1;
@@ -346,9 +377,18 @@ fn wire_headers(block: &[u8]) -> Option<Headers> {
 /// all parts of the dead letter.
 #[must_use]
 pub fn carries_the_same(parts: &[Part], number: usize, stored: Part) -> bool {
+    if number > 0 {
+        // The id of a later part covers its data. Joining the whole letter for each part would take quadratic time.
+        let id = |part: &Part| {
+            let headers = headers_of(part);
+            summarise(&headers, &part.body).filter(|summary| summary.form == Form::LaterPart)?;
+            PartId::of(&headers, &part.body)
+        };
+        return id(&stored).is_some_and(|found| parts.get(number).and_then(id) == Some(found));
+    }
     let mut others = parts.to_vec();
-    let Some(place) = others.get_mut(number) else { return false };
-    *place = stored;
+    let Some(first) = others.first_mut() else { return false };
+    *first = stored;
     let original = |parts: &[Part]| {
         let Recovered { summary, headers, redacted, body } = parse(parts).ok()?;
         let Summary { subject, stream, stream_sequence, consumer, stored_at, .. } = summary;

@@ -272,8 +272,14 @@ fn the_form_follows_the_size() {
 fn a_body_is_left_out_only_where_that_loses_nothing_or_is_allowed() {
     let envelope = envelope(vec![1; 200_000], &[]);
     let settings = RecordSettings::default();
-    let error = rendered(&envelope, &rejection("x"), &settings, WORK_QUEUE).unwrap_err();
-    assert!((100_000..110_000).contains(&error.needed), "{error}");
+    let parts = rendered(&envelope, &rejection("x"), &settings, WORK_QUEUE).unwrap();
+    assert!(parts.len() == 4 && recovered(&parts).1 == envelope.payload, "{parts:?}");
+    let tiny = SizeBudget { max_payload: 1_000, ..WORK_QUEUE };
+    let error = rendered(&envelope, &rejection("x"), &settings, tiny).unwrap_err();
+    assert!((1_001..2_000).contains(&error.needed), "{error}");
+    let smallest = SizeBudget { max_payload: error.needed, ..WORK_QUEUE };
+    let parts = rendered(&envelope, &rejection("x"), &settings, smallest).unwrap();
+    assert!(parts.len() == MOST_PARTS && parse(&parts).unwrap().body == Some(envelope.payload.clone()));
 
     let kept = SizeBudget { source_keeps_body: true, ..WORK_QUEUE };
     let allowed = RecordSettings { allow_body_loss: true, ..settings.clone() };

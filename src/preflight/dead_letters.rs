@@ -158,8 +158,8 @@ fn sizes_and_times(letters: &LettersStream<'_>, config: &StreamConfig, findings:
     let max_payload = letters.max_payload;
     if usize::try_from(*most).is_ok_and(|limit| limit > 0 && limit < max_payload) {
         let seen = format!(
-            "max_msg_size of dead-letter stream {name} is {most} bytes, the server's max_payload {max_payload}: a message of \
-             about twice that size gets no dead letter and stays on its stream"
+            "max_msg_size of dead-letter stream {name} is {most} bytes, the server's max_payload {max_payload}: a larger \
+             dead letter takes several messages or lacks its body"
         );
         let remedy = "raise its max_msg_size to max_payload";
         findings.push(Finding::warning(Code::DeadLetterTooLarge, seen, remedy));

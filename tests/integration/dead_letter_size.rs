@@ -18,15 +18,14 @@ fn body(size: usize) -> Vec<u8> {
     (0..size).map(|index| b'a' + u8::try_from(index % 23).unwrap()).collect()
 }
 
-/// The bodies in the dead letters, by the sequence of the original. A letter has its body in base64, as plain bytes, or in two
+/// The bodies in the dead letters, by the sequence of the original. A letter has its body in base64, as plain bytes, or in
 /// parts. `None`: the letter says that it leaves the body out.
 async fn carried_bodies(rig: &Rig) -> BTreeMap<u64, Option<Vec<u8>>> {
     let mut found: BTreeMap<u64, Option<Vec<u8>>> = BTreeMap::new();
     for letter in rig.client.messages("DLQ").await {
         let sequence = letter.header("Jetsink-Stream-Sequence").unwrap().parse().unwrap();
         assert_eq!(letter.header("Jetsink-Reason"), Some("payload_too_large"));
-        let part = if let Some(part) = letter.header("Jetsink-Part") {
-            assert!(["1/2", "2/2"].contains(&part), "{part}");
+        let part = if letter.header("Jetsink-Part").is_some() {
             Some(letter.payload)
         } else if letter.header("Nats-Sinks-Error-Type").is_some() && letter.payload.starts_with(b"{") {
             let record = letter.json();
@@ -143,12 +142,12 @@ async fn a_subject_that_fits_into_no_header_stands_in_no_letters_way() {
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 0, "every part is gone");
 }
 
-/// The dead-letter stream accepts only small messages, and the work queue has the only copy.
+/// The dead-letter stream accepts not even the headers of a letter, and the work queue has the only copy.
 #[tokio::test]
 async fn what_does_not_fit_stays_and_readiness_names_the_limit_to_raise() {
     let rig = RigPlan::default().source("retention", "workqueue").start().await;
     let mut config = rig.client.stream_info("DLQ").await["config"].clone();
-    config["max_msg_size"] = json!(10_000);
+    config["max_msg_size"] = json!(1_000);
     rig.client.api("STREAM.UPDATE.DLQ", &config).await;
     rig.client.publish("src.bad", body(50_000)).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);

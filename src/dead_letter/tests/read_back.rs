@@ -180,6 +180,19 @@ fn what_is_no_letter_is_none() {
 }
 
 #[test]
+fn a_later_version_is_told_from_what_is_no_letter() {
+    let v2 = "jetsink.dead_letter.v2";
+    let json = Bytes::from(format!(r#"{{"schema":"{v2}","subject":{{"other":"shape"}}}}"#));
+    let in_headers = headers(&[("Jetsink-Schema", v2), ("Nats-Sinks-Original-Subject", "a")]);
+    for (headers, body) in [(Headers::new(), json.clone()), (in_headers, Bytes::new())] {
+        assert!(is_newer(&headers, &body) && summarise(&headers, &body).is_none());
+        assert_eq!(parse(&[part(&headers, &body)]), Err(ParseError::Newer));
+    }
+    assert!(!is_newer(&headers(&[("Jetsink-Schema", SCHEMA)]), &json), "the body is only the original's");
+    assert!(!is_newer(&Headers::new(), br#"{"schema":"shop.order.v2"}"#));
+}
+
+#[test]
 fn headers_that_nobody_reads_are_marked() {
     let body = br#"{"schema":"jetsink.dead_letter.v1","subject":"a","payload":{},"headers_base64":"/w=="}"#;
     assert!(summarise(&Headers::new(), body).unwrap().headers_unread);

@@ -140,10 +140,10 @@ impl NatsPublisher {
         })?;
         let subject = self.subject.of(rejection);
         let mut receipt = Err(DeadLetterError::Unconfirmed);
-        for (number, part) in parts.into_iter().enumerate() {
-            receipt = match self.publish_part(&subject, part, &stream).await {
+        for (number, part) in parts.iter().enumerate() {
+            receipt = match self.publish_part(&subject, part.clone(), &stream).await {
                 Ok(receipt) if receipt.duplicate => {
-                    Box::pin(self.examine(&letter, (budget, number), &subject, &stream, receipt)).await
+                    Box::pin(self.examine(&letter, (&parts, number), &subject, &stream, receipt)).await
                 }
                 receipt => receipt,
             };

@@ -6,7 +6,7 @@
 
 use tracing::warn;
 
-use crate::dead_letter::{Letter, SizeBudget, carries_the_same, part, render};
+use crate::dead_letter::{Letter, Part, carries_the_same, part};
 use crate::delivery::{DeadLetterError, PublishReceipt};
 use crate::nats::ApiError;
 use crate::nats::dead_letters::publish::NatsPublisher;
@@ -19,7 +19,7 @@ impl NatsPublisher {
     pub(super) async fn examine(
         &self,
         letter: &Letter<'_>,
-        (budget, number): (SizeBudget, usize),
+        (parts, number): (&[Part], usize),
         subject: &str,
         stream: &DeadLetterStream,
         receipt: PublishReceipt,
@@ -33,16 +33,11 @@ impl NatsPublisher {
             }
             stored => stored,
         };
-        // The dead letter was rendered a moment ago, and it fitted.
-        let mut parts = render(letter, &self.settings.record, budget)
-            .map_err(|error| DeadLetterError::TooLarge(error.to_string()))?;
         let is_ours = stored.as_ref().ok().and_then(Option::as_ref).is_some_and(|stored| {
             let part = part(&stored.headers, &stored.body);
-            stored.headers.raw_block().is_none() && carries_the_same(&parts, number, part)
+            stored.headers.raw_block().is_none() && carries_the_same(parts, number, part)
         });
-        if is_ours || number >= parts.len() {
-            return Ok(receipt);
-        }
+        let Some(mut part) = parts.get(number).filter(|_| !is_ours).cloned() else { return Ok(receipt) };
         let text = match stored {
             Ok(_) => format!(
                 "the id of this dead letter belongs to another message or to a deleted one, so jetsink publishes it with a new id; \
@@ -62,7 +57,6 @@ impl NatsPublisher {
             original_sequence = letter.envelope.stream_sequence,
             "{text}"
         );
-        let mut part = parts.swap_remove(number);
         // Nobody can guess the random end of an inbox. The id is not longer than the other one.
         let inbox = self.bound.connection.client.new_inbox();
         let token = inbox.rsplit('.').next().unwrap_or_default();
