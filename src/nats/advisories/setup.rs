@@ -18,7 +18,7 @@ use crate::subject::SubjectPattern;
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
 const ACK_WAIT: Duration = Duration::from_secs(30);
 
-/// The configuration of the advisory durable.
+/// The configuration of the advisory durable. The server chooses a `max_ack_pending` within its limits, usually 1000.
 #[must_use]
 pub fn advisory_durable_configuration(stream: &str, durable: &str) -> Value {
     json!({
@@ -30,7 +30,6 @@ pub fn advisory_durable_configuration(stream: &str, durable: &str) -> Value {
         "replay_policy": "instant",
         "ack_wait": to_nanoseconds(ACK_WAIT),
         "max_deliver": -1,
-        "max_ack_pending": 1000,
     })
 }
 
