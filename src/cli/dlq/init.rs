@@ -7,13 +7,15 @@ use clap::Args;
 use serde_json::Value;
 
 use super::Failure;
+use super::creation::create;
 use super::session::{Target, captured};
 use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
 use crate::cli::output;
 use crate::config::{Settings, parse_duration, parse_size};
+use crate::jetstream::AccountInfo;
 use crate::nats::{
-    Connection, NatsError, advisory_durable, advisory_durable_configuration, chain, create_advisory_durable,
-    create_stream, find_capturing_stream, stream_configuration,
+    Connection, FactsReader, NatsError, advisory_durable, advisory_durable_configuration, chain,
+    create_advisory_durable, find_capturing_stream, stream_configuration,
 };
 use crate::subject::SubjectPattern;
 
@@ -34,10 +36,12 @@ pub(in crate::cli) struct Arguments {
     /// Delete dead letters that are older than this, such as 90d; without it they are kept
     #[arg(long, value_name = "AGE", value_parser = parse_duration)]
     max_age: Option<Duration>,
-    /// Largest size, such as 10 GiB; a full stream refuses new dead letters, and the rejected messages wait on their own stream
+    /// Largest size, such as 10 GiB; a full stream refuses new dead letters, and the rejected messages wait on their own stream.
+    /// Without it no limit, unless the account requires one
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_bytes: Option<u64>,
-    /// How long a repeated dead letter is recognised; without it twice the ack wait and a restart, at least five minutes
+    /// How long a repeated dead letter is recognised; without it twice the ack wait and a restart, at least five minutes,
+    /// as far as the server and --max-age allow
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     duplicate_window: Option<Duration>,
     /// Create only the stream for dead letters, not the one for advisories about messages that exceed max_deliver
@@ -51,7 +55,6 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut out = std::io::stdout();
     if arguments.print {
         let settings = arguments.target.settings()?;
         let replicas = arguments.replicas.unwrap_or(1);
@@ -68,9 +71,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             let durable = advisory_durable_configuration(source, durable);
             commands.push_str(&command("consumer", &plan.name, &durable));
         }
-        return Ok(out.write_all(commands.as_bytes())?);
+        return Ok(std::io::stdout().write_all(commands.as_bytes())?);
     }
-    let (connection, settings, _) = arguments.target.connect().await?;
+    let (connection, settings, timeout) = arguments.target.connect().await?;
     let replicas = match (arguments.replicas, &settings) {
         (Some(replicas), _) => replicas,
         (None, Some(settings)) => replicas_of(&connection, &settings.consumer.stream).await,
@@ -81,35 +84,51 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(_) | None => None,
     };
     let plan = arguments.dead_letters(settings.as_ref(), existing, replicas)?;
-    let dead_letters = make(&connection, &plan, "is suitable", "--stream").await;
-    if let Ok(text) = &dead_letters {
-        out.write_all(text.as_bytes())?;
-    }
+    let account = FactsReader::new(&connection, timeout).account().await.found().cloned().unwrap_or_default();
+    let dead_letters = make(&connection, &plan, &account, "is suitable", "--stream").await;
     // The advisory stream is useful even if the dead-letter stream was created by hand with other settings.
-    if let Some((source, durable, mut plan)) = arguments.advisories(settings.as_ref(), replicas) {
-        let named = settings.as_ref().and_then(|settings| settings.dead_letter.as_ref());
-        if named.is_none_or(|named| named.advisories.stream.is_none())
-            && let Some(subject) = plan.subjects.first()
-            && let Some(stream) = find_capturing_stream(&connection, subject).await?
-        {
-            plan.name = stream;
+    let advisories = match arguments.advisories(settings.as_ref(), replicas) {
+        Some((source, durable, plan)) => {
+            let letters = settings.as_ref().and_then(|settings| settings.dead_letter.as_ref());
+            let is_named = letters.is_some_and(|letters| letters.advisories.stream.is_some());
+            make_advisories(&connection, (source, durable), plan, is_named, &account).await
         }
-        out.write_all(
-            make(&connection, &plan, "captures the advisories", "dead_letter.advisory_stream")
-                .await?
-                .as_bytes(),
-        )?;
-        let is_new = create_advisory_durable(&connection, &plan.name, source, durable).await?;
-        let (durable, stream) = (advisory_durable(source, durable), &plan.name);
-        let text = if is_new {
-            format!("created durable {durable} on {stream}\n")
-        } else {
-            format!("durable {durable} exists on {stream}\n")
-        };
-        out.write_all(text.as_bytes())?;
-    }
+        None => Ok(()),
+    };
     connection.close(Duration::from_secs(2)).await;
-    dead_letters.map(drop)
+    if let (Err(failure), Err(_)) = (&dead_letters, &advisories) {
+        let _code_of_the_later_failure = failure.report();
+    }
+    advisories.and(dead_letters)
+}
+
+/// Creates the stream for the advisories of a durable, and the durable that reads them. Where the configuration names no stream,
+/// any stream that captures the advisories will do.
+async fn make_advisories(
+    connection: &Connection,
+    (source, durable): (&str, &str),
+    mut plan: StreamPlan,
+    is_named: bool,
+    account: &AccountInfo,
+) -> Result<(), Failure> {
+    if !is_named
+        && let Some(subject) = plan.subjects.first()
+        && let Some(stream) = find_capturing_stream(connection, subject).await?
+    {
+        plan.name = stream;
+    }
+    make(connection, &plan, account, "captures the advisories", "dead_letter.advisory_stream").await?;
+    let is_new = create_advisory_durable(connection, &plan.name, source, durable).await?;
+    let (durable, stream) = (advisory_durable(source, durable), &plan.name);
+    if is_new {
+        say(&format!("created durable {durable} on {stream}"))
+    } else {
+        say(&format!("durable {durable} exists on {stream}"))
+    }
+}
+
+fn say(line: &str) -> Result<(), Failure> {
+    Ok(writeln!(std::io::stdout(), "{line}")?)
 }
 
 /// The stream that already captures the dead letters of the configuration. The daemon also finds it by their subject.
@@ -141,22 +160,41 @@ async fn replicas_of(connection: &Connection, stream: &str) -> u32 {
 async fn make(
     connection: &Connection,
     plan: &StreamPlan,
+    account: &AccountInfo,
     fits: &str,
     named_by: &str,
-) -> Result<String, Failure> {
+) -> Result<(), Failure> {
     let name = &plan.name;
     let Some(config) = stream_configuration(connection, name).await? else {
-        create_stream(connection, name, &plan.config()).await?;
-        return Ok(format!("created stream {name} for {}\n", plan.subjects.join(", ")));
+        let created = create(connection, plan, account).await?;
+        say(&format!("created stream {name} for {}", plan.subjects.join(", ")))?;
+        if let Some(bytes) = created.max_bytes.filter(|_| created.max_bytes != plan.max_bytes) {
+            output::to_stderr(&format!(
+                "stream {name} has max_bytes {bytes}, to fit the limits of server and account\n"
+            ));
+        }
+        if created.duplicate_window != plan.duplicate_window
+            && let Some(config) = stream_configuration(connection, name).await?
+        {
+            warn_of_short_window(plan, &config);
+        }
+        return Ok(());
     };
+    warn_of_short_window(plan, &config);
     let differences = plan.differences(&config);
     if differences.is_empty() {
-        return Ok(format!("stream {name} exists and {fits}\n"));
+        return say(&format!("stream {name} exists and {fits}"));
     }
     Err(Failure::refused(format!(
         "stream {name} exists and is left as it is; it differs:\n  {}\nchange it, or name another one by {named_by}",
         differences.join("\n  ")
     )))
+}
+
+fn warn_of_short_window(plan: &StreamPlan, config: &Value) {
+    if let Some(warning) = plan.short_window(config) {
+        output::to_stderr(&format!("warning: {warning}\n"));
+    }
 }
 
 impl Arguments {
@@ -200,10 +238,12 @@ impl Arguments {
             ));
         }
         let ack_wait = settings.and_then(|settings| settings.consumer.ack_wait).unwrap_or(USUAL_ACK_WAIT);
-        let window = self.duplicate_window.unwrap_or_else(|| (2 * ack_wait + RESTART).max(LEAST_WINDOW));
         let max_age = self.max_age.unwrap_or_default();
-        if !max_age.is_zero() && window > max_age {
-            return Err(Failure::refused("the duplicate window must not be longer than --max-age"));
+        let longest = if max_age.is_zero() { Duration::MAX } else { max_age };
+        let usual_window = (2 * ack_wait + RESTART).max(LEAST_WINDOW).min(longest);
+        let window = self.duplicate_window.unwrap_or(usual_window);
+        if window > longest {
+            return Err(Failure::refused("--duplicate-window must not be longer than --max-age"));
         }
         Ok(StreamPlan {
             name,
@@ -213,9 +253,12 @@ impl Arguments {
             discard: "new",
             max_age,
             max_bytes: self.max_bytes,
+            has_chosen_size: self.max_bytes.is_some(),
             duplicate_window: window,
+            has_chosen_window: self.duplicate_window.is_some(),
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
+            instead: "make room for it, or name an existing stream by --stream",
         })
     }
 }

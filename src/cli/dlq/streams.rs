@@ -37,10 +37,17 @@ pub(super) struct StreamPlan {
     pub(super) max_age: Duration,
     /// `None`: no limit.
     pub(super) max_bytes: Option<u64>,
+    /// A flag has set `max_bytes`. Otherwise it is a default, which gives way to the limits of the server.
+    pub(super) has_chosen_size: bool,
+    /// Zero: the server's default.
     pub(super) duplicate_window: Duration,
+    /// A flag has set `duplicate_window`.
+    pub(super) has_chosen_window: bool,
     pub(super) allow_direct: bool,
     /// The fields that an existing stream must have as well.
     pub(super) needed: &'static [&'static str],
+    /// What to do where the server has no room for the stream.
+    pub(super) instead: &'static str,
 }
 
 impl StreamPlan {
@@ -57,10 +64,13 @@ impl StreamPlan {
             discard: "old",
             max_age: Duration::from_secs(30 * 24 * 3600),
             max_bytes: Some(256 << 20),
-            // Advisories have no message id, so this is the server's default.
-            duplicate_window: Duration::from_secs(120),
+            has_chosen_size: false,
+            // Advisories have no message id.
+            duplicate_window: Duration::ZERO,
+            has_chosen_window: false,
             allow_direct: false,
             needed: &["retention", "sealed"],
+            instead: "name an existing stream in dead_letter.advisory_stream, or use --without-advisories",
         }
     }
 
@@ -88,6 +98,18 @@ impl StreamPlan {
         })
     }
 
+    /// A warning if the stream has a shorter duplicate window than the default of this plan.
+    pub(super) fn short_window(&self, existing: &Value) -> Option<String> {
+        let window = Duration::from_nanos(existing.get("duplicate_window")?.as_u64()?);
+        (!self.has_chosen_window && window < self.duplicate_window).then(|| {
+            format!(
+                "the duplicate_window of stream {} is {window:?}; below {:?} a crash can store a dead letter twice, so raise it \
+                 if the server allows that",
+                self.name, self.duplicate_window
+            )
+        })
+    }
+
     /// How an existing stream differs, as sentences; empty where it is suitable.
     pub(super) fn differences(&self, existing: &Value) -> Vec<String> {
         let wanted = self.config();
@@ -97,6 +119,8 @@ impl StreamPlan {
             let unset = Value::Bool(false);
             let (has, needs) = (existing.get(field).unwrap_or(&unset), wanted.get(field).unwrap_or(&unset));
             let is_enough = match *field {
+                // The server may allow no longer one.
+                "duplicate_window" if !self.has_chosen_window => true,
                 "duplicate_window" | "num_replicas" => has.as_i64() >= needs.as_i64(),
                 _ => has == needs,
             };
@@ -150,9 +174,12 @@ mod tests {
             discard: "new",
             max_age: Duration::from_secs(86_400),
             max_bytes: Some(1 << 30),
+            has_chosen_size: true,
             duplicate_window: Duration::from_secs(300),
+            has_chosen_window: true,
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
+            instead: "",
         }
     }
 
