@@ -1,5 +1,6 @@
 //! `jetsink dlq` discards, exports, imports and follows dead letters, and creates streams for them.
 
+use futures_util::{FutureExt as _, StreamExt as _};
 use jetsink::dead_letter::Format;
 use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use crate::harness::{Rig, RigPlan, SOON, Tmpfs, dlq, letter, start_dlq};
+use crate::harness::{Rig, RigPlan, SOON, Tmpfs, dlq, eventually, letter, on_both, start_dlq};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);
@@ -79,6 +80,83 @@ async fn letters_that_cannot_be_deleted_are_neither_discarded_nor_sent() {
         assert!(ran.err.contains("allows no deletion"), "{}", ran.err);
     }
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0, "nothing was sent again");
+}
+
+/// Starts a slow redrive of 20 dead letters, and returns when the first ones are deleted.
+async fn redriving(rig: &Rig) -> tokio::process::Child {
+    let parts = (1..=20).flat_map(|sequence| letter(&envelope(sequence).build(), SINK, Format::Json, 65_536));
+    rig.client.store_parts("dlq.src", parts.collect()).await;
+    let child = start_dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--rate", "2"]);
+    eventually(SOON, "the redrive has begun", async || match left(rig, "DLQ").await {
+        20 => Err("20 letters".into()),
+        _ => Ok(()),
+    })
+    .await;
+    child
+}
+
+/// The server has the same error for this as for a message that is gone.
+#[tokio::test]
+async fn a_deletion_that_fails_is_reported_and_stops_the_redrive() {
+    on_both(async |kind| {
+        let rig = RigPlan::default().on(kind).start().await;
+        let child = redriving(&rig).await;
+        let mut config = rig.client.stream_info("DLQ").await["config"].clone();
+        config["deny_delete"] = json!(true);
+        rig.client.update_stream(&config).await;
+        let ran = timeout(SOON, child.wait_with_output()).await.unwrap().unwrap();
+        let said = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
+        let deleted = 20 - left(&rig, "DLQ").await;
+        assert!(said.starts_with(&format!("redriven {deleted}, kept 0, sent and not deleted ")), "{said}");
+        assert!(ran.status.code() == Some(1) && said.contains("allows no deletion"), "{said}");
+        assert!(!said.contains("gone already") && left(&rig, "SRC").await < 20, "{said}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_letter_that_is_deleted_during_its_redrive_is_gone_already() {
+    let rig = Rig::start().await;
+    let parts = (1..=2).flat_map(|sequence| letter(&envelope(sequence).build(), SINK, Format::Json, 65_536));
+    rig.client.store_parts("dlq.src", parts.collect()).await;
+    // The test confirms the messages in place of a stream, and deletes their letters first.
+    let mut published = rig.client.core().subscribe("back.x").await.unwrap();
+    rig.client.api("INFO", &Value::Null).await;
+    let confirm = async {
+        for sequence in 1..=2 {
+            let message = timeout(SOON, published.next()).await.unwrap().unwrap();
+            rig.client.delete_many("DLQ", &[sequence]).await;
+            let confirmation = json!({ "stream": "SRC", "seq": sequence }).to_string();
+            rig.client.core().publish(message.reply.unwrap(), confirmation.into()).await.unwrap();
+        }
+    };
+    let (ran, ()) =
+        tokio::join!(dlq(&rig.server, &["redrive", "--stream", "DLQ", "--to", "back.x", "--yes"]), confirm);
+    let ran = ran.fine();
+    assert_eq!((ran.text().as_str(), ran.err.matches("gone already").count()), ("redriven 2, kept 0\n", 2));
+}
+
+#[tokio::test]
+async fn an_export_is_read_as_editors_save_it() {
+    let rig = Rig::start().await;
+    fill(&rig).await;
+    rig.client.create_stream(&json!({ "name": "COPY", "subjects": ["copy.>"] })).await;
+    let text = dlq(&rig.server, &["export", "--stream", "DLQ"]).await.fine().text();
+    let windows = format!("\u{feff}{}\r\n \r\n", text.replace('\n', "\r\n"));
+    let file = rig.folder().join("letters");
+    let import = async |path: &str| {
+        dlq(&rig.server, &["import", path, "--stream", "COPY", "--to", "copy.x", "--yes"]).await
+    };
+    for bytes in [windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes()] {
+        std::fs::write(&file, bytes).unwrap();
+        assert!(import(file.to_str().unwrap()).await.fine().text().starts_with("imported 4 messages"));
+    }
+    assert_eq!(left(&rig, "COPY").await, 4);
+    let endless = import("/dev/zero").await;
+    assert!(
+        endless.code == Some(1) && endless.err.contains("line 1 is longer than the limit of 192 MiB"),
+        "{endless:?}"
+    );
 }
 
 #[tokio::test]
@@ -161,6 +239,26 @@ async fn new_letters_are_followed() {
         assert!(next().await.contains("made by a test"));
     }
     child.kill().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_new_letters_are_followed_on_request() {
+    let rig = Rig::start().await;
+    fill(&rig).await;
+    let mut child = start_dlq(&rig.server, &["tail", "--stream", "DLQ", "--new", "--format", "json"]);
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    // Nothing shows when the command has read the stream, so letters keep coming until it shows one.
+    let mut sequence = 3;
+    let first = eventually(SOON, "a letter is shown", async || {
+        sequence += 1;
+        rig.client
+            .store_parts("dlq.src", letter(&envelope(sequence).build(), SINK, Format::Json, 65_536))
+            .await;
+        lines.next_line().now_or_never().ok_or_else(|| "no line".to_owned())
+    })
+    .await;
+    let first: Value = serde_json::from_str(&first.unwrap().unwrap()).unwrap();
+    assert!(first["stream_sequence"].as_u64().unwrap() > 3, "{first}");
 }
 
 #[tokio::test]

@@ -121,8 +121,38 @@ async fn statistics_count_what_is_there() {
         { "value": "PolicyViolationError", "letters": 1 },
     ]);
     assert_eq!(stats["reasons"], reasons);
+    let top = dlq(&rig.server, &["stats", "--stream", "DLQ", "--format", "json", "--top", "1"]).await.fine();
+    assert_eq!(top.lines()[0]["reasons"], json!([reasons[0]]));
     let table = dlq(&rig.server, &["stats", "--stream", "DLQ", "--stage", "sink"]).await.fine().text();
     assert!(table.starts_with("2 dead letters, bodies of 9 bytes"), "{table}");
+}
+
+#[tokio::test]
+async fn a_body_is_shown_as_it_is_stored() {
+    let rig = Rig::start().await;
+    for (sequence, body) in [(1, r#"{"wei":12345678901234567890123, "a":129.50}"#), (2, r#"{"n":1,"n":2}"#)] {
+        let parts = letter(&envelope(sequence).payload(body).build(), SINK, Format::Json, 65_536);
+        rig.client.store_parts("dlq.src", parts).await;
+        let shown = dlq(&rig.server, &["show", &sequence.to_string(), "--stream", "DLQ"]).await.fine().text();
+        assert!(shown.ends_with(&format!(" bytes\n{body}\n")), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn flags_name_the_domain_and_the_inbox_prefix() {
+    let users = r#"authorization { users = [ { user: admin, password: secret }, { user: reader, password: secret,
+        permissions: { subscribe: "_MINE.>" } } ] }"#;
+    let store = tempfile::tempdir().unwrap();
+    let hub = format!("jetstream {{ store_dir: {:?}, domain: hub }}", store.path());
+    let mut plan = RigPlan::default().server(&hub).server(users);
+    plan.login = Some(("admin", "secret"));
+    let rig = plan.start().await;
+    fill(&rig).await;
+    let listed = ls(&rig, &["--user", "reader", "--domain", "hub", "--inbox-prefix", "_MINE"]).await;
+    assert_eq!(sequences(&listed), [7, 4, 3, 2, 1]);
+    let elsewhere =
+        dlq(&rig.server, &["ls", "--stream", "DLQ", "--user", "admin", "--domain", "other"]).await;
+    assert!(elsewhere.code == Some(69) && elsewhere.err.contains("$JS.other.API"), "{elsewhere:?}");
 }
 
 #[tokio::test]

@@ -81,6 +81,30 @@ async fn what_the_sink_has_already_is_only_deleted() {
     assert_eq!(left(&rig).await, 0);
 }
 
+#[tokio::test]
+async fn the_result_counts_the_messages_that_came_from_the_source_stream() {
+    for way in [&[][..], &["--through-pipeline"]] {
+        let rig = Rig::start().await;
+        let mut redacted = async_nats::HeaderMap::new();
+        redacted.insert("Cookie", "x");
+        rig.client.publish_with("src.a", redacted, oversized(1).remove(0)).await;
+        rig.client.publish_many("src.a", oversized(1)).await;
+        let daemon = Daemon::start(&rig.settings_for_small(), &[]);
+        rig.drained(SOON).await;
+        daemon.stop().await;
+        let file = write(&rig, "own.toml", &rig.settings());
+        let redrive = async |flag| {
+            let words = [&["redrive", "-c", &file, "--format", "json", flag], way].concat();
+            dlq(&rig.server, &words).await.fine().lines()
+        };
+        let planned = redrive("--dry-run").await;
+        let count = |wanted: bool| planned.iter().filter(|line| line["from_source_stream"] == wanted).count();
+        assert_eq!((count(true), count(false)), (1, 1));
+        let done = redrive("--yes").await;
+        assert_eq!((&done[0]["redriven"], &done[0]["from_source_stream"]), (&json!(2), &json!(1)));
+    }
+}
+
 /// If the sink stored the forged message, it would remember the sequence, and later drop the genuine message as a duplicate.
 #[tokio::test]
 async fn a_forged_letter_takes_no_messages_place() {

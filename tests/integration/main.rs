@@ -39,13 +39,21 @@ mod dlq_change;
 #[cfg(test)]
 mod dlq_harmless;
 #[cfg(test)]
+mod dlq_init;
+#[cfg(test)]
+mod dlq_newer;
+#[cfg(test)]
 mod dlq_night;
+#[cfg(test)]
+mod dlq_parts;
 #[cfg(test)]
 mod dlq_read;
 #[cfg(test)]
 mod dlq_redrive;
 #[cfg(test)]
 mod dlq_scale;
+#[cfg(test)]
+mod dlq_shared;
 #[cfg(test)]
 mod dlq_since;
 #[cfg(test)]

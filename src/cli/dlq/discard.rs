@@ -11,15 +11,18 @@ use serde_json::{Map, Value, json};
 use tokio::signal::ctrl_c;
 
 use super::Failure;
-use super::letters::{Letter, Letters, delete};
+use super::delete::{Deletion, delete};
+use super::durables::Durables;
+use super::letters::{Letter, Letters};
 use super::print::{json_line, object};
-use super::selection::Change;
+use super::selection::{Change, ask};
 use super::session::{Session, Target};
 use crate::clock::{Clock as _, SystemClock};
+use crate::input::expand_home;
 use crate::nats::Requests;
 
-/// Dead letters that are deleted together. Their audit lines are synced together too.
-const TOGETHER: u64 = 256;
+/// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.
+const TOGETHER: usize = 256;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -41,26 +44,54 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut session = arguments.target.open().await?;
     session.can_delete()?;
-    arguments.change.ask(&mut session, "discard", "for good").await?;
-    let (mut discarded, mut kept) = (0, 0);
-    let ended = arguments.discard(&mut session, &mut discarded, &mut kept).await;
-    session.console.answer(&format!("discarded {discarded}, kept {kept}\n"))?;
+    if let Some(mut letters) = arguments.change.preview(&mut session).await? {
+        let mut durables = Durables::default();
+        while durables.letters() < arguments.change.limit()
+            && let Some((letter, _)) = letters.next(&mut session).await?
+        {
+            durables.add(&letter.summary);
+        }
+        ask(&mut session, "discard", "for good", &durables)?;
+    }
+    let mut outcome = Outcome::default();
+    let ended = arguments.discard(&mut session, &mut outcome).await;
+    session.console.answer(&outcome.text())?;
     session.console.flush()?;
+    // Audit lines on standard error name the durables already.
+    if arguments.audit_file.is_some() {
+        outcome.discarded.report(&mut session);
+    }
     ended?;
     session.close().await?;
-    if kept > 0 { Err(Failure::Partly) } else { Ok(()) }
+    if outcome.kept + outcome.newer > 0 { Err(Failure::Partly) } else { Ok(()) }
+}
+
+/// Counts of what was done.
+#[derive(Debug, Default)]
+struct Outcome {
+    discarded: Durables,
+    kept: u64,
+    gone_already: u64,
+    /// Skipped, since a newer jetsink made them.
+    newer: u64,
+}
+
+impl Outcome {
+    fn text(&self) -> String {
+        let gone = if self.gone_already > 0 {
+            format!(", gone already {}", self.gone_already)
+        } else {
+            String::new()
+        };
+        format!("discarded {}, kept {}{gone}\n", self.discarded.letters(), self.kept)
+    }
 }
 
 impl Arguments {
     /// Discards every dead letter. The counts are also correct when this ends early.
-    async fn discard(
-        &self,
-        session: &mut Session,
-        discarded: &mut u64,
-        kept: &mut u64,
-    ) -> Result<(), Failure> {
+    async fn discard(&self, session: &mut Session, outcome: &mut Outcome) -> Result<(), Failure> {
         let open = |path: &PathBuf| {
-            let file = OpenOptions::new().create(true).append(true).open(path);
+            let file = OpenOptions::new().create(true).append(true).open(expand_home(path));
             file.map_err(|error| Failure::file(path, &error))
         };
         let mut file = self.audit_file.as_ref().map(open).transpose()?;
@@ -76,30 +107,36 @@ impl Arguments {
                 _ = &mut interrupted => {
                     return Err(Failure::refused("interrupted: the other dead letters are as they were"));
                 }
-                group = some(&mut letters, session, left.min(TOGETHER)) => group?,
+                group = some(&mut letters, session, left) => group?,
             };
             if group.is_empty() {
                 session.console.say(&letters.tally().remarks(session.pages.stream()));
+                outcome.newer = letters.tally().newer;
                 return Ok(());
             }
             let lines = group.iter().map(|letter| (object(letter), "discard"));
             self.audit(session, file.as_mut(), lines)?;
             let (deletions, ended) = delete(session, &mut requests, &group).await;
-            let mut refused = Vec::new();
+            // The audit already says that each dead letter was discarded. A second line corrects that.
+            let mut corrections = Vec::new();
             for (letter, deletion) in group.iter().zip(deletions) {
                 left -= 1;
-                let Err(why) = deletion else {
-                    *discarded += 1;
-                    continue;
-                };
-                *kept += 1;
-                session.console.note(&format!("{}: not deleted: {why}", letter.sequence));
-                let facts = [("sequence", json!(letter.sequence)), ("error", json!(why))];
-                let facts = facts.map(|(name, value)| (name.to_owned(), value));
-                // The audit already says that this dead letter was discarded. A second line corrects that.
-                refused.push((facts.into_iter().collect(), "discard_failed"));
+                let mut line = Map::from_iter([("sequence".to_owned(), json!(letter.sequence))]);
+                match deletion {
+                    Deletion::Deleted => outcome.discarded.add(&letter.summary),
+                    Deletion::GoneAlready => {
+                        outcome.gone_already += 1;
+                        corrections.push((line, "gone_already"));
+                    }
+                    Deletion::Failed(why) => {
+                        outcome.kept += 1;
+                        session.console.note(&format!("{}: not deleted: {why}", letter.sequence));
+                        line.insert("error".into(), why.into());
+                        corrections.push((line, "discard_failed"));
+                    }
+                }
             }
-            self.audit(session, file.as_mut(), refused)?;
+            self.audit(session, file.as_mut(), corrections)?;
             ended?;
         }
     }
@@ -135,10 +172,14 @@ impl Arguments {
 
 /// The next dead letters to delete together.
 async fn some(letters: &mut Letters<'_>, session: &mut Session, most: u64) -> Result<Vec<Letter>, Failure> {
-    let mut group = Vec::new();
+    let (mut group, mut messages) = (Vec::new(), 0);
     for _ in 0..most {
         let Some((letter, _)) = letters.next(session).await? else { break };
+        messages += letter.own_sequences().count();
         group.push(letter);
+        if messages >= TOGETHER {
+            break;
+        }
     }
     Ok(group)
 }

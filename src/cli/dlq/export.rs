@@ -1,7 +1,7 @@
 //! `jetsink dlq export`: writes dead letters as lines of JSON, from which `import` can publish them again unchanged.
 //!
-//! Each line is one stored message: its place in the stream, and its header block and body in base64. A letter in two parts has
-//! two lines.
+//! Each line is one stored message: its place in the stream, and its header block and body in base64. A letter in several parts
+//! has a line for each.
 
 use std::fs::{File, remove_file};
 use std::io::ErrorKind;
@@ -13,11 +13,18 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
-use super::letters::Letters;
+use super::durables::Durables;
+use super::letters::{Letters, Tally};
 use super::selection::Chosen;
 use super::session::{Session, Target};
+use crate::input::expand_home;
 use crate::nats::StreamMessage;
 use crate::text::counted;
+
+/// The `schema` of a line.
+const SCHEMA: &str = "jetsink.dlq_export.v1";
+/// What the schemas of all versions begin with.
+const ANY_SCHEMA: &str = "jetsink.dlq_export.";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -33,6 +40,8 @@ pub(in crate::cli) struct Arguments {
 /// One exported message.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Line {
+    /// The version of the format. The lines of version 0.1.0 do not state it.
+    pub(super) schema: Option<String>,
     /// The dead-letter stream.
     pub(super) stream: String,
     /// Its sequence in that stream.
@@ -48,8 +57,19 @@ pub(super) struct Line {
 }
 
 impl Line {
+    /// Whether a line has a later version of the format, whatever its other fields are.
+    pub(super) fn is_newer(text: &str) -> bool {
+        #[derive(Deserialize)]
+        struct Versioned {
+            schema: String,
+        }
+        serde_json::from_str(text)
+            .is_ok_and(|line: Versioned| line.schema.starts_with(ANY_SCHEMA) && line.schema != SCHEMA)
+    }
+
     fn of(stream: &str, message: &StreamMessage) -> Self {
         Self {
+            schema: Some(SCHEMA.to_owned()),
             stream: stream.to_owned(),
             sequence: message.sequence,
             stored_at: message.stored_at.rfc3339(),
@@ -62,18 +82,20 @@ impl Line {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut session = arguments.target.open().await?;
-    let file = arguments.output.as_deref().map(create).transpose()?;
+    let output = arguments.output.as_deref().map(expand_home);
+    let file = output.as_deref().map(create).transpose()?;
     let exported = export(&arguments.chosen, &mut session, file).await;
     if exported.is_err()
-        && let Some(path) = &arguments.output
+        && let Some(path) = &output
     {
         // Otherwise somebody could use an incomplete file as if it were complete.
         let is_gone = remove_file(path).is_ok();
         let what = if is_gone { "was deleted, since it did" } else { "does" };
         session.console.say(&format!("{} {what} not have all dead letters\n", path.display()));
     }
-    exported?;
-    session.close().await
+    let tally = exported?;
+    session.close().await?;
+    if tally.newer > 0 { Err(Failure::Partly) } else { Ok(()) }
 }
 
 fn create(path: &Path) -> Result<File, Failure> {
@@ -86,29 +108,26 @@ fn create(path: &Path) -> Result<File, Failure> {
     })
 }
 
-async fn export(chosen: &Chosen, session: &mut Session, file: Option<File>) -> Result<(), Failure> {
+async fn export(chosen: &Chosen, session: &mut Session, file: Option<File>) -> Result<Tally, Failure> {
     if let Some(file) = &file {
         session.console.answer_to(file.try_clone()?);
     }
     let stream = session.pages.stream().to_owned();
     let mut letters = Letters::chosen(chosen, session).await?;
-    let mut exported = 0;
+    let mut exported = Durables::default();
     while let Some((letter, message)) = letters.next(session).await? {
         for message in letter.messages(session, message).await? {
             let line = serde_json::to_string(&Line::of(&stream, &message)).map_err(std::io::Error::from)?;
             session.console.answer(&format!("{line}\n"))?;
         }
-        exported += 1;
+        exported.add(&letter.summary);
     }
     session.console.flush()?;
     if let Some(file) = file {
         file.sync_all()?;
     }
-    let text = format!(
-        "exported {} of {stream}\n{}",
-        counted(exported, "dead letter"),
-        letters.tally().remarks(session.pages.stream())
-    );
-    session.console.say(&text);
-    Ok(())
+    session.console.say(&format!("exported {} of {stream}\n", counted(exported.letters(), "dead letter")));
+    exported.report(session);
+    session.console.say(&letters.tally().remarks(&stream));
+    Ok(letters.tally())
 }

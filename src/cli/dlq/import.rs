@@ -1,8 +1,6 @@
 //! `jetsink dlq import`: publishes exported dead letters again. The server confirms each of them. A letter is not stored again
 //! while the stream still has it, nor within the duplicate window.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 
 use base64::Engine as _;
@@ -11,19 +9,26 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::Failure;
+use super::durables::Durables;
 use super::export::Line;
+use super::print::visible;
 use super::redrive::literal_subject;
 use super::session::{Session, Target};
 use crate::cli::output;
 use crate::clock::Timestamp;
+use crate::dead_letter::{Form, ParseError, is_newer, summarise};
 use crate::envelope::{Headers, is_command};
+use crate::input::{Input, InputError, Lines};
 use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
 use crate::subject::{SubjectPattern, is_service};
 use crate::text::counted;
 
+/// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
+const LONGEST_LINE: u64 = 192 << 20;
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// File with exported lines; without it standard input
+    /// File with exported lines; without it, or for `-`, standard input
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// Publish to this subject instead of the one under which each was stored
@@ -42,88 +47,101 @@ struct Import<'a> {
     imported: u64,
     already_there: u64,
     refused: u64,
+    durables: Durables,
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    if arguments.file.is_none() && !arguments.yes {
+    let input = arguments.file.as_deref().map_or(Input::Stdin, Input::argument);
+    if input == Input::Stdin && !arguments.yes {
         return Err(Failure::refused("lines from standard input need --yes: there is nobody to ask"));
     }
     let mut session = arguments.target.open().await?;
-    let mut size = 0;
-    let mut lines: Box<dyn BufRead + Send> = match &arguments.file {
-        Some(path) => {
-            let file = File::open(path).map_err(|error| Failure::file(path, &error))?;
-            size = file.metadata().map_or(0, |metadata| metadata.len());
-            let (name, stream) = (path.display(), session.pages.stream());
-            output::confirm(&format!("publish the dead letters of {name} to stream {stream}"), arguments.yes)
-                .map_err(Failure::refused)?;
-            Box::new(BufReader::new(file))
-        }
-        None => Box::new(BufReader::new(std::io::stdin())),
-    };
-    let requests = Requests::open(&session.connection).await?;
-    let mut import = Import { session: &mut session, requests, imported: 0, already_there: 0, refused: 0 };
-    let ended = import.all(&mut *lines, size, arguments.to.as_deref()).await;
-    let Import { imported, already_there, refused, .. } = import;
+    let lines = input.lines(LONGEST_LINE).map_err(|error| unreadable(input, &error))?;
+    let question = format!("publish the dead letters of {input} to stream {}", session.pages.stream());
+    output::confirm(&question, arguments.yes).map_err(Failure::refused)?;
+    let (requests, durables) = (Requests::open(&session.connection).await?, Durables::default());
+    let mut import =
+        Import { session: &mut session, requests, imported: 0, already_there: 0, refused: 0, durables };
+    let ended = import.all(input, lines, arguments.to.as_deref()).await;
+    let Import { imported, already_there, refused, durables, .. } = import;
     session.console.answer(&format!(
         "imported {} ({already_there} of them were there already), refused {refused}\n",
         counted(imported, "message")
     ))?;
+    session.console.flush()?;
+    durables.report(&mut session);
     session.close().await?;
     ended?;
     if refused > 0 { Err(Failure::Partly) } else { Ok(()) }
 }
 
+fn unreadable(input: Input<'_>, error: &InputError) -> Failure {
+    Failure::refused(format!("cannot read {input}: {error}"))
+}
+
+/// Reads the line with this number.
+fn parse(text: &str, number: u64) -> Result<Line, Failure> {
+    if Line::is_newer(text) {
+        return Err(Failure::Kept(ParseError::Newer.to_string()));
+    }
+    serde_json::from_str(text).map_err(|error| {
+        let text = error.to_string();
+        let cause = text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause);
+        // The words about a wrong type quote the value, which can be a payload.
+        let cause = cause.rsplit_once(", expected ").map_or_else(|| cause.to_owned(), |(_, kind)| format!("expected {kind}"));
+        Failure::refused(format!(
+            "line {number}, column {}: it is not an exported dead letter: {}; each line must be one JSON object, as jetsink dlq \
+             export writes it; nothing after it was imported",
+            error.column(),
+            visible(&cause)
+        ))
+    })
+}
+
 impl Import<'_> {
-    async fn all(
-        &mut self,
-        lines: &mut (dyn BufRead + Send),
-        size: u64,
-        to: Option<&str>,
-    ) -> Result<(), Failure> {
-        let (mut text, mut read) = (String::new(), 0);
+    async fn all(&mut self, input: Input<'_>, mut lines: Lines, to: Option<&str>) -> Result<(), Failure> {
         for number in 1u64.. {
-            text.clear();
-            let bytes = lines.read_line(&mut text)?;
-            if bytes == 0 {
-                break;
-            }
-            read += u64::try_from(bytes).unwrap_or(0);
-            self.session.console.so_far(read, size)?;
+            let Some(text) = lines.next() else { break };
+            let text = text.map_err(|error| unreadable(input, &error))?;
+            self.session.console.so_far(lines.bytes_read(), lines.size().unwrap_or(0))?;
+            // Files that were joined keep their byte order marks.
+            let text = text.trim_start_matches('\u{feff}');
             if text.trim().is_empty() {
                 continue;
             }
-            let line: Line = serde_json::from_str(&text).map_err(|_| {
-                Failure::refused(format!(
-                    "line {number}: it is not an exported dead letter; nothing after it was imported"
-                ))
-            })?;
-            match self.publish(&line, to).await {
-                Ok(is_there) => {
-                    self.imported += 1;
-                    self.already_there += u64::from(is_there);
-                }
+            match self.line(text, number, to).await {
                 Err(Failure::Kept(why)) => {
                     self.refused += 1;
                     self.session.console.note(&format!("line {number}: refused: {why}"));
                 }
-                Err(failure) => return Err(failure),
+                ended => ended?,
             }
         }
         Ok(())
     }
 
-    /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
-    async fn publish(&mut self, line: &Line, to: Option<&str>) -> Result<bool, Failure> {
-        let message = message(line, to);
-        let (subject, headers, body) = message.map_err(|why| Failure::Kept(why.into()))?;
-        if self.is_exported_from_here(line).await? {
-            return Ok(true);
+    async fn line(&mut self, text: &str, number: u64, to: Option<&str>) -> Result<(), Failure> {
+        let line = parse(text, number)?;
+        let (subject, headers, body) = message(&line, to).map_err(|why| Failure::Kept(why.into()))?;
+        if is_newer(&headers, &body) {
+            return Err(Failure::Kept(ParseError::Newer.to_string()));
         }
-        if !self.may_capture(&subject).await {
+        let is_there =
+            self.is_exported_from_here(&line).await? || self.publish(&subject, &headers, &body).await?;
+        self.imported += 1;
+        self.already_there += u64::from(is_there);
+        if let Some(summary) = summarise(&headers, &body).filter(|summary| summary.form != Form::LaterPart) {
+            self.durables.add(&summary);
+        }
+        Ok(())
+    }
+
+    /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
+    async fn publish(&mut self, subject: &str, headers: &Headers, body: &Bytes) -> Result<bool, Failure> {
+        if !self.may_capture(subject).await {
             return Err(Failure::Kept(self.not_captured()));
         }
-        let ticket = self.requests.publish(&subject, &headers, body.clone()).await?;
+        let ticket = self.requests.publish(subject, headers, body.clone()).await?;
         let (mut answers, ended) = self.session.answers(&mut self.requests).await;
         ended?;
         let why = match answers.remove(&ticket) {
@@ -133,7 +151,7 @@ impl Import<'_> {
             Some(Answer::Published(Ok(stored))) if stored.duplicate => {
                 // The server knows the id from its duplicate window, but the message may have been deleted since.
                 match self.session.pages.get_from(&stored.stream, stored.sequence).await? {
-                    Some(found) if is_same(&found, &headers, &body) => return Ok(true),
+                    Some(found) if is_same(&found, headers, body) => return Ok(true),
                     // The stored message is another one. Any client can publish a message with this id.
                     Some(_) => format!(
                         "another message, {} of stream {}, has its id: import it again when the stream's duplicate window is over",
@@ -197,7 +215,10 @@ fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'
             headers.append(name, value.clone());
         }
     }
-    let id = format!("jetsink.import.{}.{}.{}", line.stream, line.sequence, line.stored_at);
+    // A tool may have changed the spelling of the time.
+    let stored_at =
+        Timestamp::from_rfc3339(&line.stored_at).map_or_else(|| line.stored_at.clone(), Timestamp::rfc3339);
+    let id = format!("jetsink.import.{}.{}.{stored_at}", line.stream, line.sequence);
     headers.append("Nats-Msg-Id", id);
     let subject = to.unwrap_or(&line.subject);
     if is_service(subject) {
@@ -218,9 +239,10 @@ mod tests {
         let block = "NATS/1.0\r\nNats-Msg-Id: jetsink.dlq.S.w.1.2\r\nNats-Sinks-Error-Type: X\r\nJetsink-Reason: y\r\n\
                      Nats-Expected-Stream: OTHER\r\n\r\n";
         let line = Line {
+            schema: None,
             stream: "DLQ".into(),
             sequence: 7,
-            stored_at: "2026-11-30T22:36:27.322511484Z".into(),
+            stored_at: "2026-11-30T23:36:27.322511484+01:00".into(),
             subject: "dlq.src".into(),
             headers_base64: STANDARD.encode(block),
             body_base64: STANDARD.encode("body"),
@@ -234,5 +256,27 @@ mod tests {
         assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
         let broken = Line { body_base64: "?".into(), ..line };
         assert!(message(&broken, None).is_err());
+    }
+
+    #[test]
+    fn an_error_names_line_column_and_cause_and_quotes_nothing() {
+        let error = |text| parse(text, 3).err().unwrap().to_string();
+        for (text, start) in [
+            (
+                r#"{"stream":"S" "sequence":1}"#,
+                "line 3, column 15: it is not an exported dead letter: expected `,` or `}`;",
+            ),
+            (
+                r#"{"stream":"S"}"#,
+                "line 3, column 14: it is not an exported dead letter: missing field `sequence`;",
+            ),
+            (
+                r#"{"sequence":"CANARY"}"#,
+                "line 3, column 20: it is not an exported dead letter: expected u64;",
+            ),
+            (r#"{"schema":"jetsink.dlq_export.v2"}"#, "it was made by a newer jetsink"),
+        ] {
+            assert!(error(text).starts_with(start) && !error(text).contains("CANARY"), "{}", error(text));
+        }
     }
 }

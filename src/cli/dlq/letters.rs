@@ -5,23 +5,27 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::io;
+use std::iter::successors;
 
 use super::Failure;
 use super::print::Console;
 use super::selection::{Chosen, Selection};
 use super::session::Session;
 use crate::clock::Timestamp;
-use crate::dead_letter::{Form, PartId, Recovered, Summary, parse, part, summarise};
-use crate::nats::{Answer, NatsError, Requests, SendError, StreamMessage, Ticket};
+use crate::dead_letter::{
+    Form, ParseError, PartId, Recovered, Summary, is_newer, parse, part, part_number, summarise,
+};
+use crate::nats::StreamMessage;
 use crate::text::counted;
 
-/// How many dead letters may wait for their next part. Parts are close together, so jetsink gives up the oldest letter first.
-const WAITING: usize = 256;
-/// How many sequences after a range jetsink searches for the later parts of its dead letters.
-const BEHIND: u64 = 1024;
-/// How many messages before and after a part jetsink searches for the other parts. They were published one after the other, so
-/// the first search nearly always finds them.
-const AROUND: [u64; 3] = [8, 64, 1024];
+/// How many dead letters may wait for their next part. A daemon publishes 256 letters side by side. jetsink gives up the letter
+/// that has waited longest.
+const WAITING: usize = 512;
+/// How many sequences after one part jetsink searches for the next, where it does not read the whole stream.
+const GAP: u64 = 1024;
+/// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
+/// as wide.
+const AROUND: u64 = 8;
 /// Messages that are read at a time in such a search.
 const FEW: usize = 16;
 /// Most bytes of all parts of a dead letter, since they are in memory at once. No server accepts a message of more than 64 MiB.
@@ -71,6 +75,18 @@ impl Letter {
             Form::LaterPart => true,
             Form::Json | Form::Original | Form::NatsSinks => false,
         }
+    }
+
+    /// The sequences that go when the dead letter is deleted. Parts that two dead letters claim stay: one of the two may be forged,
+    /// and the other one must stay complete.
+    pub(super) fn own_sequences(&self) -> impl Iterator<Item = u64> {
+        let parts = self.others.iter().copied().filter(|_| !self.shares_parts);
+        std::iter::once(self.sequence).chain(parts)
+    }
+
+    /// The sequence of the last part that was found.
+    fn last_found(&self) -> u64 {
+        self.others.last().copied().unwrap_or(self.sequence)
     }
 
     /// The reason code, or the error type where the dead letter has no reason.
@@ -125,6 +141,8 @@ pub(super) struct Tally {
     pub(super) strangers: u64,
     /// The sequences of the first three of them; 0 = none.
     named: [u64; 3],
+    /// Dead letters in a later version of the format, and their parts.
+    pub(super) newer: u64,
     /// Dead letters whose later parts are missing.
     unfinished: u64,
     /// Later parts whose first part was not found. The newer window counts a part whose dead letter begins in an older window.
@@ -154,8 +172,17 @@ impl Tally {
                 named.join(", ")
             ));
         }
-        if self.incomplete() > 0 {
-            text.push_str(&format!("parts of {} are missing\n", counted(self.incomplete(), "dead letter")));
+        if self.unfinished > 0 {
+            text.push_str(&format!("parts of {} are missing\n", counted(self.unfinished, "dead letter")));
+        }
+        if self.orphans > 0 {
+            text.push_str(&format!(
+                "skipped {} whose earlier parts are missing\n",
+                counted(self.orphans, "part")
+            ));
+        }
+        if self.newer > 0 {
+            text.push_str(&skipped_newer(self.newer));
         }
         text
     }
@@ -166,6 +193,14 @@ impl Tally {
             *free = sequence;
         }
     }
+}
+
+/// The remark about messages in a later version of the format.
+pub(super) fn skipped_newer(count: u64) -> String {
+    format!(
+        "skipped {} made by a newer jetsink; use that version for such dead letters\n",
+        counted(count, "message")
+    )
 }
 
 /// Reads selected dead letters, the oldest first.
@@ -189,6 +224,8 @@ pub(super) struct Letters<'a> {
     unfinished: Vec<Letter>,
     /// Dead letters in several parts that are complete.
     whole: VecDeque<Letter>,
+    /// The end is not read yet, so the parts that unfinished letters wait for may still come.
+    is_midway: bool,
     tally: Tally,
 }
 
@@ -213,7 +250,7 @@ impl<'a> Letters<'a> {
     fn between(selection: &'a Selection, (first, last): (u64, u64), session: &Session) -> Self {
         Self {
             next: (first <= last).then_some(first),
-            parts_up_to: last.saturating_add(BEHIND).min(session.state.last),
+            parts_up_to: session.state.last,
             total: last.saturating_add(1).saturating_sub(first).min(session.state.messages),
             ..Self::following(selection, last)
         }
@@ -233,7 +270,8 @@ impl<'a> Letters<'a> {
             read: VecDeque::new(),
             unfinished: Vec::new(),
             whole: VecDeque::new(),
-            tally: Tally { messages: 0, strangers: 0, named: [0; 3], unfinished: 0, orphans: 0 },
+            is_midway: false,
+            tally: Tally { messages: 0, strangers: 0, named: [0; 3], newer: 0, unfinished: 0, orphans: 0 },
         }
     }
 
@@ -263,6 +301,7 @@ impl<'a> Letters<'a> {
             self.named.retain(|other| !found.0.others.contains(other));
             return Ok(Some(found));
         }
+        self.is_midway = true;
         loop {
             let (letter, message) = if let Some(letter) = self.whole.pop_front() {
                 (letter, None)
@@ -276,6 +315,7 @@ impl<'a> Letters<'a> {
                 self.read.extend(page.messages);
                 continue;
             } else {
+                self.is_midway = false;
                 return Ok(None);
             };
             if !self.selection.fits(&letter.summary, letter.stored_at) {
@@ -300,16 +340,20 @@ impl<'a> Letters<'a> {
             self.next = Some(self.up_to + 1);
             self.up_to = self.parts_up_to;
         }
-        let is_waiting = || self.unfinished.iter().any(|letter| letter.sequence <= self.last);
-        self.next.filter(|next| *next <= self.last || is_waiting())
+        let next = self.next?;
+        let is_waiting =
+            |letter: &Letter| letter.sequence <= self.last && next <= letter.last_found().saturating_add(GAP);
+        (next <= self.last || self.unfinished.iter().any(is_waiting)).then_some(next)
     }
 
     fn take(&mut self, message: StreamMessage) -> Option<Found> {
         let is_asked_for = message.sequence <= self.last;
         self.tally.messages += u64::from(is_asked_for);
         let Some(summary) = summarise(&message.headers, &message.body) else {
-            if is_asked_for {
-                self.tally.stranger(message.sequence);
+            match (is_asked_for, is_newer(&message.headers, &message.body)) {
+                (true, true) => self.tally.newer += 1,
+                (true, false) => self.tally.stranger(message.sequence),
+                (false, _) => {}
             }
             return None;
         };
@@ -336,7 +380,7 @@ impl<'a> Letters<'a> {
     }
 
     /// Gives the part to every dead letter that expects exactly this part, so a forged letter cannot take it away from the
-    /// genuine one. Returns whether a letter expected it.
+    /// genuine one. Returns whether a letter of the range expected it.
     fn join(&mut self, message: &StreamMessage, next: Option<&PartId>) -> bool {
         let Some(id) = PartId::of(&message.headers, &message.body) else { return false };
         let (mut expecting, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.unfinished)
@@ -344,6 +388,7 @@ impl<'a> Letters<'a> {
             .partition(|letter| letter.next.as_ref() == Some(&id));
         self.unfinished = others;
         let count = expecting.len();
+        let has_letter = expecting.iter().any(|letter| letter.sequence <= self.last);
         for letter in &mut expecting {
             letter.others.push(message.sequence);
             letter.next = next.cloned();
@@ -353,29 +398,18 @@ impl<'a> Letters<'a> {
             expecting.into_iter().partition(|letter| letter.next.is_none());
         self.unfinished.extend(unfinished);
         self.whole.extend(whole.into_iter().filter(|letter| letter.sequence <= self.last));
-        count > 0
+        has_letter
     }
 
     /// Counts of what was read.
     pub(super) fn tally(&self) -> Tally {
-        let unfinished = self.unfinished.iter().filter(|letter| letter.sequence <= self.last).count();
+        let lacks_parts = |letter: &&Letter| !self.is_midway && letter.sequence <= self.last;
+        let unfinished = self.unfinished.iter().filter(lacks_parts).count();
         Tally {
             unfinished: self.tally.unfinished + u64::try_from(unfinished).unwrap_or(0),
             orphans: if self.selection.sees_all() { self.tally.orphans } else { 0 },
             ..self.tally
         }
-    }
-
-    /// Counts the dead letters by reading them, up to a limit.
-    pub(super) async fn count(mut self, session: &mut Session, limit: u64) -> Result<u64, Failure> {
-        if !self.named.is_empty() {
-            return Ok(self.total.min(limit));
-        }
-        let mut count = 0;
-        while count < limit && self.next(session).await?.is_some() {
-            count += 1;
-        }
-        Ok(count)
     }
 }
 
@@ -429,6 +463,9 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
         )));
     };
     let Some(summary) = summarise(&message.headers, &message.body) else {
+        if is_newer(&message.headers, &message.body) {
+            return Err(Failure::refused(format!("dead letter {sequence}: {}", ParseError::Newer)));
+        }
         return Err(Failure::refused(format!(
             "message {sequence} is not a dead letter; to see it: nats stream get {} {sequence}",
             session.pages.stream()
@@ -438,12 +475,15 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
     if !alone.is_incomplete() {
         return Ok((alone, Some(message)));
     }
+    // The parts of other dead letters can be in between, so the first part is further away from a part with a high number.
+    let number = part_number(&message.headers).and_then(|number| u64::try_from(number).ok()).unwrap_or(1);
+    let widest = GAP * (number - 1).max(1);
     drop(message);
     let everything = Selection::default();
-    for reach in AROUND {
+    for reach in successors(Some(AROUND), |reach| (*reach < widest).then(|| widest.min(reach * AROUND))) {
         let (first, last) = (sequence.saturating_sub(reach).max(1), sequence.saturating_add(reach));
         let around = Letters::between(&everything, (first, last), session);
-        let mut letters = Letters { ahead: FEW, parts_up_to: last, ..around };
+        let mut letters = Letters { ahead: FEW, ..around };
         while let Some((letter, _)) = letters.next(session).await? {
             if letter.sequence == sequence || letter.others.contains(&sequence) {
                 return Ok((letter, None));
@@ -451,38 +491,6 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
         }
     }
     Ok((alone, None))
-}
-
-/// Deletes dead letters with all their parts. The first result says for each letter whether it was still there, or why it is
-/// perhaps not deleted. The second result is the error that ended the wait for the answers.
-pub(super) async fn delete<'a>(
-    session: &Session,
-    requests: &mut Requests,
-    letters: impl IntoIterator<Item = &'a Letter>,
-) -> (Vec<Result<bool, String>>, Result<(), NatsError>) {
-    let mut sent = Vec::new();
-    for letter in letters {
-        let mut tickets = Vec::new();
-        // Parts that two dead letters claim stay. One of the two letters may be forged, and the other one must stay complete.
-        let parts = letter.others.iter().filter(|_| !letter.shares_parts);
-        for sequence in std::iter::once(&letter.sequence).chain(parts) {
-            tickets.push(requests.delete(session.pages.stream(), *sequence).await);
-        }
-        sent.push(tickets);
-    }
-    let (mut answers, ended) = session.answers(requests).await;
-    let mut was_there = |ticket: Result<Ticket, SendError>| match ticket.map(|ticket| answers.remove(&ticket))
-    {
-        Ok(Some(Answer::Deleted(answer))) => answer.map_err(|why| why.to_string()),
-        Ok(Some(Answer::Published(_)) | None) => {
-            Err("the server did not answer, so it may be gone all the same".to_owned())
-        }
-        Err(error) => Err(error.to_string()),
-    };
-    let deletions = sent.into_iter().map(|tickets| {
-        tickets.into_iter().map(&mut was_there).try_fold(true, |all, one| one.map(|one| all && one))
-    });
-    (deletions.collect(), ended)
 }
 
 #[cfg(test)]

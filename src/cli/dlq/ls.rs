@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 use clap::Args;
 
 use super::Failure;
+use super::durables::Durables;
 use super::letters::newest_first;
 use super::print::Layout;
 use super::selection::Selection;
@@ -35,13 +36,18 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     session.console.answer(layout.head())?;
     let is_cut = layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
     let limit = if is_cut { ON_A_TERMINAL } else { arguments.limit.unwrap_or(u64::MAX) };
-    let mut listed = 0;
+    let mut durables = Durables::default();
     let tally = newest_first(&mut session, &arguments.selection, limit, |console, letter| {
-        listed += 1;
+        durables.add(&letter.summary);
         console.answer(&layout.line(&letter))
     })
     .await?;
     session.console.flush()?;
+    // The table has no column for the durable.
+    if layout != Layout::Json {
+        durables.report(&mut session);
+    }
+    let listed = durables.letters();
     if is_cut && listed == limit {
         session.console.say("these are the newest ones; --limit N shows more of them\n");
     }

@@ -4,16 +4,24 @@
 //! |---|---|
 //! | `selection` | the flags that choose dead letters |
 //! | `session` | connects, and opens the dead-letter stream |
-//! | `letters` | reads the chosen dead letters, and deletes them |
+//! | `letters` | reads the chosen dead letters |
+//! | `delete` | deletes dead letters |
+//! | `durables` | names the durables whose dead letters a command works on |
+//! | `frequent` | counts values for `stats` |
 //! | `original` | finds the complete original of a dead letter |
 //! | `print` | writes to the terminal: dead letters, notes, progress |
+//! | `streams`, `creation` | the streams of `init`: what they should be, and what the server allows |
 //! | `redrive` | sends originals again |
 //!
 //! The other files are one command each. The commands that read create no consumer and need only read permissions. `redrive`,
 //! `discard` and `import` ask the operator first. `redrive` deletes a letter only when its original is confirmed.
 
+mod creation;
+mod delete;
 mod discard;
+mod durables;
 mod export;
+mod frequent;
 mod import;
 mod init;
 mod letters;
@@ -70,6 +78,9 @@ pub(super) enum Failure {
     /// The server or the stream cannot be used.
     #[error(transparent)]
     Nats(#[from] NatsError),
+    /// The server does not create a stream.
+    #[error("cannot create stream {stream}: {cause}{remedy}")]
+    NotCreated { stream: String, cause: String, remedy: String },
     /// The answer cannot be written.
     #[error("cannot write the answer: {0}")]
     Answer(#[from] io::Error),
@@ -110,7 +121,7 @@ impl Failure {
             // The program that reads the answer has ended (`| head`). That is not an error.
             Self::Answer(error) if error.kind() == io::ErrorKind::BrokenPipe => return ExitCode::SUCCESS,
             Self::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
-            Self::Nats(_) => EXIT_UNAVAILABLE,
+            Self::Nats(_) | Self::NotCreated { .. } => EXIT_UNAVAILABLE,
             Self::Answer(_) | Self::Kept(_) | Self::Refused(_) => 1,
         };
         fail(code, &format!("jetsink dlq: {}", chain(self)))

@@ -9,14 +9,21 @@ use crate::clock::{Clock as _, SystemClock};
 use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, StreamReader};
 
-/// The complete original of the dead letter at this sequence of a stream.
+/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
 pub(in crate::cli) async fn original(
     connection: &Connection,
     stream: &str,
-    sequence: u64,
+    sequences: &[u64],
 ) -> Result<Message, Failure> {
     let mut session = Session::new(connection.clone(), stream).await?;
-    let (letter, message) = at(&mut session, sequence).await?;
+    let first = sequences.first().copied().unwrap_or_default();
+    let (letter, message) = at(&mut session, first).await?;
+    let is_part = |sequence: &&u64| **sequence == letter.sequence || letter.others.contains(sequence);
+    if let Some(other) = sequences.iter().find(|sequence| !is_part(sequence)) {
+        return Err(Failure::refused(format!(
+            "messages {first} and {other} are not parts of one dead letter"
+        )));
+    }
     let recovered = letter.original(&mut session, message).await?;
     Originals::new(connection).whole(&recovered, false).await.map_err(Failure::Kept)
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 
 use super::Failure;
+use super::durables::Durables;
 use super::letters::Letters;
 use super::session::Session;
 use crate::cli::output;
@@ -107,18 +108,21 @@ impl Change {
         self.limit.unwrap_or(u64::MAX)
     }
 
-    /// Counts the dead letters and asks, for instance: `discard 3 dead letters of DLQ for good?`
-    pub(super) async fn ask(&self, session: &mut Session, verb: &str, how: &str) -> Result<(), Failure> {
-        if self.yes {
-            return Ok(());
-        }
-        let letters = Letters::chosen(&self.chosen, session).await?;
-        let count = letters.count(session, self.limit()).await?;
-        session.console.flush()?;
-        let question =
-            format!("{verb} {} of {} {how}", counted(count, "dead letter"), session.pages.stream());
-        output::confirm(&question, count == 0).map_err(Failure::refused)
+    /// The chosen dead letters, to look at them before asking. `None` where nobody is asked.
+    pub(super) async fn preview(&self, session: &mut Session) -> Result<Option<Letters<'_>>, Failure> {
+        if self.yes { Ok(None) } else { Letters::chosen(&self.chosen, session).await.map(Some) }
     }
+}
+
+/// Names the durables and asks, for instance: `discard 3 dead letters of DLQ for good?`
+pub(super) fn ask(session: &mut Session, verb: &str, how: &str, durables: &Durables) -> Result<(), Failure> {
+    session.console.flush()?;
+    let (count, stream) = (durables.letters(), session.pages.stream());
+    if count > 0 {
+        output::to_stderr(&format!("dead letters by durable: {durables}\n"));
+    }
+    let question = format!("{verb} {} of {stream} {how}", counted(count, "dead letter"));
+    output::confirm(&question, count == 0).map_err(Failure::refused)
 }
 
 impl Selection {

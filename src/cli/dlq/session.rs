@@ -18,16 +18,18 @@ use crate::nats::{
     find_capturing_stream,
 };
 use crate::secret::SecretSource;
+use crate::subject::SubjectPattern;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const CLOSE: Duration = Duration::from_secs(2);
+const USUAL_CONFIG: &str = "jetsink.toml";
 const PASSWORD: &str = "NATS_PASSWORD";
 
 /// Flags of every command.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Server and stream")]
 pub(super) struct Target {
-    /// The daemon's configuration: its [nats] and [dead_letter] sections are used
+    /// The daemon's configuration: its [nats] and [dead_letter] sections are used. Without any of these flags ./jetsink.toml
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The dead-letter stream; without it the one that captures dead_letter.subject of the configuration
@@ -36,7 +38,7 @@ pub(super) struct Target {
     /// Servers, separated by commas; without it NATS_URL
     #[arg(long, value_name = "URL", conflicts_with = "config")]
     server: Option<String>,
-    /// A context of the nats command, which can also set a JetStream domain and an inbox prefix; without it NATS_CONTEXT
+    /// A context of the nats command; without it NATS_CONTEXT
     #[arg(long, value_name = "NAME", conflicts_with_all = ["config", "server"])]
     context: Option<String>,
     /// Credentials file
@@ -54,9 +56,21 @@ pub(super) struct Target {
     /// CA certificates (PEM) instead of those of the machine
     #[arg(long, value_name = "FILE", conflicts_with = "config")]
     tls_ca: Option<PathBuf>,
+    /// Prefix of reply subjects, for users who may not subscribe to _INBOX
+    #[arg(long, value_name = "PREFIX", conflicts_with = "config", value_parser = without_wildcard)]
+    inbox_prefix: Option<String>,
+    /// JetStream domain
+    #[arg(long, value_name = "NAME", conflicts_with = "config", value_parser = without_wildcard)]
+    domain: Option<String>,
     /// Has no effect: each message is read with a request of its own
     #[arg(long, hide = true)]
     one_by_one: bool,
+}
+
+/// A subject, or some tokens of one.
+pub(super) fn without_wildcard(text: &str) -> Result<String, String> {
+    let pattern = SubjectPattern::parse(text).map_err(|error| error.to_string())?;
+    if pattern.is_literal() { Ok(text.to_owned()) } else { Err("it has a wildcard".into()) }
 }
 
 /// The open connection, what is known about the stream, and the terminal.
@@ -72,7 +86,7 @@ pub(super) struct Session {
 impl Target {
     /// Connects and looks at the stream.
     pub(super) async fn open(&self) -> Result<Session, Failure> {
-        if self.config.is_none() && self.stream.is_none() {
+        if self.config().is_none() && self.stream.is_none() {
             return Err(Failure::refused(
                 "which stream? Name it by --stream, or give the daemon's file by -c",
             ));
@@ -106,10 +120,17 @@ impl Target {
         Ok((connection, settings, timeout))
     }
 
+    /// The file that -c names, or the usual one if no flag names a server or a stream.
+    fn config(&self) -> Option<PathBuf> {
+        let usual =
+            || Some(PathBuf::from(USUAL_CONFIG)).filter(|path| *self == Self::default() && path.exists());
+        self.config.clone().or_else(usual)
+    }
+
     /// The settings of the configuration, if one is given.
     pub(super) fn settings(&self) -> Result<Option<Settings>, Failure> {
-        let Some(config) = &self.config else { return Ok(None) };
-        let loaded = ConfigFile { config: config.clone() }.load().map_err(|_| Failure::Configuration)?;
+        let Some(config) = self.config() else { return Ok(None) };
+        let loaded = ConfigFile { config }.load().map_err(|_| Failure::Configuration)?;
         Ok(Some(loaded.settings))
     }
 
@@ -141,8 +162,8 @@ impl Target {
             sign_in: SignIn::Anonymous,
             context: None,
             tls: TlsSettings { ca_file: self.tls_ca.clone(), ..TlsSettings::default() },
-            inbox_prefix: None,
-            api: JetStreamApi::Own,
+            inbox_prefix: self.inbox_prefix.clone(),
+            api: self.domain.clone().map(JetStreamApi::Domain).unwrap_or_default(),
             connect_timeout: PATIENCE,
             request_timeout: PATIENCE,
             ping_interval: Duration::from_secs(10),
@@ -184,7 +205,7 @@ impl Session {
         Ok(Self { connection, pages, state, settings: None, request_timeout: PATIENCE, console })
     }
 
-    /// Refuses streams that do not allow deletions. The answer of the server would look as if the message were gone already.
+    /// Refuses streams that do not allow deletions.
     pub(super) fn can_delete(&self) -> Result<(), Failure> {
         if self.state.keeps_all {
             return Err(Failure::refused(format!(

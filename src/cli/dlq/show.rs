@@ -12,12 +12,11 @@ use super::print::{object, visible};
 use super::session::Target;
 use crate::dead_letter::Recovered;
 use crate::envelope::Headers;
+use crate::json::strict;
 use crate::text::counted;
 
 /// Bytes of a body that are shown. `--raw` writes all of them.
 const SHOWN: usize = 4 << 10;
-/// JSON up to this size gets line breaks. The indentation of deep values can take a hundred times as much.
-const LAID_OUT: usize = 256 << 10;
 /// The most important facts come first.
 const ORDER: [&str; 12] = [
     "sequence",
@@ -117,21 +116,16 @@ fn value_text(value: &[u8]) -> String {
     std::str::from_utf8(value).map_or_else(|_| format!("(no text) {}", value.escape_ascii()), visible)
 }
 
-/// The first bytes of a body: JSON with line breaks, text as it is, everything else only by its size.
+/// The first bytes of a body as they are stored, or only its size if it is not text. JSON is never parsed and written again: that
+/// would change numbers and the order of keys, and hide a key that occurs twice.
 fn body_text(body: &[u8]) -> String {
     if body.is_empty() {
         return "\nthe body is empty\n".to_owned();
     }
     let title = |kind: &str| format!("\nbody: {kind}, {}\n", counted(body.len(), "byte"));
-    if body.len() <= LAID_OUT
-        && matches!(body.first(), Some(b'{' | b'['))
-        && let Ok(value) = serde_json::from_slice::<Value>(body)
-    {
-        return format!("{}{}", title("JSON"), beginning(&format!("{value:#}")));
-    }
     match std::str::from_utf8(body) {
-        Ok(text) => format!("{}{}", title("text"), beginning(text)),
-        Err(_) => format!("{}--raw writes it\n", title("binary")),
+        Ok(text) => title(if strict(body).is_some() { "JSON" } else { "text" }) + &beginning(text),
+        Err(_) => title("binary") + "--raw writes it\n",
     }
 }
 
@@ -139,8 +133,10 @@ fn body_text(body: &[u8]) -> String {
 fn beginning(text: &str) -> String {
     let end = (0..=SHOWN.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
     let (text, rest) = text.split_at(end);
-    let lines: Vec<_> =
-        text.lines().map(|line| line.split('\t').map(visible).collect::<Vec<_>>().join("\t")).collect();
+    let lines: Vec<_> = text
+        .split_terminator('\n')
+        .map(|line| line.split('\t').map(visible).collect::<Vec<_>>().join("\t"))
+        .collect();
     let mut text = lines.join("\n") + "\n";
     if !rest.is_empty() {
         text.push_str(&format!("… {} more; --raw writes them all\n", counted(rest.len(), "byte")));
@@ -154,20 +150,15 @@ mod tests {
 
     #[test]
     fn bodies_are_shown_by_what_they_are() {
-        assert!(body_text(br#"{"b":1.0,"a":[2]}"#).contains("body: JSON, 17 bytes\n{\n  \""));
+        assert_eq!(body_text(br#"{"b":1.50, "a":[2]}"#), "\nbody: JSON, 19 bytes\n{\"b\":1.50, \"a\":[2]}\n");
+        assert_eq!(body_text(br#"{"a":1,"a":2}"#), "\nbody: text, 13 bytes\n{\"a\":1,\"a\":2}\n");
+        assert_eq!(body_text("\u{feff}{}\r\n".as_bytes()), "\nbody: text, 7 bytes\n\\u{feff}{}\\r\n");
         assert_eq!(
             body_text("größe\tx\u{1b}[2J\n".as_bytes()),
             "\nbody: text, 14 bytes\ngröße\tx\\u{1b}[2J\n"
         );
         assert_eq!(body_text(b"\xff"), "\nbody: binary, 1 byte\n--raw writes it\n");
         assert_eq!(body_text(b""), "\nthe body is empty\n");
-    }
-
-    #[test]
-    fn a_small_body_with_a_long_layout_is_cut_as_well() {
-        let deep = format!("{}{}1{}", "[".repeat(120), "1,".repeat(100_000), "]".repeat(120));
-        let shown = body_text(deep.as_bytes());
-        assert!(shown.len() < SHOWN + 200 && shown.ends_with("bytes more; --raw writes them all\n"));
     }
 
     #[test]

@@ -1,11 +1,10 @@
 //! `jetsink dlq stats`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::Failure;
+use super::frequent::{Count, Counts};
 use super::letters::{Letter, Letters, Tally};
 use super::print::{json_line, seconds, visible};
 use super::selection::Selection;
@@ -14,52 +13,18 @@ use crate::cli::output::Format;
 use crate::clock::Timestamp;
 use crate::text::counted;
 
-/// Memory for the values that jetsink counts one by one. The publishers of dead letters decide how many values there are.
-const MOST_BYTES: usize = 64 << 20;
-/// Lines of each table.
-const TOP: usize = 20;
-/// Bytes that a value takes besides its text.
-const OVERHEAD: usize = 64;
-
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
     /// How to write it
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
+    /// Lines of each table: the most frequent values
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    top: usize,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
     selection: Selection,
-}
-
-/// How often each value occurred.
-#[derive(Debug, Default)]
-struct Counts {
-    values: BTreeMap<String, u64>,
-    bytes: usize,
-    /// How often new values occurred after the memory for them was full.
-    uncounted: u64,
-}
-
-impl Counts {
-    fn add(&mut self, value: &str) {
-        if let Some(count) = self.values.get_mut(value) {
-            *count += 1;
-        } else if self.bytes < MOST_BYTES {
-            self.bytes += value.len() + OVERHEAD;
-            self.values.insert(value.to_owned(), 1);
-        } else {
-            self.uncounted += 1;
-        }
-    }
-
-    /// The most frequent values, and how often the others occurred.
-    fn top(&self, limit: usize) -> (Vec<(&str, u64)>, u64) {
-        let mut all: Vec<_> = self.values.iter().map(|(value, count)| (value.as_str(), *count)).collect();
-        all.sort_by_key(|(value, count)| (std::cmp::Reverse(*count), *value));
-        let rest = all.split_off(limit.min(all.len()));
-        (all, rest.iter().map(|(_, count)| count).sum::<u64>() + self.uncounted)
-    }
 }
 
 /// The names of the tables in JSON and for people.
@@ -92,7 +57,7 @@ impl Stats {
         }
     }
 
-    fn table(&self) -> String {
+    fn table(&self, top: usize) -> String {
         let (Some(oldest), Some(newest)) = (self.oldest, self.newest) else {
             return "0 dead letters\n".to_owned();
         };
@@ -105,8 +70,9 @@ impl Stats {
         );
         for ((_, name), counts) in TABLES.iter().zip(&self.tables) {
             text.push_str(&format!("\n{:>10}  {name}\n", "LETTERS"));
-            let (frequent, others) = counts.top(TOP);
-            for (value, count) in frequent {
+            let (frequent, others) = counts.top(top);
+            for (value, Count { at_least, at_most }) in frequent {
+                let count = if at_least == at_most { at_least.to_string() } else { format!("≥{at_least}") };
                 text.push_str(&format!("{count:>10}  {}\n", visible(value)));
             }
             if others > 0 {
@@ -116,7 +82,7 @@ impl Stats {
         text
     }
 
-    fn json(&self, tally: &Tally) -> Map<String, Value> {
+    fn json(&self, tally: &Tally, top: usize) -> Map<String, Value> {
         let facts = [
             ("letters", json!(self.letters)),
             ("payload_bytes", json!(self.body_bytes)),
@@ -124,13 +90,23 @@ impl Stats {
             ("newest", json!(self.newest.map(Timestamp::rfc3339))),
             ("messages", json!(tally.messages)),
             ("no_dead_letters", json!(tally.strangers)),
+            ("newer_format", json!(tally.newer)),
             ("incomplete", json!(tally.incomplete())),
         ];
-        let tables = TABLES.iter().zip(&self.tables).map(|((name, _), counts)| {
-            let line = |(value, count)| json!({ "value": value, "letters": count });
-            (*name, counts.top(TOP).0.into_iter().map(line).collect())
-        });
+        let tables = TABLES
+            .iter()
+            .zip(&self.tables)
+            .map(|((name, _), counts)| (*name, counts.top(top).0.into_iter().map(json_of).collect()));
         facts.into_iter().chain(tables).map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}
+
+/// One line of a table. Only a count that is not exact has an upper bound.
+fn json_of((value, Count { at_least, at_most }): (&str, Count)) -> Value {
+    if at_least == at_most {
+        json!({ "value": value, "letters": at_least })
+    } else {
+        json!({ "value": value, "letters": at_least, "letters_at_most": at_most })
     }
 }
 
@@ -143,8 +119,8 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let tally = letters.tally();
     session.console.answer(&match arguments.format {
-        Format::Text => stats.table(),
-        Format::Json => json_line(stats.json(&tally)),
+        Format::Text => stats.table(arguments.top),
+        Format::Json => json_line(stats.json(&tally, arguments.top)),
     })?;
     session.console.flush()?;
     session.console.say(&tally.remarks(session.pages.stream()));
@@ -156,20 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_frequent_values_come_first_and_too_many_are_counted_together() {
-        let mut counts = Counts::default();
-        for value in ["a", "b", "c", "b"] {
-            counts.add(value);
-        }
-        assert_eq!(counts.top(2), (vec![("b", 2), ("a", 1)], 1));
-        for number in 0..MOST_BYTES / 4096 + 10 {
-            counts.add(&format!("{number:4096}"));
-        }
-        assert!(counts.bytes < MOST_BYTES + 8192 && counts.uncounted > 0);
-        let (top, others) = counts.top(1);
-        assert_eq!(
-            (top, counts.values.values().sum::<u64>() + counts.uncounted - 2),
-            (vec![("b", 2)], others)
-        );
+    fn a_count_that_is_not_exact_has_both_bounds() {
+        let line = json_of(("a", Count { at_least: 5, at_most: 6 }));
+        assert_eq!(line, json!({ "value": "a", "letters": 5, "letters_at_most": 6 }));
     }
 }

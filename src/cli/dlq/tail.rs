@@ -7,7 +7,7 @@ use clap::Args;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Failure;
-use super::letters::{Letter, Letters, newest_first};
+use super::letters::{Letter, Letters, newest_first, skipped_newer};
 use super::print::{Console, Layout, visible};
 use super::selection::Selection;
 use super::session::{Session, Target};
@@ -26,8 +26,11 @@ pub(in crate::cli) struct Arguments {
     /// How many existing ones to show; 0 for new ones only
     #[arg(short = 'n', long, value_name = "N", default_value_t = 10)]
     last: u64,
+    /// Show only new ones, as -n 0 does
+    #[arg(long, conflicts_with = "last")]
+    new: bool,
     /// End after the existing ones
-    #[arg(long)]
+    #[arg(long, conflicts_with = "new")]
     no_follow: bool,
     /// How to write it
     #[arg(long, value_enum, default_value_t = Format::Text)]
@@ -43,7 +46,8 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let layout = Layout::new(arguments.format);
     session.console.answer(layout.head())?;
     let mut last = Vec::new();
-    newest_first(&mut session, &arguments.selection, arguments.last, |_, letter| {
+    let existing = if arguments.new { 0 } else { arguments.last };
+    let tally = newest_first(&mut session, &arguments.selection, existing, |_, letter| {
         last.push(letter);
         Ok(())
     })
@@ -52,6 +56,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         show(&mut session.console, layout, letter)?;
     }
     session.console.flush()?;
+    if tally.newer > 0 {
+        session.console.say(&skipped_newer(tally.newer));
+    }
     if !arguments.no_follow {
         follow(&arguments.selection, &mut session, layout).await?;
     }
@@ -95,9 +102,14 @@ async fn show_new<'a>(
     }
     letters.go_on(state.last);
     session.state = state;
+    let newer_before = letters.tally().newer;
     while let Some((letter, _)) = letters.next(session).await? {
         show(&mut session.console, layout, &letter)?;
         session.console.flush()?;
+    }
+    let newer = letters.tally().newer - newer_before;
+    if newer > 0 {
+        session.console.say(&skipped_newer(newer));
     }
     Ok(())
 }
@@ -110,8 +122,10 @@ async fn is_new(session: &Session) -> Result<bool, NatsError> {
 
 fn show(console: &mut Console, layout: Layout, letter: &Letter) -> io::Result<()> {
     console.answer(&layout.line(letter))?;
-    match &letter.summary.error {
-        Some(error) if layout != Layout::Json => console.answer(&format!("          {}\n", visible(error))),
-        Some(_) | None => Ok(()),
+    if layout == Layout::Json {
+        return Ok(());
     }
+    let durable = letter.summary.consumer.as_deref().unwrap_or("-");
+    let error = letter.summary.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    console.answer(&format!("          {}\n", visible(&format!("durable {durable}{error}"))))
 }

@@ -34,17 +34,17 @@ pub(super) struct Arguments {
     #[command(flatten)]
     message: MessageArguments,
     /// Read the message from this stream, on the connection of the configuration
-    #[arg(long, value_name = "STREAM", requires_all = ["config", "sequence"])]
+    #[arg(long, value_name = "STREAM", requires = "sequence", conflicts_with = "algorithm")]
     stream: Option<String>,
     /// Verify the original in a dead letter: a file with its JSON record, `-` for standard input
     #[arg(long, value_name = "FILE")]
     dead_letter: Option<PathBuf>,
     /// Verify the original in a dead letter of this stream; jetsink connects as the configuration says
-    #[arg(long, value_name = "STREAM", requires_all = ["config", "sequence"])]
+    #[arg(long, value_name = "STREAM", requires = "sequence", conflicts_with = "algorithm")]
     dead_letter_stream: Option<String>,
-    /// The sequence of the message or dead letter in its stream; of a letter in parts any of them
+    /// The sequence of the message or dead letter in its stream; of a letter in parts one or more of them
     #[arg(long, value_name = "N")]
-    sequence: Option<u64>,
+    sequence: Vec<u64>,
     /// Show the bytes that a signature of this message covers
     #[arg(long)]
     show_signed_bytes: bool,

@@ -4,24 +4,38 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde::de::IgnoredAny;
+
 use super::Arguments;
 use crate::cli::dlq::{self, Failure, carried};
-use crate::cli::message::{Message, MessageError, WithoutPayload, read_bytes};
+use crate::cli::message::{Message, MessageError, WithoutPayload};
 use crate::cli::{block_on, connect};
 use crate::config::Settings;
 use crate::dead_letter::{self, ParseError, Part};
 use crate::envelope::HeaderBlockError;
+use crate::input::{Input, InputError};
 use crate::nats::{Connection, NatsError, StreamReader};
 
 const CLOSE: Duration = Duration::from_secs(2);
+/// Bytes of a file with a dead letter. No server accepts a larger message.
+const LARGEST_RECORD: u64 = 64 << 20;
 
 /// Why there is no message to verify.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
     #[error(transparent)]
     Message(#[from] MessageError),
+    #[error("cannot read {input}")]
+    Unreadable { input: String, source: InputError },
+    #[error("{input} is not a dead letter, since it is not JSON")]
+    NotJson { input: String, source: serde_json::Error },
     #[error("it is not a dead letter")]
-    DeadLetter(#[from] ParseError),
+    DeadLetter(#[source] ParseError),
+    #[error("cannot read the dead letter: {}", ParseError::Newer)]
+    Newer,
+    #[error("a message has one sequence: give --sequence once")]
+    Sequences,
     #[error("the signature cannot be verified by the dead letter: {0}")]
     LeftOut(String),
     #[error("the headers of the message cannot be read by any client")]
@@ -32,10 +46,23 @@ pub(super) enum SourceError {
     Server(#[from] NatsError),
 }
 
+impl From<ParseError> for SourceError {
+    fn from(error: ParseError) -> Self {
+        if error == ParseError::Newer { Self::Newer } else { Self::DeadLetter(error) }
+    }
+}
+
 /// The message that the arguments name.
 pub(super) fn read(arguments: &Arguments, settings: Option<&Settings>) -> Result<Message, SourceError> {
     if let Some(path) = &arguments.dead_letter {
-        let letter = dead_letter::parse(&[Part { headers: Vec::new(), body: read_bytes(path)? }])?;
+        let input = Input::argument(path);
+        let text = input
+            .text(LARGEST_RECORD)
+            .map_err(|source| SourceError::Unreadable { input: input.to_string(), source })?;
+        serde_json::from_str::<IgnoredAny>(&text)
+            .map_err(|source| SourceError::NotJson { input: input.to_string(), source })?;
+        let body = Bytes::copy_from_slice(text.trim_start().as_bytes());
+        let letter = dead_letter::parse(&[Part { headers: Vec::new(), body }])?;
         let whole = carried(&letter, false);
         return whole.map_err(|lack| {
             SourceError::LeftOut(format!(
@@ -61,9 +88,8 @@ async fn from_server(
     stream: &str,
     arguments: &Arguments,
 ) -> Result<Message, SourceError> {
-    let sequence = arguments.sequence.unwrap_or_default();
     if arguments.dead_letter_stream.is_some() {
-        return dlq::original(connection, stream, sequence).await.map_err(|failure| {
+        return dlq::original(connection, stream, &arguments.sequence).await.map_err(|failure| {
             if let Failure::Nats(error) = failure {
                 SourceError::Server(error)
             } else {
@@ -71,6 +97,7 @@ async fn from_server(
             }
         });
     }
+    let [sequence] = *arguments.sequence else { return Err(SourceError::Sequences) };
     let stored = StreamReader::new(connection, stream).get(sequence).await.map_err(NatsError::from)?;
     Ok(Message::stored(stored)?)
 }

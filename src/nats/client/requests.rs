@@ -32,7 +32,7 @@ enum Kind {
 pub enum Answer {
     /// To a publish: where the message is stored.
     Published(Result<Stored, Refused>),
-    /// To a deletion: whether the message was there.
+    /// To a deletion: whether the message was there. Servers report some missing messages as a failure.
     Deleted(Result<bool, Refused>),
 }
 
@@ -271,10 +271,10 @@ fn read(kind: Kind, nobody: bool, payload: &[u8]) -> Answer {
             let stored = Stored { stream, sequence, duplicate, domain };
             if stored.sequence == 0 { Err(Refused::Malformed) } else { Ok(stored) }
         })),
-        // 10043 and 10057: there is no such message.
+        // 10043: there is no such message. 10057 can mean that too, but stands for every failed deletion.
         Kind::Delete => Answer::Deleted(match body {
             Ok(_) => Ok(true),
-            Err(Refused::Server { code: 10043 | 10057, .. }) => Ok(false),
+            Err(Refused::Server { code: 10043, .. }) => Ok(false),
             Err(refused) => Err(refused),
         }),
     }
@@ -307,8 +307,11 @@ mod tests {
         }
         let nobody = read(Kind::Publish, true, b"");
         assert!(matches!(nobody, Answer::Published(Err(Refused::NobodyAnswers))));
-        let gone = read(Kind::Delete, false, br#"{"error":{"code":400,"err_code":10057,"description":"x"}}"#);
+        let gone = read(Kind::Delete, false, br#"{"error":{"code":400,"err_code":10043,"description":"x"}}"#);
         assert!(matches!(gone, Answer::Deleted(Ok(false))));
+        let failed =
+            read(Kind::Delete, false, br#"{"error":{"code":500,"err_code":10057,"description":"x"}}"#);
+        assert!(matches!(failed, Answer::Deleted(Err(Refused::Server { code: 10057, .. }))));
     }
 
     #[test]

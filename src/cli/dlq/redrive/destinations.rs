@@ -90,6 +90,17 @@ impl Destinations {
         streams.into_iter().next().map_or(Captured::ByNone, Captured::By)
     }
 
+    /// The stream that a message would go to, as far as its dead letter tells.
+    pub(super) async fn expected(
+        &mut self,
+        original: &Summary,
+        subject: &str,
+        plan: &Plan,
+    ) -> Option<String> {
+        let captured = self.of(subject).await;
+        self.stream_for(original, subject, &captured, plan).await.ok().flatten()
+    }
+
     /// Finds the stream that must store the message, or says why it must not be sent.
     pub(super) async fn check(
         &mut self,

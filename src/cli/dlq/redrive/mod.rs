@@ -5,6 +5,7 @@
 //! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
 //! the same message ids, and the stream recognises the repeats.
 
+mod audience;
 mod destinations;
 mod message;
 mod pipeline;
@@ -23,14 +24,16 @@ use self::pipeline::Pipeline;
 use self::publish::Publisher;
 use self::verdicts::Counts;
 use super::Failure;
-use super::letters::{Found, Letter, Letters, delete};
+use super::delete::{Deletion, delete};
+use super::durables::Durables;
+use super::letters::{Found, Letter, Letters};
 use super::print::{json_line, visible};
-use super::selection::Change;
-use super::session::{Session, Target};
+use super::selection::{Change, ask};
+use super::session::{Session, Target, without_wildcard};
 use crate::cli::output::Format;
 use crate::config::parse_duration;
 use crate::nats::Requests;
-use crate::subject::{SubjectPattern, is_service};
+use crate::subject::is_service;
 
 /// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
 const SOON: Duration = Duration::from_secs(1);
@@ -39,8 +42,8 @@ const SOON: Duration = Duration::from_secs(1);
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     plan: Plan,
-    /// Send them through the checks and into the sink of the configuration (-c); no other consumer sees them
-    #[arg(long, requires = "config", conflicts_with_all = ["to", "to_stream", "overwrite", "keep_message_id", "without_headers", "max_redrives"])]
+    /// Send the dead letters of the configuration's durable (-c) through its checks and into its sink; no other consumer sees them
+    #[arg(long, conflicts_with_all = ["to", "to_stream", "overwrite", "keep_message_id", "without_headers", "max_redrives"])]
     through_pipeline: bool,
     /// Only report what would be done
     #[arg(long)]
@@ -50,7 +53,7 @@ pub(in crate::cli) struct Arguments {
     rate: Option<u32>,
     /// Wait until the pipeline of the configuration (-c) has accepted or rejected each message, for at most this time
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "60s",
-          value_parser = parse_duration, requires = "config", conflicts_with = "through_pipeline")]
+          value_parser = parse_duration, conflicts_with = "through_pipeline")]
     wait: Option<Duration>,
     /// How to write the result
     #[arg(long, value_enum, default_value_t = Format::Text)]
@@ -63,10 +66,6 @@ pub(in crate::cli) struct Arguments {
 
 /// A subject that messages may be sent to.
 pub(in crate::cli::dlq) fn literal_subject(text: &str) -> Result<String, String> {
-    let pattern = SubjectPattern::parse(text).map_err(|error| error.to_string())?;
-    if !pattern.is_literal() {
-        return Err("it has a wildcard".into());
-    }
     // The body would be a request to the server, which could delete a stream.
     if is_service(text) {
         return Err(
@@ -74,7 +73,7 @@ pub(in crate::cli::dlq) fn literal_subject(text: &str) -> Result<String, String>
                 .into(),
         );
     }
-    Ok(text.to_owned())
+    without_wildcard(text)
 }
 
 /// Counts of what was done.
@@ -88,6 +87,8 @@ struct Outcome {
     kept: u64,
     /// Confirmed, but the dead letter could not be deleted.
     not_deleted: u64,
+    /// Confirmed messages that came from the source stream, since their dead letters lack something.
+    from_source_stream: u64,
     /// What the pipeline did with them, with `--wait`.
     #[serde(flatten)]
     verdicts: Option<Counts>,
@@ -122,11 +123,20 @@ struct Pass {
     requests: Requests,
     is_dry_run: bool,
     outcome: Outcome,
+    /// Of the confirmed messages, or of those that a dry run would send.
+    durables: Durables,
+}
+
+/// A dead letter whose message is on its way.
+struct Taken {
+    letter: Letter,
+    /// The letter lacks something, so the message came from the source stream.
+    from_source_stream: bool,
 }
 
 /// A dead letter whose message a stream or the sink has.
 struct Confirmed {
-    letter: Letter,
+    taken: Taken,
     already_there: bool,
 }
 
@@ -137,24 +147,34 @@ impl Pass {
     }
 
     async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), Failure> {
-        let letters = confirmed.iter().map(|own| &own.letter);
-        let (deletions, ended) = delete(&self.session, &mut self.requests, letters).await;
-        for (own, deletion) in confirmed.iter().zip(deletions) {
-            let sequence = own.letter.sequence;
-            if let Err(why) = deletion {
-                self.outcome.not_deleted += 1;
-                self.session.console.note(&format!("{sequence}: sent again, and not deleted: {why}"));
-                continue;
+        let letters = confirmed.iter().map(|own| &own.taken.letter);
+        let (deletions, ended) = delete(&mut self.session, &mut self.requests, letters).await;
+        let failed_before = self.outcome.not_deleted;
+        for (Confirmed { taken, already_there }, deletion) in confirmed.iter().zip(deletions) {
+            let sequence = taken.letter.sequence;
+            self.durables.add(&taken.letter.summary);
+            self.outcome.from_source_stream += u64::from(taken.from_source_stream);
+            match deletion {
+                Deletion::Deleted => {}
+                Deletion::GoneAlready => self.session.console.note(&format!(
+                    "{sequence}: sent again, and gone already: it was deleted meanwhile, by a limit of the stream or by somebody"
+                )),
+                Deletion::Failed(why) => {
+                    self.outcome.not_deleted += 1;
+                    self.session.console.note(&format!("{sequence}: sent again, and not deleted: {why}"));
+                    continue;
+                }
             }
             self.outcome.redriven += 1;
-            self.outcome.already_there += u64::from(own.already_there);
-            if deletion == Ok(false) {
-                self.session.console.note(&format!(
-                    "{sequence}: sent again, and gone already: it was deleted meanwhile, by a limit of the stream or by somebody"
-                ));
-            }
+            self.outcome.already_there += u64::from(*already_there);
         }
-        Ok(ended?)
+        ended?;
+        if self.outcome.not_deleted > failed_before {
+            // The next redrive sends the messages of these letters once more. So jetsink stops if no letter can be deleted.
+            self.session.state.keeps_all = self.session.pages.state().await?.keeps_all;
+            self.session.can_delete()?;
+        }
+        Ok(())
     }
 }
 
@@ -164,6 +184,8 @@ struct Destination {
     subject: Option<String>,
     /// The stream that has to confirm, if it is known.
     stream: Option<String>,
+    /// As in [`Taken`].
+    from_source_stream: bool,
 }
 
 /// How the messages are sent again.
@@ -211,21 +233,25 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     if !arguments.dry_run {
         session.can_delete()?;
-        arguments.change.ask(&mut session, "redrive", &how).await?;
     }
     let mut way = if arguments.through_pipeline {
+        arguments.ask(&mut session, None, &how).await?;
         Way::Pipeline(Box::new(Pipeline::open(&session, arguments.dry_run).await?))
     } else {
-        Way::Publish(Box::new(Publisher::open(&session, arguments.plan.clone(), arguments.wait).await?))
+        let mut publisher =
+            Box::new(Publisher::open(&session, arguments.plan.clone(), arguments.wait).await?);
+        arguments.ask(&mut session, Some(&mut publisher), &how).await?;
+        Way::Publish(publisher)
     };
     let letters = Letters::chosen(&arguments.change.chosen, &mut session).await?;
     let mut letters = letters.at_rate(arguments.rate);
     let requests = Requests::open(&session.connection).await?;
-    let mut pass = Pass { session, requests, is_dry_run: arguments.dry_run, outcome: Outcome::default() };
+    let (outcome, durables) = (Outcome::default(), Durables::default());
+    let mut pass = Pass { session, requests, is_dry_run: arguments.dry_run, outcome, durables };
     let sent = arguments.redrive_all(&mut pass, &mut way, &mut letters).await;
     // Also after an error: jetsink deletes the dead letters of the messages under way only when those are confirmed.
     let confirmed = way.end(&mut pass).await;
-    let Pass { mut session, outcome, .. } = pass;
+    let Pass { mut session, outcome, durables, .. } = pass;
     let is_text = arguments.format == Format::Text;
     if arguments.dry_run {
         let text = format!("would redrive {} {how}, keep {}\n", outcome.redriven, outcome.kept);
@@ -236,15 +262,41 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         session.console.answer(&outcome.text(arguments.format))?;
     }
     session.console.flush()?;
+    durables.report(&mut session);
     session.console.say(&letters.tally().remarks(session.pages.stream()));
     session.close().await?;
     sent.and(confirmed)?;
     let open = outcome.verdicts.map_or(0, |counts| counts.rejected_again + counts.undecided);
-    let is_done = outcome.kept + outcome.not_deleted + open == 0;
+    let is_done = outcome.kept + outcome.not_deleted + open + letters.tally().newer == 0;
     if is_done || arguments.dry_run { Ok(()) } else { Err(Failure::Partly) }
 }
 
 impl Arguments {
+    /// Says whom the redrive concerns, and asks. Without a `publisher` it goes through the pipeline.
+    async fn ask(
+        &self,
+        session: &mut Session,
+        mut publisher: Option<&mut Publisher>,
+        how: &str,
+    ) -> Result<(), Failure> {
+        if self.dry_run {
+            return Ok(());
+        }
+        let Some(mut letters) = self.change.preview(session).await? else { return Ok(()) };
+        let mut durables = Durables::default();
+        while durables.letters() < self.change.limit()
+            && let Some((letter, _)) = letters.next(session).await?
+        {
+            match (&mut publisher, &session.settings) {
+                (Some(publisher), _) => publisher.preview(session, &letter.summary).await,
+                (None, Some(settings)) if pipeline::foreign(&letter.summary, settings).is_some() => continue,
+                (None, _) => {}
+            }
+            durables.add(&letter.summary);
+        }
+        ask(session, "redrive", how, &durables)
+    }
+
     async fn redrive_all(
         &self,
         pass: &mut Pass,
@@ -268,8 +320,12 @@ impl Arguments {
                 next_at = next_at.max(Instant::now()) + pause;
             }
             if pass.is_dry_run {
-                pass.outcome.redriven += u64::from(destination.is_ok());
-                pass.outcome.kept += u64::from(destination.is_err());
+                if destination.is_ok() {
+                    pass.outcome.redriven += 1;
+                    pass.durables.add(&letter.summary);
+                } else {
+                    pass.outcome.kept += 1;
+                }
                 pass.session.console.answer(&line(&letter, &destination, self.format))?;
             } else if let Err(why) = destination {
                 pass.keep(&letter, &why);
@@ -293,11 +349,12 @@ fn line(letter: &Letter, destination: &Result<Destination, String>, format: Form
             "redrive": destination.is_ok(),
             "to": sent.and_then(|own| own.subject.as_ref()),
             "to_stream": sent.and_then(|own| own.stream.as_ref()),
+            "from_source_stream": sent.is_some_and(|own| own.from_source_stream),
             "kept_because": destination.as_ref().err(),
         }));
     }
     let what = match destination {
-        Ok(Destination { subject, stream }) => {
+        Ok(Destination { subject, stream, .. }) => {
             let to = subject.as_deref().unwrap_or("pipeline");
             let stream = stream.as_ref().map_or_else(String::new, |stream| format!(" in stream {stream}"));
             format!("-> {to}{stream}")

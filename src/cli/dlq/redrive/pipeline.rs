@@ -2,7 +2,7 @@
 //!
 //! Each message keeps its identity (stream, sequence and time of its original). So a sink with a memory writes it once, also
 //! after a crash. A dead letter is deleted only when the sink has committed its message. A letter that is rejected again
-//! stays.
+//! stays. So does a letter of another durable, whose own sink still lacks the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +10,18 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Confirmed, Destination, Pass};
+use super::{Confirmed, Destination, Pass, Taken};
 use crate::app::open_sink;
 use crate::backpressure::{Pacer, Pacing};
 use crate::checks::Gate;
 use crate::cli::dlq::Failure;
-use crate::cli::dlq::letters::{Found, Letter};
-use crate::cli::dlq::original::Originals;
+use crate::cli::dlq::letters::Found;
+use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::session::Session;
 use crate::config::Settings;
-use crate::dead_letter::Recovered;
+use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::{
-    Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, WriteOutcome, write_paced,
+    Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, WriteOutcome, write_with,
 };
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
@@ -46,7 +46,7 @@ pub(super) struct Pipeline {
     sink: Option<Arc<dyn Sink>>,
     pacer: Arc<Pacer>,
     /// Messages that passed the checks, each with its dead letter.
-    batch: Vec<(Admitted, Letter)>,
+    batch: Vec<(Admitted, Taken)>,
     bytes: usize,
 }
 
@@ -79,9 +79,14 @@ impl Pipeline {
         pass: &mut Pass,
         (letter, stored): Found,
     ) -> Result<Destination, Failure> {
+        if let Some(why) = foreign(&letter.summary, &self.settings) {
+            return Err(Failure::Kept(why));
+        }
         let recovered = letter.original(&mut pass.session, stored).await?;
         let envelope = self.envelope(&recovered).await.map_err(Failure::Kept)?;
-        let destination = Destination { subject: None, stream: None };
+        let from_source_stream = carried(&recovered, false).is_err();
+        let destination = Destination { subject: None, stream: None, from_source_stream };
+        let taken = Taken { letter, from_source_stream };
         let Some(sink) = self.sink.clone() else {
             let admitted = self.admit(replayed(envelope))?;
             let refusal = self.settings.sink.chosen().refuses(admitted.envelope());
@@ -96,10 +101,10 @@ impl Pipeline {
         }
         match replayed(envelope).recall(&*sink, OPEN).await {
             Recalled::Stored(_proof) => {
-                pass.delete(&[Confirmed { letter, already_there: true }]).await?;
+                pass.delete(&[Confirmed { taken, already_there: true }]).await?;
             }
             Recalled::Unknown(received) => {
-                self.batch.push((self.admit(*received)?, letter));
+                self.batch.push((self.admit(*received)?, taken));
                 self.bytes += weight;
             }
             Recalled::NoAnswer(_) => {
@@ -114,22 +119,16 @@ impl Pipeline {
     /// The message as the pipeline would receive it now, or why the dead letter has to stay.
     async fn envelope(&mut self, letter: &Recovered) -> Result<Envelope, String> {
         let (summary, consumer) = (&letter.summary, &self.settings.consumer);
-        let stream = summary.stream.as_deref().unwrap_or("-");
-        if stream != consumer.stream {
-            let own = &consumer.stream;
-            return Err(format!("it is from stream {stream}, but the pipeline reads stream {own}"));
-        }
         let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence) else {
             return Err("it does not say when and where its original was stored".into());
         };
         let original = self.originals.proven(letter).await?;
-        let durable = summary.consumer.as_ref().unwrap_or(&consumer.durable);
         let envelope = Envelope {
             stream_sequence,
             consumer_sequence: 0,
             delivery_count: summary.delivery_count.unwrap_or(1).max(1),
             stored_at,
-            ..original.envelope(SourceNames::shared(stream, durable))
+            ..original.envelope(SourceNames::shared(&consumer.stream, &consumer.durable))
         };
         Ok(envelope)
     }
@@ -164,11 +163,11 @@ impl Pipeline {
             }
         }
         let mut confirmed = Vec::new();
-        for (identity, letter) in identities.into_iter().zip(letters) {
+        for (identity, taken) in identities.into_iter().zip(letters) {
             if committed.iter().any(|proof| proof.identity() == identity) {
-                confirmed.push(Confirmed { letter, already_there: false });
+                confirmed.push(Confirmed { taken, already_there: false });
             } else if let Some((_, why)) = refused.iter().find(|(own, _)| *own == identity) {
-                pass.keep(&letter, why);
+                pass.keep(&taken.letter, why);
             }
         }
         pass.delete(&confirmed).await.and(ended)
@@ -184,11 +183,32 @@ impl Pipeline {
     }
 }
 
+/// Why a dead letter belongs to another pipeline; `None` if it belongs to this one.
+pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
+    let (own_stream, own_durable) = (&settings.consumer.stream, &settings.consumer.durable);
+    let stream = letter.stream.as_deref().unwrap_or("-");
+    if stream != own_stream {
+        return Some(format!(
+            "it is from stream {stream}, but the pipeline reads stream {own_stream}; --from-stream {own_stream} skips such letters"
+        ));
+    }
+    let durable = letter.consumer.as_ref().filter(|durable| *durable != own_durable)?;
+    Some(format!(
+        "it is from durable {durable}, but the pipeline has durable {own_durable}; redrive it with the configuration of {durable}; \
+         --consumer {own_durable} skips such letters"
+    ))
+}
+
 /// Writes the records at a rate that the destination accepts.
 async fn write(sink: &dyn Sink, pacer: &Arc<Pacer>, records: Vec<Admitted>) -> WriteOutcome {
-    let pacing = Arc::new(Pacing::new(Arc::clone(pacer), WRITE, None, true));
-    let deadline = pacing.write_deadline(WRITE);
-    write_paced(records, sink, Turn::now(), deadline, BatchOrder::Kept, Arc::clone(&pacing)).await
+    write_with(
+        records,
+        sink,
+        Turn::now(),
+        BatchOrder::Kept,
+        Pacing::new(Arc::clone(pacer), WRITE, None, true),
+    )
+    .await
 }
 
 /// Writes a failed record again, alone. The sink may not have said which record of the batch it refuses, or it may have failed

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use super::audience::Audience;
 use super::destinations::{Addressed, Captured, Destinations};
 use super::message::{COUNT, Plan, Source, rebuild};
 use super::verdicts::Verdicts;
-use super::{Confirmed, Destination, Pass};
+use super::{Confirmed, Destination, Pass, Taken};
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::{Found, Letter};
-use crate::cli::dlq::original::Originals;
+use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::print::visible;
 use crate::cli::dlq::session::Session;
 use crate::cli::message::Message;
@@ -40,8 +41,9 @@ pub(super) struct Publisher {
     forbidden: Vec<SubjectPattern>,
     originals: Originals,
     destinations: Destinations,
+    audience: Audience,
     /// Published and not yet confirmed.
-    sent: Vec<(Ticket, Letter, Addressed)>,
+    sent: Vec<(Ticket, Taken, Addressed)>,
     bytes: usize,
     refusals: u32,
     /// For `--wait`.
@@ -70,6 +72,7 @@ impl Publisher {
             forbidden: subjects.filter_map(|subject| SubjectPattern::parse(subject).ok()).collect(),
             originals: Originals::new(&session.connection),
             destinations,
+            audience: Audience::new(session),
             sent: Vec::new(),
             bytes: 0,
             refusals: 0,
@@ -78,6 +81,14 @@ impl Publisher {
                 None => None,
             },
         })
+    }
+
+    /// Warns of the other consumers that the message of a dead letter would reach, before the operator is asked.
+    pub(super) async fn preview(&mut self, session: &mut Session, letter: &Summary) {
+        let subject = self.plan.to.as_ref().unwrap_or(&letter.subject);
+        if let Some(stream) = self.destinations.expected(letter, subject, &self.plan).await {
+            self.audience.warn(session, letter, &stream, subject).await;
+        }
     }
 
     /// Publishes the message of a dead letter.
@@ -92,11 +103,20 @@ impl Publisher {
         let original = original.map_err(|why| Failure::Kept(format!("{why}{body_only}")))?;
         let addressed = self.message(pass, &letter, &recovered.summary, original).await?;
         let subject = &addressed.message.subject;
-        let destination = Destination { subject: Some(subject.clone()), stream: addressed.stream.clone() };
-        if !pass.is_dry_run {
-            self.send(pass, letter, addressed).await?;
-        } else if self.destinations.of(subject).await == Captured::ByNone {
+        if pass.is_dry_run && self.destinations.of(subject).await == Captured::ByNone {
             return Err(Failure::Kept(format!("{subject}: no stream of this account captures the subject")));
+        }
+        if let Some(stream) = &addressed.stream {
+            self.audience.warn(&mut pass.session, &recovered.summary, stream, subject).await;
+        }
+        let from_source_stream = carried(&recovered, self.plan.without_headers).is_err();
+        let destination = Destination {
+            subject: Some(subject.clone()),
+            stream: addressed.stream.clone(),
+            from_source_stream,
+        };
+        if !pass.is_dry_run {
+            self.send(pass, Taken { letter, from_source_stream }, addressed).await?;
         }
         Ok(destination)
     }
@@ -129,7 +149,7 @@ impl Publisher {
         self.destinations.check(summary, message, &self.plan).await.map_err(Failure::Kept)
     }
 
-    async fn send(&mut self, pass: &mut Pass, letter: Letter, addressed: Addressed) -> Result<(), Failure> {
+    async fn send(&mut self, pass: &mut Pass, taken: Taken, addressed: Addressed) -> Result<(), Failure> {
         let message = &addressed.message;
         let most = if self.destinations.pass_on() { UNDER_WAY_TO_CONSUMERS } else { UNDER_WAY };
         // The server may not recognise a repeat of this message. It is sent alone, so that a crash can repeat only one.
@@ -138,7 +158,7 @@ impl Publisher {
             self.confirm(pass).await?;
         }
         if message.is_bare() {
-            let sequence = letter.sequence;
+            let sequence = taken.letter.sequence;
             pass.session.console.note(&format!(
                 "{sequence}: it fills max_payload, so it is sent without a message id and without {COUNT}"
             ));
@@ -146,7 +166,7 @@ impl Publisher {
         let ticket =
             pass.requests.publish(&message.subject, &message.headers, message.payload.clone()).await?;
         self.bytes += message.payload.len();
-        self.sent.push((ticket, letter, addressed));
+        self.sent.push((ticket, taken, addressed));
         if alone { self.confirm(pass).await } else { Ok(()) }
     }
 
@@ -156,7 +176,7 @@ impl Publisher {
         let mut ended = ended.map_err(Failure::from);
         let mut confirmed = Vec::new();
         self.bytes = 0;
-        for (ticket, letter, Addressed { message, stream }) in std::mem::take(&mut self.sent) {
+        for (ticket, taken, Addressed { message, stream }) in std::mem::take(&mut self.sent) {
             let Some(Answer::Published(answer)) = answers.remove(&ticket) else {
                 pass.outcome.kept += 1;
                 continue;
@@ -164,14 +184,16 @@ impl Publisher {
             match self.judge(pass, &message, stream.as_deref(), answer).await {
                 Ok(stored) => {
                     if let Some(verdicts) = &mut self.verdicts {
-                        verdicts.sent(&mut pass.session, letter.sequence, &stored);
+                        verdicts
+                            .sent(&mut pass.session, taken.letter.sequence, &message.subject, &stored)
+                            .await;
                     }
                     let already_there = stored.duplicate;
-                    confirmed.push(Confirmed { letter, already_there });
+                    confirmed.push(Confirmed { taken, already_there });
                 }
-                Err(Trouble::OfThisLetter(why)) => pass.keep(&letter, &why),
+                Err(Trouble::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
                 Err(Trouble::Other(why)) => {
-                    pass.keep(&letter, &format!("{}: {why}", message.subject));
+                    pass.keep(&taken.letter, &format!("{}: {why}", message.subject));
                     self.refusals += 1;
                     if self.refusals >= IN_A_ROW {
                         ended = Err(Failure::refused(format!(

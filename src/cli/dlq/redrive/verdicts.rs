@@ -13,6 +13,7 @@ use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::Letters;
 use crate::cli::dlq::selection::Selection;
 use crate::cli::dlq::session::{Session, captured};
+use crate::jetstream::ConsumerConfig;
 use crate::nats::{FactsReader, Stored};
 use crate::preflight::Seen;
 use crate::subject::SubjectPattern;
@@ -37,6 +38,7 @@ pub(super) struct Verdicts {
     reader: FactsReader,
     stream: String,
     durable: String,
+    config: ConsumerConfig,
     patience: Duration,
     /// Sequence in the source stream → sequence of the dead letter.
     sent: BTreeMap<u64, u64>,
@@ -67,8 +69,8 @@ impl Verdicts {
         }
         let (stream, durable) = (settings.consumer.stream.clone(), settings.consumer.durable.clone());
         let reader = FactsReader::new(&session.connection, session.request_timeout);
-        match reader.consumer(&stream, &durable).await {
-            Seen::Found(_) => {}
+        let config = match reader.consumer(&stream, &durable).await {
+            Seen::Found(found) => found.config,
             Seen::Unseen(why) => {
                 return Err(Failure::refused(format!("--wait cannot read durable {durable}: {why}")));
             }
@@ -77,13 +79,22 @@ impl Verdicts {
                     "there is no durable {durable} on stream {stream}, so --wait has nothing to wait for: start the daemon first"
                 )));
             }
-        }
+        };
         let from = session.state.last.saturating_add(1);
-        Ok(Self { reader, stream, durable, patience, sent: BTreeMap::new(), from, counts: Counts::default() })
+        Ok(Self {
+            reader,
+            stream,
+            durable,
+            config,
+            patience,
+            sent: BTreeMap::new(),
+            from,
+            counts: Counts::default(),
+        })
     }
 
     /// Notes a message that a stream has confirmed.
-    pub(super) fn sent(&mut self, session: &mut Session, letter: u64, stored: &Stored) {
+    pub(super) async fn sent(&mut self, session: &mut Session, letter: u64, subject: &str, stored: &Stored) {
         if stored.stream != self.stream {
             self.counts.undecided += 1;
             session.console.note(&format!(
@@ -92,11 +103,29 @@ impl Verdicts {
             ));
             return;
         }
+        // The ack floor also passes messages that the durable never delivers.
+        if self.is_filtered_out(session, subject, stored).await {
+            self.counts.undecided += 1;
+            session.console.note(&format!(
+                "{letter}: sent as message {}, and the filter of durable {} does not match its subject",
+                stored.sequence, self.durable
+            ));
+            return;
+        }
         if stored.duplicate {
             // An earlier run sent it, and it may have been rejected again since then.
             self.from = self.from.min(letter.saturating_add(1));
         }
         self.sent.insert(stored.sequence, letter);
+    }
+
+    async fn is_filtered_out(&self, session: &Session, subject: &str, stored: &Stored) -> bool {
+        if self.config.delivers(subject) {
+            return false;
+        }
+        // The server may have renamed the subject.
+        let found = session.pages.get_from(&stored.stream, stored.sequence).await;
+        found.is_ok_and(|found| found.is_some_and(|found| !self.config.delivers(&found.subject)))
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -1,0 +1,82 @@
+//! Tells the operator which other consumers get the messages of a redrive. They may have stored the originals already.
+
+use std::collections::BTreeMap;
+
+use crate::cli::dlq::print::visible;
+use crate::cli::dlq::session::Session;
+use crate::dead_letter::Summary;
+use crate::jetstream::ConsumerInfo;
+use crate::nats::FactsReader;
+use crate::preflight::Seen;
+
+/// The most streams whose consumers are listed.
+const STREAMS: usize = 64;
+/// The most consumers that one warning names.
+const NAMED: usize = 10;
+const INSTEAD: &str = "--through-pipeline writes into the sink of one pipeline and publishes nothing";
+
+/// The consumers of the streams that a redrive publishes to.
+#[derive(Debug)]
+pub(super) struct Audience {
+    reader: FactsReader,
+    /// By stream, the consumers that no warning has named yet.
+    unnamed: BTreeMap<String, Vec<ConsumerInfo>>,
+}
+
+impl Audience {
+    pub(super) fn new(session: &Session) -> Self {
+        Self {
+            reader: FactsReader::new(&session.connection, session.request_timeout),
+            unnamed: BTreeMap::new(),
+        }
+    }
+
+    /// Warns of the consumers that get a message of this stream and subject, but for the durable of its dead letter. It names
+    /// each consumer once.
+    pub(super) async fn warn(
+        &mut self,
+        session: &mut Session,
+        letter: &Summary,
+        stream: &str,
+        subject: &str,
+    ) {
+        if !self.unnamed.contains_key(stream) && self.unnamed.len() < STREAMS {
+            let consumers = self.list(session, stream).await;
+            self.unnamed.insert(stream.to_owned(), consumers);
+        }
+        let Some(consumers) = self.unnamed.get_mut(stream) else { return };
+        let own = letter.consumer.as_ref().filter(|_| letter.stream.as_deref() == Some(stream));
+        let is_reached =
+            |consumer: &mut ConsumerInfo| Some(&consumer.name) != own && consumer.config.delivers(subject);
+        let mut names: Vec<_> = consumers.extract_if(.., is_reached).map(|consumer| consumer.name).collect();
+        if names.is_empty() {
+            return;
+        }
+        if names.len() > NAMED {
+            let more = names.split_off(NAMED).len();
+            names.push(format!("and {more} more"));
+        }
+        let names = names.join(", ");
+        say(session, &format!("other consumers of stream {stream} get the redriven messages too: {names}"));
+    }
+
+    async fn list(&self, session: &mut Session, stream: &str) -> Vec<ConsumerInfo> {
+        match self.reader.consumers(stream).await {
+            Seen::Found(consumers) => consumers,
+            Seen::Unseen(_) => {
+                say(
+                    session,
+                    &format!(
+                        "the consumers of stream {stream} cannot be listed, and others may get the redriven messages too"
+                    ),
+                );
+                Vec::new()
+            }
+            Seen::Missing | Seen::NotAsked => Vec::new(),
+        }
+    }
+}
+
+fn say(session: &mut Session, warning: &str) {
+    session.console.say(&format!("warning: {}; {INSTEAD}\n", visible(warning)));
+}
