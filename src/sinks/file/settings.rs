@@ -65,7 +65,7 @@ impl Default for FileSettings {
     fn default() -> Self {
         Self {
             directory: PathBuf::new(),
-            layout: None,
+            layout: Some(Layout::Segments),
             record: Record::default(),
             payload_mode: PayloadMode::default(),
             partition: Partition::default(),

@@ -112,25 +112,35 @@ pub(super) struct Entry {
     pub(super) subject: String,
 }
 
+/// Why the messages of an object are not known.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error("its extension is unknown")]
+    UnknownFormat,
+    #[error("{0}")]
+    Damaged(String),
+}
+
 /// The messages of an object with this extension. Blocks.
-pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, String> {
-    let text = |error: std::io::Error| error.to_string();
+pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, ReadError> {
+    let text = |error: std::io::Error| ReadError::Damaged(error.to_string());
     let lines: Box<dyn Read> = match extension {
-        "parquet" => return super::parquet::read(bytes).map_err(|error| error.to_string()),
+        "parquet" => {
+            return super::parquet::read(bytes).map_err(|error| ReadError::Damaged(error.to_string()));
+        }
         "ndjson.zst" => Box::new(zstd::stream::read::Decoder::new(&*bytes).map_err(text)?),
         "ndjson.gz" => Box::new(MultiGzDecoder::new(&*bytes)),
         "ndjson" => Box::new(&*bytes),
-        _ => {
-            return Err(format!(
-                "the format .{extension} is unknown; the object was renamed, or made by a newer jetsink"
-            ));
-        }
+        _ => return Err(ReadError::UnknownFormat),
     };
     let (mut lines, mut line, mut messages) = (BufReader::new(lines), String::new(), Vec::new());
     while lines.read_line(&mut line).map_err(text)? > 0 {
-        let Line { stream_sequence: sequence, timestamp, subject } = serde_json::from_str(&line)
-            .map_err(|error| format!("line {}, column {}", messages.len() + 1, error.column()))?;
-        let stored_at = Timestamp::from_rfc3339(timestamp).ok_or("a line without a time")?;
+        let Line { stream_sequence: sequence, timestamp, subject } =
+            serde_json::from_str(&line).map_err(|error| {
+                ReadError::Damaged(format!("line {}, column {}", messages.len() + 1, error.column()))
+            })?;
+        let stored_at = Timestamp::from_rfc3339(timestamp)
+            .ok_or_else(|| ReadError::Damaged("a line without a time".into()))?;
         messages.push(Entry { identity: Identity { sequence, stored_at }, subject: subject.into_owned() });
         line.clear();
     }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::fault::{fault, is_archived};
-use super::format::{Entry, read};
+use super::format::{Entry, ReadError, read};
 use super::name::{Name, StreamTag};
 use crate::clock::Timestamp;
 use crate::disposition::Fault;
@@ -237,6 +237,12 @@ async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, 
     let bytes = store.get(object).await.map_err(failed)?.bytes().await.map_err(failed)?;
     let extension =
         object.filename().and_then(|name| name.split_once('.')).map_or("", |(_, rest)| rest).to_owned();
-    let entries = spawn_blocking(move || read(&extension, bytes)).await;
-    entries.map_err(|error| error.to_string()).and_then(|entries| entries).map_err(|cause| unreadable(&cause))
+    match spawn_blocking(move || read(&extension, bytes)).await {
+        Ok(Ok(entries)) => Ok(entries),
+        Ok(Err(ReadError::UnknownFormat)) => Err(Fault::sink_down(format!(
+            "object {object} has an unknown format: it was made by a newer jetsink, or renamed; run that version, or restore the name"
+        ))),
+        Ok(Err(ReadError::Damaged(cause))) => Err(unreadable(&cause)),
+        Err(error) => Err(unreadable(&error.to_string())),
+    }
 }

@@ -58,6 +58,18 @@ async fn it_conforms_in_each_format() {
 }
 
 #[tokio::test]
+async fn an_object_of_a_newer_format_is_named_and_its_messages_are_not_written_again() {
+    let store = Arc::new(InMemory::new());
+    assert_eq!(write_now(&bucket(&store, "format = \"ndjson\""), messages(1..=1)).await, []);
+    let (name, _) = objects(&store).await.remove(0);
+    let [known, newer] =
+        [name.clone(), name.replace(".ndjson", ".v2")].map(|name| Path::parse(name).unwrap());
+    store.rename(&known, &newer).await.unwrap();
+    let failed = write_now(&bucket(&store, ""), messages(1..=1)).await;
+    assert!(failed[0].1.detail().contains("made by a newer jetsink"), "{failed:?}");
+}
+
+#[tokio::test]
 async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
     let store = Arc::new(InMemory::new());
     for range in [1..=10, 11..=20] {
