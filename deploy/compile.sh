@@ -7,9 +7,6 @@
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-# Where there is no repository, whoever calls this can name the commit.
-JETSINK_COMMIT=${JETSINK_COMMIT:-$(git describe --always --dirty --abbrev=12 --exclude='*')}
-export JETSINK_COMMIT
 
 cargo fetch --locked
 target=$(cargo metadata --locked --no-deps --format-version 1 | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')

@@ -4,8 +4,8 @@
 #
 #   deploy/release.sh [OUTPUT-FOLDER]     [target/dist]
 #
-# For a new version: set it in Cargo.toml, give it a date in docs/CHANGELOG.md, and let it write tests/vectors/VERSION as the README of the
-# folder beside it says.
+# For a new version: set it in Cargo.toml and deploy/helm/Chart.yaml, give it a section in docs/CHANGELOG.md, commit, and run
+# tests/compatibility/record.sh HEAD VERSION.
 set -euo pipefail
 
 output=$(realpath -m "${1:-"$(dirname "${BASH_SOURCE[0]}")/../target/dist"}")

@@ -217,7 +217,7 @@ impl Metrics {
     pub fn new() -> Result<Self, MetricsError> {
         let registry = Registry::new();
         let options = Opts::new("jetsink_build_info", "Always 1; the labels tell the build.")
-            .const_label("commit", COMMIT.unwrap_or_default())
+            .const_label("commit", COMMIT)
             .const_label("version", env!("CARGO_PKG_VERSION"));
         let build_info = IntGauge::with_opts(options)?;
         build_info.set(1);
