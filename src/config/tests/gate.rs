@@ -110,7 +110,7 @@ fn signatures_that_make_no_sense_are_refused() {
             "message_authenticity.rules[0].algoritm",
             "rules[0].algorithm?",
         ),
-        (&rule(KEY).replace("ed25519", "Ed25519"), "message_authenticity.rules[0].algorithm", "\"ed25519\"?"),
+        (&rule(KEY).replace("ed25519", "ed25591"), "message_authenticity.rules[0].algorithm", "\"ed25519\"?"),
         (
             &rule(KEY).replace("algorithm = \"ed25519\"\n", ""),
             "message_authenticity.rules[0].algorithm",
