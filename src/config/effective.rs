@@ -255,11 +255,13 @@ fn names_a_secret(text: &str) -> bool {
     ];
     let lower = text.to_ascii_lowercase();
     let is_plain = text.chars().all(|sign| sign.is_ascii_alphanumeric() || "_-./".contains(sign));
-    let has_one_case = text == lower || text == text.to_ascii_uppercase();
-    is_plain
-        && has_one_case
-        && kind_of(text).is_none()
-        && ENDINGS.iter().any(|ending| lower.ends_with(ending))
+    let last_word = lower.rsplit(['_', '-', '.', '/']).next().unwrap_or_default();
+    // A password such as `supersecret` has one of these endings too.
+    let has_ending = match (text == lower, text == text.to_ascii_uppercase()) {
+        (true, _) => ENDINGS.contains(&last_word),
+        (false, is_upper_case) => is_upper_case && ENDINGS.iter().any(|ending| lower.ends_with(ending)),
+    };
+    is_plain && has_ending && kind_of(text).is_none()
 }
 
 fn find<'tree>(tree: &'tree Value, path: &str) -> Option<&'tree Value> {
