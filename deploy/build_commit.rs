@@ -2,6 +2,8 @@
 //!
 //! So each commit rebuilds the crate. While you develop, `export JETSINK_COMMIT=dev` avoids that.
 
+#![expect(clippy::print_stdout, reason = "cargo reads the output")]
+
 use std::path::Path;
 use std::process::Command;
 
