@@ -149,6 +149,12 @@ impl FieldPath {
         self.fact == Fact::Timestamp
     }
 
+    /// Whether this is a value within the JSON of the body.
+    #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+    pub(crate) const fn is_within_payload(&self) -> bool {
+        matches!(self.fact, Fact::Within(Document::Payload, _))
+    }
+
     /// Appends the value as text: a JSON string without its quotes, any other JSON as it is written, a time as RFC 3339.
     /// Returns false, and appends nothing, if the message has no such value or its value is `null`.
     #[must_use]

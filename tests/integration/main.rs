@@ -167,4 +167,6 @@ mod unanswered;
 #[cfg(test)]
 mod undeliverable;
 #[cfg(test)]
+mod user_tables;
+#[cfg(test)]
 mod white_space;

@@ -71,6 +71,12 @@ impl Failure {
     }
 }
 
+/// The code of the first error in a body, which begins like `Code: 241. DB::Exception`.
+pub(super) fn code_in_body(text: &str) -> Option<u32> {
+    let (before, _) = text.split_once(". DB::")?;
+    before.rsplit_once("Code: ")?.1.parse().ok()
+}
+
 const VIOLATED_CONSTRAINT: u32 = 469;
 const ACCESS_DENIED: u32 = 497;
 const AUTHENTICATION_FAILED: u32 = 516;

@@ -93,7 +93,8 @@ impl<'a> Message<'a> {
 
 async fn highest_stored(session: &Session, stream: &str) -> Result<u64, Failure> {
     let [own, sequence, _] = columns(&session.layout);
-    let sql = format!("SELECT max({sequence}) FROM {} WHERE {own} = {}", session.table, literal(stream));
+    let sql =
+        format!("SELECT ifNull(max({sequence}), 0) FROM {} WHERE {own} = {}", session.table, literal(stream));
     session.number(&sql).await
 }
 

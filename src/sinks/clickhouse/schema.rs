@@ -91,17 +91,38 @@ impl Schema {
         layout.key.is_empty() || (is_replacing && key == layout.unique().join(", "))
     }
 
-    /// A warning if the server may lose rows that it has confirmed.
-    pub(super) fn is_volatile(&self, name: &str, default: bool) -> Option<Finding> {
-        let own = self.engine.split_once("fsync_after_insert = ").map(|(_, value)| value.starts_with('1'));
-        let is_durable = own.unwrap_or(default) || self.engine.contains("Shared");
-        (!is_durable).then(|| {
-            let seen = format!(
-                "ClickHouse confirms rows of table {name} before its disk has them: a power cut loses messages that jetsink has acknowledged"
-            );
-            let sql = format!("run: ALTER TABLE {} MODIFY SETTING {DURABLE};", qualified(name));
-            Finding::warning(Code::SinkTable, seen, sql)
-        })
+    /// A warning if the table may lose or double rows. `syncs`: whether the server syncs inserts unless a table says otherwise.
+    pub(super) fn warning(&self, name: &str, syncs: bool) -> Option<Finding> {
+        let engine = self.engine.split(['(', ' ']).next().unwrap_or_default();
+        let of_table =
+            self.engine.split_once("fsync_after_insert = ").map(|(_, value)| value.starts_with('1'));
+        let use_merge_tree = "let jetsink write into a MergeTree table";
+        let (seen, remedy) = match engine {
+            "Null" => (
+                format!(
+                    "table {name} has the engine Null, which keeps no rows: a message that is delivered again reaches its views again"
+                ),
+                format!("{use_merge_tree}, with a TTL if you do not need its rows"),
+            ),
+            "Memory" | "Buffer" => (
+                format!(
+                    "table {name} has the engine {engine}, which confirms rows from memory: a crash loses messages that jetsink has acknowledged"
+                ),
+                use_merge_tree.to_owned(),
+            ),
+            _ if of_table.unwrap_or(syncs) || engine.starts_with("Shared") => return None,
+            _ => (
+                format!(
+                    "ClickHouse confirms rows of table {name} before its disk has them: a power cut loses messages that jetsink has acknowledged"
+                ),
+                if engine.ends_with("MergeTree") {
+                    format!("run: ALTER TABLE {} MODIFY SETTING {DURABLE};", qualified(name))
+                } else {
+                    format!("{use_merge_tree}, or see that the tables behind this one have {DURABLE}")
+                },
+            ),
+        };
+        Some(Finding::warning(Code::SinkTable, seen, remedy))
     }
 }
 
@@ -134,5 +155,6 @@ fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
         },
         is_time: |kind| (6..=9).any(|digits| inner_type(kind).starts_with(&format!("DateTime64({digits}"))),
         can_change_types: true,
+        is_case_sensitive: true,
     }
 }

@@ -7,7 +7,7 @@ use reqwest::{Client, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
-use super::answer::{Failure, Names};
+use super::answer::{Failure, Names, code_in_body};
 use super::row::{self, Column, Form};
 use super::schema::{Schema, create};
 use crate::clock::{Clock as _, SystemClock, Timestamp};
@@ -18,7 +18,7 @@ use crate::sinks::url::UrlSettings as _;
 use crate::sinks::web;
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all shards have them.
-const INSERT: [(&str, &str); 6] = [
+const INSERT: [(&str, &str); 8] = [
     ("async_insert", "0"),
     ("insert_distributed_sync", "1"),
     ("max_partitions_per_insert_block", "0"),
@@ -27,7 +27,13 @@ const INSERT: [(&str, &str); 6] = [
     ("date_time_overflow_behavior", "throw"),
     // Otherwise errors count rows from the beginning of a part of the text.
     ("input_format_parallel_parsing", "0"),
+    // Otherwise a URL or a profile lets ClickHouse skip rows that it cannot read.
+    ("input_format_allow_errors_num", "0"),
+    ("input_format_allow_errors_ratio", "0"),
 ];
+
+/// Settings of each query that decides whether the table has a row. It must see all inserts, also on another replica.
+const READ: [(&str, &str); 2] = [("select_sequential_consistency", "1"), ("use_query_cache", "0")];
 
 /// jetsink reads the table again after this time.
 const FRESH: Duration = Duration::from_secs(10);
@@ -48,7 +54,9 @@ impl Server {
                 // A URL of HTTP always takes a user.
                 let _taken = url.set_username("default");
             }
-            let _taken = url.set_password(Some(password.expose()));
+            // The client decodes the password of a URL, and `set_password` does not escape `%`.
+            let escaped = password.expose().replace('%', "%25");
+            let _taken = url.set_password(Some(&escaped));
         }
         let client = web::client("clickhouse", &settings.tls, None)?;
         let names = Names {
@@ -64,6 +72,14 @@ impl Server {
         self.send(self.url.clone(), sql.into()).await
     }
 
+    /// The URL with these settings, instead of those that it has under the same names.
+    fn url_with(&self, settings: &[(&str, &str)]) -> Url {
+        let kept = self.url.query_pairs().filter(|(name, _)| settings.iter().all(|(set, _)| set != name));
+        let mut url = self.url.clone();
+        url.query_pairs_mut().clear().extend_pairs(kept).extend_pairs(settings);
+        url
+    }
+
     async fn send(&self, url: Url, body: Bytes) -> Result<String, Failure> {
         let answer = self.client.post(url).body(body).send().await.map_err(web::no_answer)?;
         let status = answer.status();
@@ -74,6 +90,8 @@ impl Server {
         // A part of the answer could name a sequence that the table does not have.
         let body = web::body(answer).await?;
         let text = String::from_utf8_lossy(&body);
+        // The server can fail after it has sent its status and headers.
+        let code = code.or_else(|| code_in_body(&text));
         if status.is_success() && code.is_none() {
             return Ok(text.into_owned());
         }
@@ -119,18 +137,20 @@ impl Session {
     pub(super) async fn insert(&self, lines: Bytes) -> Result<(), Failure> {
         let columns = self.layout.columns_in_sql();
         let sql = format!("INSERT INTO {} ({columns}) FORMAT JSONEachRow", self.table);
-        let mut url = self.server.url.clone();
+        let mut url = self.server.url_with(&INSERT);
         // A new token for each insert switches deduplication off. Otherwise ClickHouse drops rows that were deleted and come again.
         let Timestamp(now) = SystemClock.now();
         url.query_pairs_mut()
-            .extend_pairs(INSERT)
             .append_pair("insert_deduplication_token", &now.to_string())
             .append_pair("query", &sql);
-        self.server.send(url, lines).await.map(drop)
+        if self.server.send(url, lines).await?.trim().is_empty() {
+            return Ok(());
+        }
+        Err(Fault::transient("the response to an insert is not empty, so its outcome is unknown").into())
     }
 
     pub(super) async fn ask(&self, sql: String) -> Result<String, Failure> {
-        self.server.ask(sql).await
+        self.server.send(self.server.url_with(&READ), sql.into()).await
     }
 
     /// Runs a query that returns a number.

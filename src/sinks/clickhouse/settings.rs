@@ -66,7 +66,7 @@ impl ClickhouseSettings {
         // The user may lack the privilege for this table.
         let default = "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
         let is_durable = server.ask(default.into()).await.is_ok_and(|value| value.trim() == "1");
-        check.findings.extend(schema.is_volatile(name, is_durable));
+        check.findings.extend(schema.warning(name, is_durable));
         let has_rows = server.ask(layout.has_rows(&qualified(name), &source.stream)).await;
         if has_rows.map_err(super::Failure::into_fault)?.trim() != "0" {
             check.past = Past::Unknown;
@@ -99,6 +99,15 @@ impl SinkSettings for ClickhouseSettings {
         self.check_url_keys(checks);
         self.tls.check(checks);
         self.table.check(checks);
+        // In the names and texts of ClickHouse's SQL, a backslash begins an escape.
+        let (what, remedy) = ("has a name with a backslash", "choose a name without one");
+        checks.require(!self.table.table.contains('\\'), &["table"], what, remedy);
+        checks.require(
+            !self.table.columns.keys().any(|name| name.contains('\\')),
+            &["columns"],
+            what,
+            remedy,
+        );
     }
 
     /// Each insert makes a part of the table, which ClickHouse must merge with others. It wants few and large ones.

@@ -159,7 +159,12 @@ fn is_row_security(error: &DbError) -> bool {
 
 /// The fault when jetsink cannot connect or cannot read the table.
 pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
-    let detail = match error.as_db_error() {
+    Fault::sink_down(format!("cannot use {}: {}", settings.shown_url(), why_unusable(settings, error)))
+}
+
+/// The cause in such a fault.
+pub(super) fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
+    match error.as_db_error() {
         Some(error) => {
             let what = match error.code().code() {
                 "28P01" => "the server refuses the password (sink.postgres.password_file, or in the URL)",
@@ -183,6 +188,5 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
             Some(cause) => cause,
             None => error.to_string(),
         },
-    };
-    Fault::sink_down(format!("cannot use {}: {detail}", settings.shown_url()))
+    }
 }

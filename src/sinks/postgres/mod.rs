@@ -3,8 +3,11 @@
 //! `COPY` in text format stores a batch: the server converts each value to the type of its column, and it names the line of a row that it
 //! refuses. If a row may be there already, the batch goes through a temporary table instead (`session.rs`).
 
+mod connect;
 mod copy_text;
 mod faults;
+mod options;
+mod password;
 mod schema;
 mod server;
 mod session;

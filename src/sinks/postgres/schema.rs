@@ -1,9 +1,11 @@
 //! Reads the table from the server's catalog, and says what is missing.
 
-use tokio_postgres::{Client, Error, SimpleQueryMessage, SimpleQueryRow};
+use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use crate::preflight::Finding;
-use crate::sinks::table::{Dialect, Layout, Missing, Table, TableColumn, literal, qualified};
+use crate::preflight::{Code, Finding};
+use crate::sinks::table::{
+    Dialect, Layout, Missing, Table, TableColumn, literal, nullable_warning, qualified, quoted,
+};
 
 const DIALECT: Dialect<'_> = Dialect {
     number: "bigint",
@@ -14,6 +16,7 @@ const DIALECT: Dialect<'_> = Dialect {
     is_number: |kind| ["bigint", "numeric", "numeric(20,0)"].contains(&kind),
     is_time: |kind| ["timestamp with time zone", "timestamp without time zone"].contains(&kind),
     can_change_types: true,
+    is_case_sensitive: true,
 };
 
 /// The table, and what the user may do with it.
@@ -21,56 +24,52 @@ const DIALECT: Dialect<'_> = Dialect {
 pub(super) struct Schema {
     /// `None` if the table does not exist.
     pub(super) table: Option<Table>,
-    /// The expression that decides about the partition of a row; empty if the table has no partitions.
-    pub(super) partitions: String,
+    /// What the schema of the table lacks. Nothing else is known then.
+    namespace: Option<Missing>,
+    /// It is a view or a foreign table, which cannot have a unique index.
+    is_no_table: bool,
+    /// The table, or those of its partitions, that a crash empties.
+    unlogged: Vec<String>,
+    /// The columns that are `GENERATED ALWAYS AS IDENTITY`.
+    identity_columns: Vec<String>,
+    /// The columns whose values the server computes from others.
+    generated_columns: Vec<String>,
     /// The SQL that gives the user the privileges that it lacks.
     grants: Vec<String>,
     /// The SQL that lets the user create the table; empty if it may do so.
     grant_to_create: String,
     /// The server does not wait for its disk.
-    pub(super) is_volatile: bool,
+    is_volatile: bool,
 }
 
 impl Schema {
     /// Reads the table.
     pub(super) async fn read(client: &Client, name: &str, layout: &Layout) -> Result<Self, Error> {
-        let table = format!("to_regclass({})", literal(&qualified(name)));
-        // Plain queries, since poolers lose prepared statements. Each row begins with what it is. A trigger can fill in a value.
-        let sql = format!(
-            "SELECT 'volatile', current_setting('fsync'), '';
-             SELECT CASE WHEN attnotnull AND NOT atthasdef AND attidentity = ''
-                    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid AND NOT tgisinternal)
-                THEN 'needed' ELSE 'column' END, attname, format_type(atttypid, atttypmod) FROM pg_attribute
-                WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped;
-             SELECT 'index', attname, indexrelid FROM pg_index JOIN pg_attribute ON attrelid = indrelid
-                AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
-                WHERE indrelid = {table} AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
-                ORDER BY indexrelid;
-             SELECT 'partitions', pg_get_partkeydef(partrelid), '' FROM pg_partitioned_table WHERE partrelid = {table};
-             SELECT 'grant', format('GRANT %s ON {name} TO %I;', privilege, current_user), ''
-                FROM unnest(ARRAY[{privileges}]) privilege WHERE NOT has_any_column_privilege({table}, privilege);
-             SELECT 'grant', format('GRANT TEMPORARY ON DATABASE %I TO %I;', current_database(), current_user), ''
-                WHERE NOT has_database_privilege(current_database(), 'TEMPORARY');
-             SELECT 'create', format('GRANT CREATE ON SCHEMA %I TO %I;', place, current_user), ''
-                FROM coalesce({schema}, current_schema()) place WHERE NOT has_schema_privilege(place, 'CREATE');",
-            schema = name.split_once('.').map_or_else(|| "NULL".into(), |(schema, _)| literal(schema)),
-            name = qualified(name).replace('\'', "''").replace('%', "%%"),
-            privileges = if layout.key.is_empty() { "'SELECT', 'INSERT'" } else { "'SELECT', 'INSERT', 'UPDATE'" },
-        );
+        let namespace = name.rsplit('.').nth(1);
+        if let Some(namespace) = namespace
+            && let Some(missing) = read_namespace(client, namespace).await?
+        {
+            return Ok(Self { namespace: Some(missing), ..Self::default() });
+        }
         let mut schema = Self::default();
         let mut index = String::new();
-        for message in client.simple_query(&sql).await? {
-            let SimpleQueryMessage::Row(row) = message else { continue };
-            let [what, name, more] = [0, 1, 2].map(|column| text(&row, column));
+        for [what, name, more] in rows(client, &catalog_query(name, namespace, layout)).await? {
             match what.as_str() {
                 "volatile" => schema.is_volatile = name == "off",
                 "column" | "needed" => {
                     let column = TableColumn { name, kind: more, needs_value: what == "needed" };
                     schema.table.get_or_insert_default().columns.push(column);
                 }
+                "nullable" => schema.table.get_or_insert_default().nullable.push(name),
+                "partitions" => schema.table.get_or_insert_default().partitioned_by.push(name),
+                "identity" => schema.identity_columns.push(name),
+                "generated" => schema.generated_columns.push(name),
+                "no table" => schema.is_no_table = true,
+                "unlogged" => schema.unlogged.push(name),
                 "create" => schema.grant_to_create = name,
-                "partitions" => schema.partitions = name,
-                "grant" => schema.grants.push(name),
+                // The default of a column that jetsink writes is not used.
+                "sequence" if layout.names().any(|written| written == more) => {}
+                "grant" | "sequence" => schema.grants.push(name),
                 _ => {
                     let indexes = &mut schema.table.get_or_insert_default().unique;
                     if index != more {
@@ -84,9 +83,34 @@ impl Schema {
         Ok(schema)
     }
 
+    /// What can lose or double rows later, although jetsink can write.
+    pub(super) fn warnings(&self, name: &str, layout: &Layout) -> Vec<Finding> {
+        let mut warnings = Vec::new();
+        if self.is_volatile {
+            let seen =
+                "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
+            warnings.push(Finding::warning(Code::SinkTable, seen, "set fsync = on in postgresql.conf"));
+        }
+        if !self.unlogged.is_empty() {
+            let what = format!(
+                "table {} is UNLOGGED: a crash of PostgreSQL removes all its rows, also those that jetsink has acknowledged",
+                self.unlogged.join(", ")
+            );
+            let sql: Vec<_> =
+                self.unlogged.iter().map(|table| format!("ALTER TABLE {table} SET LOGGED;")).collect();
+            warnings.push(Missing { what, sql: sql.join(" ") }.finding("run"));
+        }
+        if let Some(column) = self.table.as_ref().and_then(|table| table.nullable_in_index(layout)) {
+            let remedy =
+                format!("run: ALTER TABLE {} ALTER COLUMN {} SET NOT NULL;", qualified(name), quoted(column));
+            warnings.push(nullable_warning(name, column, remedy));
+        }
+        warnings
+    }
+
     /// Whether jetsink can create the table, which does not exist.
     pub(super) fn can_create(&self, layout: &Layout) -> bool {
-        self.table.is_none() && layout.is_own && self.grant_to_create.is_empty()
+        self.namespace.is_none() && self.table.is_none() && layout.is_own && self.grant_to_create.is_empty()
     }
 
     /// What the table or the user lacks.
@@ -95,6 +119,9 @@ impl Schema {
     }
 
     fn find_missing(&self, name: &str, layout: &Layout) -> Option<Missing> {
+        if let Some(missing) = self.namespace.clone().or_else(|| self.unwritable(name, layout)) {
+            return Some(missing);
+        }
         if self.table.is_none() && layout.is_own && !self.grant_to_create.is_empty() {
             let what = format!("table {name} does not exist, and the user may not create it");
             return Some(Missing { what, sql: self.grant_to_create.clone() });
@@ -104,6 +131,35 @@ impl Schema {
             (!self.grants.is_empty()).then(|| Missing { what, sql: self.grants.join(" ") })
         })
     }
+
+    /// Why the server would refuse every row.
+    fn unwritable(&self, name: &str, layout: &Layout) -> Option<Missing> {
+        let written =
+            |columns: &[String]| layout.names().find(|name| columns.iter().any(|column| column == name));
+        let without_sql = |what| Some(Missing { what, sql: String::new() });
+        if self.is_no_table {
+            return without_sql(format!(
+                "{name} is a view or a foreign table, which cannot have a unique index: name a table"
+            ));
+        }
+        if let Some(column) = written(&self.generated_columns) {
+            return without_sql(format!(
+                "PostgreSQL computes column {column} of table {name}: remove it from the setting columns"
+            ));
+        }
+        // An insert can override an identity column, but an update cannot.
+        let column = written(&self.identity_columns).filter(|_| !layout.key.is_empty())?;
+        Some(Missing {
+            what: format!(
+                "column {column} of table {name} is GENERATED ALWAYS, so jetsink cannot replace its rows"
+            ),
+            sql: format!(
+                "ALTER TABLE {} ALTER COLUMN {} SET GENERATED BY DEFAULT;",
+                qualified(name),
+                quoted(column)
+            ),
+        })
+    }
 }
 
 /// The SQL that creates the table.
@@ -111,6 +167,76 @@ pub(super) fn create(name: &str, layout: &Layout) -> String {
     DIALECT.create(&qualified(name), layout, None)
 }
 
-fn text(row: &SimpleQueryRow, column: usize) -> String {
-    row.try_get(column).ok().flatten().unwrap_or_default().to_owned()
+/// What the schema of this name lacks. Without the privilege to use it, every question about its tables is an error.
+async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, Error> {
+    let sql = format!(
+        "SELECT quote_ident(current_user), oid, has_schema_privilege(oid, 'USAGE')
+            FROM (SELECT (SELECT oid FROM pg_namespace WHERE nspname = {})) namespace (oid)",
+        literal(name)
+    );
+    let Some([user, oid, may_use]) = rows(client, &sql).await?.pop() else { return Ok(None) };
+    let (what, sql) = match (oid.is_empty(), may_use.as_str()) {
+        (true, _) => (
+            format!("schema {name} does not exist"),
+            format!("CREATE SCHEMA {} AUTHORIZATION {user};", quoted(name)),
+        ),
+        (false, "f") => (
+            format!("the user may not use schema {name}"),
+            format!("GRANT USAGE ON SCHEMA {} TO {user};", quoted(name)),
+        ),
+        (false, _) => return Ok(None),
+    };
+    Ok(Some(Missing { what, sql }))
+}
+
+/// The questions about the table. Each row of the result begins with what it is.
+fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String {
+    let table = format!("to_regclass({})", literal(&qualified(name)));
+    let columns = format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");
+    // A trigger can fill in a value. `to_jsonb` reads fields of the catalog that older servers lack.
+    format!(
+        "SELECT 'volatile', current_setting('fsync'), '';
+         SELECT CASE WHEN attnotnull AND NOT atthasdef AND attidentity = ''
+                AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid AND NOT tgisinternal)
+            THEN 'needed' ELSE 'column' END, attname, format_type(atttypid, atttypmod) {columns};
+         SELECT 'nullable', attname, '' {columns} AND NOT attnotnull AND NOT EXISTS (SELECT FROM pg_index i
+            WHERE indrelid = attrelid AND attnum = ANY (indkey) AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true');
+         SELECT 'identity', attname, '' {columns} AND attidentity = 'a';
+         SELECT 'generated', attname, '' {columns} AND to_jsonb(a) ->> 'attgenerated' <> '';
+         SELECT 'index', attname, indexrelid FROM pg_index JOIN pg_attribute ON attrelid = indrelid
+            AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
+            WHERE indrelid = {table} AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
+            ORDER BY indexrelid;
+         SELECT 'partitions', attname, '' FROM pg_partitioned_table CROSS JOIN unnest(partattrs::int2[]) number
+            LEFT JOIN pg_attribute ON attrelid = partrelid AND attnum = number WHERE partrelid = {table};
+         SELECT 'no table', '', '' FROM pg_class WHERE oid = {table} AND relkind NOT IN ('r', 'p');
+         SELECT 'unlogged', oid::regclass, '' FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
+            AND (oid = {table} OR relispartition AND oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = {table}));
+         SELECT 'grant', format('GRANT %s ON {name} TO %I;', privilege, current_user), ''
+            FROM unnest(ARRAY[{privileges}]) privilege WHERE NOT has_any_column_privilege({table}, privilege);
+         SELECT 'sequence', format('GRANT USAGE ON SEQUENCE %s TO %I;', s.oid::regclass, current_user), attname
+            FROM pg_attrdef d JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
+            JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refclassid = 'pg_class'::regclass
+            JOIN pg_class s ON s.oid = refobjid
+            WHERE adrelid = {table} AND CASE WHEN relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END;
+         SELECT 'grant', format('GRANT TEMPORARY ON DATABASE %I TO %I;', current_database(), current_user), ''
+            WHERE NOT has_database_privilege(current_database(), 'TEMPORARY');
+         SELECT 'create', format('GRANT CREATE ON SCHEMA %I TO %I;', place, current_user), ''
+            FROM coalesce({namespace}, current_schema()) place WHERE NOT has_schema_privilege(place, 'CREATE');",
+        namespace = namespace.map_or_else(|| "NULL".into(), literal),
+        name = qualified(name).replace('\'', "''").replace('%', "%%"),
+        privileges = if layout.key.is_empty() { "'SELECT', 'INSERT'" } else { "'SELECT', 'INSERT', 'UPDATE'" },
+    )
+}
+
+/// The first columns of the rows as texts; NULL is empty. A plain query, since poolers lose prepared statements.
+pub(super) async fn rows<const COLUMNS: usize>(
+    client: &Client,
+    sql: &str,
+) -> Result<Vec<[String; COLUMNS]>, Error> {
+    let rows = client.simple_query(sql).await?.into_iter().filter_map(|message| {
+        let SimpleQueryMessage::Row(row) = message else { return None };
+        Some(std::array::from_fn(|column| row.try_get(column).ok().flatten().unwrap_or_default().to_owned()))
+    });
+    Ok(rows.collect())
 }

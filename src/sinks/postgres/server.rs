@@ -1,15 +1,18 @@
 //! The URL: where the server is, and how jetsink connects.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
-use tokio_postgres::config::{SslMode, TargetSessionAttrs};
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
-use super::ssl_mode::{self, Mode, Variables};
+use super::options::Options;
+use super::ssl_mode::{self, Variables};
 use crate::setting::{PostgresUrl, Url, Wrong};
 use crate::sinks::tls::{Proof, TlsFiles};
 
+const EXAMPLE: &str = "write it like \"postgres://user@host:5432/database\"";
+const DEFAULT_PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection that has been silent for so long is tested.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -17,66 +20,74 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 const UNCONFIRMED: Duration = Duration::from_secs(30);
 
 /// The server of a URL.
-#[derive(Clone, Debug)]
 pub(super) struct Server {
+    /// Everything but the hosts.
     pub(super) config: Config,
+    pub(super) endpoints: Vec<Endpoint>,
+    /// For each address.
+    pub(super) connect_timeout: Duration,
     /// `None`: without TLS.
     pub(super) tls: Option<Proof>,
+    /// The TLS files of the settings and of the URL.
+    pub(super) files: TlsFiles,
     /// TLS settings that have no effect.
     pub(super) warnings: Vec<String>,
 }
 
+/// One host of a URL.
+#[derive(Clone, Debug)]
+pub(super) struct Endpoint {
+    pub(super) host: Host,
+    /// `hostaddr`: where to connect, whatever the name of the host.
+    pub(super) address: Option<IpAddr>,
+    pub(super) port: u16,
+}
+
 impl Server {
-    /// Reads the URL. It shows nothing of it, since a password with odd characters can stand anywhere.
+    /// Reads the URL. It shows nothing of it but the name of an option, since a password with odd characters can stand anywhere.
     pub(super) fn parse(url: &Url, files: &TlsFiles, variables: &Variables) -> Result<Self, Wrong> {
-        let invalid = || {
-            Wrong::new(
-                "is not a URL of PostgreSQL, or has an option that jetsink does not know",
-                "write it like \"postgres://user@host:5432/database\"; certificates have keys of their own, such as ca_file",
-            )
-        };
+        let invalid = || Wrong::new("is not a URL of PostgreSQL, or an option has a wrong value", EXAMPLE);
         let url = PostgresUrl::split(url.expose()).ok_or_else(invalid)?;
-        let (modes, options) = split_ssl_modes(url.query);
-        let mut config = client_config(url, &options).ok_or_else(invalid)?;
-        if config.get_hosts().is_empty() {
-            return Err(Wrong::new("names no host", "write it like \"postgres://user@host:5432/database\""));
-        }
-        let modes =
-            modes.iter().map(|mode| Mode::parse(mode)).collect::<Option<Vec<_>>>().ok_or_else(|| {
-                Wrong::new(
-                    "has an sslmode that can send the password without encryption, or that does not exist",
-                    "write sslmode=verify-full, verify-ca, require or disable",
-                )
-            })?;
-        let (tls, warnings) = ssl_mode::choose(modes.into_iter().max(), &config, files, variables);
+        let Options { endpoints, for_library, mode, files } = Options::parse(url.query, files)?;
+        let with_hosts = client_config(url, &[&*endpoints, &*for_library].concat()).ok_or_else(invalid)?;
+        let endpoints = Endpoint::all(&with_hosts)?;
+        let (tls, warnings) = ssl_mode::choose(mode, &with_hosts, &files, variables);
+
+        let mut config = client_config(PostgresUrl { hosts: "", ..url }, &for_library).ok_or_else(invalid)?;
         config.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         config.keepalives_idle(KEEPALIVE).tcp_user_timeout(UNCONFIRMED);
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT_TIMEOUT);
-        }
         if config.get_application_name().is_none() {
             config.application_name("jetsink");
         }
-        Ok(Self { config, tls, warnings })
+        let connect_timeout = config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+        Ok(Self { config, endpoints, connect_timeout, tls, files, warnings })
     }
 }
 
-/// The values of `sslmode`, most of which the client library does not know, and the other options.
-fn split_ssl_modes(query: &str) -> (Vec<String>, Vec<&str>) {
-    let decode = |text| percent_decode_str(text).decode_utf8_lossy();
-    let (mut modes, mut options) = (Vec::new(), Vec::new());
-    for option in query.split('&').filter(|option| !option.is_empty()) {
-        match option.split_once('=') {
-            Some((name, mode)) if decode(name) == "sslmode" => modes.push(decode(mode).into_owned()),
-            Some(_) | None => options.push(option),
+impl Endpoint {
+    fn all(config: &Config) -> Result<Vec<Self>, Wrong> {
+        let (hosts, addresses, ports) = (config.get_hosts(), config.get_hostaddrs(), config.get_ports());
+        if hosts.is_empty() {
+            return Err(Wrong::new("names no host", EXAMPLE));
         }
+        if ![0, hosts.len()].contains(&addresses.len()) || ![0, 1, hosts.len()].contains(&ports.len()) {
+            return Err(Wrong::new(
+                "has not one hostaddr and one port for each host",
+                "write each port behind its host",
+            ));
+        }
+        let endpoint = |(index, host): (usize, &Host)| Self {
+            host: host.clone(),
+            address: addresses.get(index).copied(),
+            port: ports.get(index).or_else(|| ports.first()).copied().unwrap_or(DEFAULT_PORT),
+        };
+        Ok(hosts.iter().enumerate().map(endpoint).collect())
     }
-    (modes, options)
 }
 
 /// The client library ends the user information at the first `@` anywhere, and would look up the rest of a password as a host.
-fn client_config(url: PostgresUrl<'_>, options: &[&str]) -> Option<Config> {
+fn client_config(url: PostgresUrl<'_>, options: &[String]) -> Option<Config> {
     let escape = |text: &str| text.replace('@', "%40");
     let user_info = url.user_info.map(|info| format!("{}@", escape(info))).unwrap_or_default();
     let rest = escape(&format!("{}/{}?{}", url.hosts, url.database, options.join("&")));
@@ -85,8 +96,6 @@ fn client_config(url: PostgresUrl<'_>, options: &[&str]) -> Option<Config> {
 
 #[cfg(test)]
 mod tests {
-    use tokio_postgres::config::Host;
-
     use super::*;
 
     fn parse(url: &str) -> Result<Server, Wrong> {
@@ -117,15 +126,31 @@ mod tests {
     }
 
     #[test]
+    fn options_of_providers_are_taken_and_others_are_named() {
+        let with = |options: &str| parse(&format!("postgres://me@db/app?sslmode=require&{options}"));
+        let known = "supa=base-pooler.x&pgbouncer=true&schema=public&keepalives_count=3&gssencmode=disable&target_session_attrs=primary";
+        assert_eq!(with(known).unwrap().config.get_keepalives_retries(), Some(3));
+        assert_eq!(with("sslrootcert=system").unwrap().tls, Some(Proof::Host));
+        let server = with("sslrootcert=%2Fetc%2Frds.pem").unwrap();
+        assert_eq!((server.tls, server.files.ca_file), (Some(Proof::Authority), Some("/etc/rds.pem".into())));
+        for name in ["gssencmode", "schema", "sslcrl", "conect_timeout"] {
+            assert!(with(&format!("{name}=require")).err().unwrap().what.contains(name), "{name}");
+        }
+    }
+
+    #[test]
     fn a_password_arrives_as_it_is_written() {
         for password in ["a@b", "12/34", "a?b", "a?b=c", "12?3", "a#b", "a:b"] {
             let in_query = format!("postgres://db/app?user=me&password={password}");
             for url in [format!("postgres://me:{password}@db/app"), in_query] {
-                let config = parse(&url).unwrap().config;
-                let read =
-                    (config.get_user(), config.get_password(), config.get_hosts(), config.get_dbname());
-                let hosts = [Host::Tcp("db".into())];
-                assert_eq!(read, (Some("me"), Some(password.as_bytes()), &hosts[..], Some("app")), "{url}");
+                let Server { config, endpoints, .. } = parse(&url).unwrap();
+                let hosts: Vec<_> = endpoints.into_iter().map(|endpoint| endpoint.host).collect();
+                let read = (config.get_user(), config.get_password(), hosts, config.get_dbname());
+                assert_eq!(
+                    read,
+                    (Some("me"), Some(password.as_bytes()), vec![Host::Tcp("db".into())], Some("app")),
+                    "{url}"
+                );
             }
         }
     }
@@ -138,9 +163,10 @@ mod tests {
             "postgres://",
             "postgres://me:CANARY@db/app?sslmode=prefer",
             "postgres://me@db/app?sslpassword=CANARY",
+            "postgres://db/app?password=a&CANARY=b",
             "CANARY",
         ] {
-            let wrong = parse(url).unwrap_err();
+            let wrong = parse(url).err().unwrap();
             assert!(!format!("{wrong:?}").contains("CANARY"), "{wrong:?}");
         }
     }

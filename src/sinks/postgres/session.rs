@@ -3,23 +3,16 @@
 use std::pin::pin;
 
 use bytes::Bytes;
-use futures_util::stream::poll_fn;
-use futures_util::{SinkExt as _, StreamExt as _};
-use tokio_postgres::config::SslNegotiation;
+use futures_util::SinkExt as _;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
-use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
+use super::connect::connect;
 use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{Schema, create};
-use super::server::Server;
-use super::ssl_mode::Variables;
 use crate::disposition::Fault;
-use crate::nats::chain;
 use crate::sinks::table::{EpochQuery, Layout, list, qualified};
-use crate::sinks::tls::Proof;
-use crate::sinks::url::UrlSettings as _;
 
 /// The temporary table for rows that may be there already.
 pub(super) const STAGE: &str = "jetsink_rows";
@@ -89,10 +82,14 @@ impl Session {
             client,
             is_broken: false,
             _connection: connection,
-            insert: format!("INSERT INTO {table} ({columns}) {rows} {on_conflict}"),
+            insert: format!("INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"),
             judge: Judge {
                 table: name.rsplit('.').next().unwrap_or(name).to_owned(),
-                is_partitioned_by_time: layout.timestamp().is_some_and(|own| schema.partitions.contains(own)),
+                is_partitioned_by_time: schema
+                    .table
+                    .iter()
+                    .flat_map(|table| &table.partitioned_by)
+                    .any(|column| layout.timestamp() == Some(column)),
                 layout,
             },
             table,
@@ -174,28 +171,4 @@ impl Session {
         });
         count.ok_or(Failure::Lost)
     }
-}
-
-/// Connects without looking at the table.
-pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
-    let url = settings.current_url().map_err(Fault::sink_down)?;
-    let down = |detail: String| Fault::sink_down(format!("cannot use {url}: {detail}"));
-    let server = Server::parse(&url, &settings.tls, &Variables::of_process());
-    let Server { mut config, tls, .. } = server.map_err(|wrong| down(wrong.what))?;
-    if let Some(source) = settings.password.source() {
-        config.password(source.read().map_err(|error| down(chain(&error)))?.expose());
-    }
-    // A client for TLS does no harm to a connection without it.
-    let mut tls = settings.tls.client("postgres", tls.unwrap_or(Proof::Nothing)).map_err(down)?;
-    if config.get_ssl_negotiation() == SslNegotiation::Direct {
-        // The server accepts a direct handshake only with this protocol name.
-        tls.alpn_protocols = vec![b"postgresql".to_vec()];
-    }
-    let connected = config.connect(MakeRustlsConnect::new(tls)).await;
-    let (client, mut connection) = connected.map_err(|error| cannot_use(settings, &error))?;
-    // The library would log the notices of the server. Those of a trigger can contain a row.
-    let mut notices = poll_fn(move |context| connection.poll_message(context));
-    // The client reports that the connection has ended.
-    let connection = tokio::spawn(async move { while let Some(Ok(_)) = notices.next().await {} });
-    Ok((client, AbortOnDropHandle::new(connection)))
 }

@@ -6,15 +6,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Postgres;
+use super::connect::connect;
 use super::faults::cannot_use;
-use super::schema::Schema;
+use super::schema::{Schema, rows};
 use super::server::Server;
-use super::session::connect;
 use super::ssl_mode::Variables;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
-use crate::preflight::{Code, Finding, Past};
+use crate::preflight::Past;
 use crate::setting::{Checks, Password, Url};
 use crate::sinks::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::tls::TlsFiles;
@@ -46,11 +46,7 @@ impl PostgresSettings {
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
         let schema = Schema::read(&client, name, &layout).await;
         let schema = schema.map_err(|error| cannot_use(self, &error))?;
-        if schema.is_volatile {
-            let seen =
-                "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
-            check.findings.push(Finding::warning(Code::SinkTable, seen, "set fsync = on in postgresql.conf"));
-        }
+        check.findings = schema.warnings(name, &layout);
         check.past = Past::New { empty_directory: None };
         if schema.can_create(&layout) {
             return Ok(check);
@@ -59,8 +55,8 @@ impl PostgresSettings {
             check.findings.push(missing);
             return Ok(check);
         }
-        let has_rows = client.query_one(&layout.has_rows(&qualified(name), &source.stream), &[]).await;
-        if has_rows.map_err(|error| cannot_use(self, &error))?.get(0) {
+        let has_rows = rows(&client, &layout.has_rows(&qualified(name), &source.stream)).await;
+        if has_rows.map_err(|error| cannot_use(self, &error))? != [["f"]] {
             check.past = Past::Unknown;
         }
         Ok(check)
@@ -77,8 +73,9 @@ impl UrlSettings for PostgresSettings {
 
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         match Server::parse(url, &self.tls, &Variables::of_process()) {
-            Ok(Server { tls, warnings, .. }) => {
-                self.tls.check_scheme(tls.is_some(), "write sslmode=verify-full in the URL", checks);
+            Ok(Server { tls, files, warnings, .. }) => {
+                files.check(checks);
+                files.check_scheme(tls.is_some(), "write sslmode=verify-full in the URL", checks);
                 warnings.into_iter().for_each(|warning| checks.warn(warning));
             }
             Err(wrong) => checks.refuse("url", wrong.what, wrong.remedy),
@@ -89,7 +86,9 @@ impl UrlSettings for PostgresSettings {
 impl SinkSettings for PostgresSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
-        self.tls.check(checks);
+        if self.url.is_not_set() {
+            self.tls.check(checks);
+        }
         self.table.check(checks);
     }
 

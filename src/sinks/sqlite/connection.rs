@@ -222,14 +222,17 @@ pub(super) fn read_table(connection: &rusqlite::Connection, name: &str) -> rusql
     let mut table = Table::default();
     let mut key = Vec::new();
     // An INTEGER PRIMARY KEY gets its value by itself.
-    let columns = "SELECT name, type, pk, \"notnull\" AND dflt_value IS NULL AND NOT (pk AND upper(type) = 'INTEGER') \
-                   FROM pragma_table_info(?1)";
+    let columns = "SELECT name, type, pk, \"notnull\" AND dflt_value IS NULL AND NOT (pk AND upper(type) = 'INTEGER'), \
+                   NOT \"notnull\" FROM pragma_table_info(?1)";
     let mut statement = connection.prepare(columns)?;
     let mut rows = statement.query([name])?;
     while let Some(row) = rows.next()? {
         let column: String = row.get(0)?;
         if row.get::<_, i64>(2)? > 0 {
             key.push(column.clone());
+        }
+        if row.get(4)? {
+            table.nullable.push(column.clone());
         }
         table.columns.push(TableColumn { name: column, kind: row.get(1)?, needs_value: row.get(3)? });
     }

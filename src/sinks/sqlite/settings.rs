@@ -15,7 +15,7 @@ use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::preflight::{Code, Finding, Past};
 use crate::setting::{Checks, is_not_set};
-use crate::sinks::table::{Dialect, Layout, Table, TableSettings, TableSink, quoted};
+use crate::sinks::table::{Dialect, Layout, Table, TableSettings, TableSink, nullable_warning, quoted};
 use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
 
 const DIALECT: Dialect<'_> = Dialect {
@@ -29,6 +29,7 @@ const DIALECT: Dialect<'_> = Dialect {
     // SQLite keeps the text as it is.
     is_time: |_| true,
     can_change_types: false,
+    is_case_sensitive: false,
 };
 
 /// `[sink.sqlite]`.
@@ -75,6 +76,9 @@ impl SqliteSettings {
                 let seen = format!("the folder {} does not exist", folder.display());
                 Finding::warning(Code::SinkTable, seen, "create it")
             }));
+            if !self.table.columns.is_empty() {
+                check.findings.extend(self.missing(None));
+            }
             return Ok(check);
         }
         let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
@@ -86,7 +90,12 @@ impl SqliteSettings {
             check.findings.push(missing);
             return Ok(check);
         }
-        let has_rows = Layout::new(&self.table).has_rows(&quoted(&self.table.table), &source.stream);
+        let layout = Layout::new(&self.table);
+        if let Some(column) = table.as_ref().and_then(|table| table.nullable_in_index(&layout)) {
+            let remedy = "declare the column NOT NULL, or add a unique index without it".to_owned();
+            check.findings.push(nullable_warning(&self.table.table, column, remedy));
+        }
+        let has_rows = layout.has_rows(&quoted(&self.table.table), &source.stream);
         if connection.query_row(&has_rows, [], |row| row.get(0))? {
             check.past = Past::Unknown;
         }

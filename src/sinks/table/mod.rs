@@ -19,4 +19,6 @@ pub(in crate::sinks) use epochs::EpochQuery;
 pub(in crate::sinks) use layout::Layout;
 pub(in crate::sinks) use rows::Rows;
 pub(in crate::sinks) use sink::{Database, TableSink};
-pub(in crate::sinks) use sql::{Dialect, Missing, Table, TableColumn, list, literal, qualified, quoted};
+pub(in crate::sinks) use sql::{
+    Dialect, Missing, Table, TableColumn, list, literal, nullable_warning, qualified, quoted,
+};

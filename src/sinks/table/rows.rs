@@ -106,7 +106,8 @@ impl<'a> RowEncoder<'a> {
     /// Appends the row of a message.
     ///
     /// # Errors
-    /// The message has no value for a column of the key, or a payload that `payload_mode` does not allow. There is no new row.
+    /// The message has no value for a column of the key, a payload that `payload_mode` does not allow, or one that is not JSON although a
+    /// column reads from it. There is no new row.
     pub(super) fn write(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
         let (bytes, values) = (rows.text.len(), rows.values.len());
         let written = self.write_values(envelope, rows);
@@ -122,6 +123,10 @@ impl<'a> RowEncoder<'a> {
     fn write_values(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
         let (created, sequence) = self.layout.version_of(envelope, self.epochs)?;
         let json = OnceCell::new();
+        if let Some(body) = envelope.payload.strip_prefix(BYTE_ORDER_MARK) {
+            json.get_or_init(|| json::strict(body));
+        }
+        let is_unreadable = || json.get() == Some(&None) && expects_json(envelope);
         for column in &self.layout.columns {
             let out = &mut rows.text;
             let start = out.len();
@@ -162,6 +167,9 @@ impl<'a> RowEncoder<'a> {
                 Source::Other(path) => {
                     self.scratch.clear();
                     let has_value = path.write_with(envelope, &json, &mut self.scratch);
+                    if !has_value && path.is_within_payload() && is_unreadable() {
+                        return Err(unreadable_body(&column.name, envelope));
+                    }
                     out.extend_from_slice(self.scratch.as_bytes());
                     remove_nul(out, start);
                     has_value
@@ -175,6 +183,23 @@ impl<'a> RowEncoder<'a> {
         }
         Ok(())
     }
+}
+
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Whether the message should have values. The deletes and purges of a key-value bucket have none.
+fn expects_json(envelope: &Envelope) -> bool {
+    let has_header = |name| envelope.headers.get(name).is_some();
+    let is_deletion =
+        envelope.payload.is_empty() && (has_header("KV-Operation") || has_header("Nats-Marker-Reason"));
+    envelope.body == Body::Present && !is_deletion
+}
+
+fn unreadable_body(column: &str, envelope: &Envelope) -> Refusal {
+    let body = envelope.payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&envelope.payload);
+    let detail =
+        format!("column {column} reads from the body, which is not JSON: {}", json::why_not_strict(body));
+    Refusal { reason: ReasonCode::SinkRefused, detail }
 }
 
 /// No double has as many digits.

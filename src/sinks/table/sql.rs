@@ -22,6 +22,8 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) is_time: fn(&str) -> bool,
     /// The SQL that changes a column begins with `ALTER COLUMN`. SQLite cannot do that.
     pub(in crate::sinks) can_change_types: bool,
+    /// Whether the case of a quoted name matters.
+    pub(in crate::sinks) is_case_sensitive: bool,
 }
 
 /// A table as it is.
@@ -30,6 +32,10 @@ pub(in crate::sinks) struct Table {
     pub(in crate::sinks) columns: Vec<TableColumn>,
     /// The columns of each unique index.
     pub(in crate::sinks) unique: Vec<Vec<String>>,
+    /// The columns in which a NULL makes a row different from all others for a unique index.
+    pub(in crate::sinks) nullable: Vec<String>,
+    /// The columns that each unique index must have, because they decide about the partition. An expression has an empty name.
+    pub(in crate::sinks) partitioned_by: Vec<String>,
 }
 
 /// A column of a table.
@@ -56,11 +62,34 @@ impl Missing {
     }
 }
 
+/// The warning for [`Table::nullable_in_index`].
+pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
+    let seen = format!(
+        "column {column} of table {table} is in the unique index and can be NULL: a message without this value gets a second row when it is \
+         delivered again"
+    );
+    Finding::warning(Code::SinkTable, seen, remedy)
+}
+
 impl Table {
     /// The type of a column.
     pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
-        let found = self.columns.iter().find(|own| own.name.eq_ignore_ascii_case(column));
-        found.map(|own| own.kind.as_str())
+        self.column(column).map(|own| own.kind.as_str())
+    }
+
+    /// The column of exactly this name, or else one whose name differs only in case.
+    fn column(&self, name: &str) -> Option<&TableColumn> {
+        let exact = self.columns.iter().find(|column| column.name == name);
+        exact.or_else(|| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+    }
+
+    /// A column of the unique index that is NULL for a message without its value. The index then does not recognize that message.
+    pub(in crate::sinks) fn nullable_in_index(&self, layout: &Layout) -> Option<&str> {
+        let always_set = layout.unique();
+        let may_be_null = |name: &&String| {
+            self.nullable.contains(name) && !always_set.iter().any(|set| set.eq_ignore_ascii_case(name))
+        };
+        self.index_for(layout)?.iter().find(may_be_null).map(String::as_str)
     }
 
     /// A column with a similar name, for a name that is perhaps misspelt.
@@ -108,9 +137,10 @@ impl Dialect<'_> {
             .collect();
         let has_index = table.index_for(layout).is_some();
         if !has_index {
-            let own = name.rsplit('.').next().unwrap_or(name).trim_matches('"');
-            let index = quoted(&format!("{own}_{}", layout.unique().join("_")));
-            sql.push(format!("CREATE UNIQUE INDEX {index} ON {name} ({});", list(layout.unique())));
+            match create_index(name, table, layout) {
+                Ok(statement) => sql.push(statement),
+                Err(impossible) => return Some(impossible),
+            }
         }
         let what = match (absent.as_slice(), has_index) {
             ([], true) => return None,
@@ -129,6 +159,17 @@ impl Dialect<'_> {
 
     /// A column that would make jetsink lose or refuse messages.
     fn unfit(&self, name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+        let misspelt = layout.names().find_map(|wanted| {
+            let found = &table.column(wanted)?.name;
+            (self.is_case_sensitive && found != wanted).then_some((wanted, found))
+        });
+        if let Some((wanted, found)) = misspelt {
+            let what = format!(
+                "table {name} has no column {wanted}, but {found}, and the case matters: write {found} in the setting columns, or rename \
+                 the column"
+            );
+            return Some(Missing { what, sql: String::new() });
+        }
         let written = |column: &TableColumn| layout.names().any(|own| own.eq_ignore_ascii_case(&column.name));
         if let Some(column) = table.columns.iter().find(|column| column.needs_value && !written(column)) {
             let what = format!(
@@ -179,6 +220,29 @@ impl Dialect<'_> {
             Source::Stream | Source::Other(_) => "text",
         }
     }
+}
+
+/// The SQL that creates the unique index, or why the table cannot have it.
+fn create_index(name: &str, table: &Table, layout: &Layout) -> Result<String, Missing> {
+    let mut columns = layout.unique();
+    for column in &table.partitioned_by {
+        if columns.contains(&column.as_str()) {
+            continue;
+        }
+        if !layout.key.is_empty() || !layout.names().any(|written| written == column) {
+            let setting = if layout.key.is_empty() { "columns" } else { "key" };
+            let what = format!(
+                "table {name} cannot have the unique index that jetsink needs, since it is partitioned by {}: partition it by a column \
+                 that the setting {setting} names",
+                if column.is_empty() { "an expression" } else { column }
+            );
+            return Err(Missing { what, sql: String::new() });
+        }
+        columns.push(column);
+    }
+    let unqualified = name.rsplit('.').next().unwrap_or(name).trim_matches('"');
+    let index = quoted(&format!("{unqualified}_{}", layout.unique().join("_")));
+    Ok(format!("CREATE UNIQUE INDEX {index} ON {name} ({});", list(columns)))
 }
 
 impl Layout {

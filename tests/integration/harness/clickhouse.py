@@ -3,6 +3,7 @@
 clickhouse.py PORT DATA
 
 If the file DATA/password exists, the user `sink` needs the password in it. The user `tests` needs none.
+If DATA/late exists, an error has status 200 and stands only in the body.
 """
 
 import base64
@@ -39,6 +40,8 @@ class Request(BaseHTTPRequestHandler):
                 answer = ENGINE.query(f"{query}\n{body}" if query else body, "TSV").data()
             self.answer(200, answer)
         except RuntimeError as error:
+            if (DATA / "late").exists():
+                return self.answer(200, str(error))
             code = int(re.search(r"Code: (\d+)", str(error))[1])
             self.send_response(STATUSES.get(code, 500))
             self.send_header("X-ClickHouse-Exception-Code", str(code))

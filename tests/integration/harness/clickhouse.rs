@@ -54,6 +54,11 @@ impl Clickhouse {
         fs::write(self.directory.path().join("password"), password).unwrap();
     }
 
+    /// From now on errors come as if the server had sent status 200 and its headers already.
+    pub(crate) fn report_errors_late(&self) {
+        fs::write(self.directory.path().join("late"), "").unwrap();
+    }
+
     /// Runs a statement. Returns the rows, their values separated by tabs.
     pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
         let answer = admin::request(self.port, "POST /?user=tests", sql, SOON).await;

@@ -1,0 +1,93 @@
+//! Opens a connection. As in libpq, each address of each host has `connect_timeout` for everything up to the end of authentication. The
+//! client library alone would wait for ever for a server that accepts the connection and stays silent.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::poll_fn;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+use tokio_postgres::config::{Host, LoadBalanceHosts, SslNegotiation};
+use tokio_postgres::{Client, Config};
+use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::faults::why_unusable;
+use super::server::{Endpoint, Server};
+use super::ssl_mode::Variables;
+use super::{PostgresSettings, password};
+use crate::disposition::Fault;
+use crate::nats::chain;
+use crate::sinks::tls::Proof;
+use crate::sinks::url::UrlSettings as _;
+
+/// Connects to the first host that takes writes, without looking at the table.
+pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
+    let url = settings.current_url().map_err(Fault::sink_down)?;
+    let down = |detail: String| Fault::sink_down(format!("cannot use {url}: {detail}"));
+    let server = Server::parse(&url, &settings.tls, &Variables::of_process());
+    let Server { mut config, mut endpoints, connect_timeout, tls, files, .. } =
+        server.map_err(|wrong| down(wrong.what))?;
+    if let Some(source) = settings.password.source() {
+        config.password(source.read().map_err(|error| down(chain(&error)))?.expose());
+    }
+    // A client for TLS does no harm to a connection without it.
+    let mut tls = files.client("postgres", tls.unwrap_or(Proof::Nothing)).map_err(down)?;
+    if config.get_ssl_negotiation() == SslNegotiation::Direct {
+        // The server accepts a direct handshake only with this protocol name.
+        tls.alpn_protocols = vec![b"postgresql".to_vec()];
+    }
+    let tls = MakeRustlsConnect::new(tls);
+    if config.get_load_balance_hosts() == LoadBalanceHosts::Random {
+        endpoints.sort_by_cached_key(|_| getrandom::u32().unwrap_or_default());
+    }
+    let mut causes = Vec::new();
+    for endpoint in &endpoints {
+        let attempts = attempts(&config, endpoint, connect_timeout).await.unwrap_or_else(|cause| {
+            causes.push(cause);
+            Vec::new()
+        });
+        for attempt in attempts {
+            match timeout(connect_timeout, attempt.connect(tls.clone())).await {
+                Ok(Ok((client, mut connection))) => {
+                    // The library would log the notices of the server. Those of a trigger can contain a row.
+                    let mut notices = poll_fn(move |context| connection.poll_message(context));
+                    // The client reports that the connection has ended.
+                    let connection =
+                        tokio::spawn(async move { while let Some(Ok(_)) = notices.next().await {} });
+                    return Ok((client, AbortOnDropHandle::new(connection)));
+                }
+                Ok(Err(error)) => causes.push(why_unusable(settings, &error)),
+                Err(_) => causes.push(format!("no response within {connect_timeout:?} (connect_timeout)")),
+            }
+        }
+    }
+    causes.dedup();
+    Err(down(causes.join("; ")))
+}
+
+/// A configuration for each address of the endpoint.
+async fn attempts(common: &Config, endpoint: &Endpoint, limit: Duration) -> Result<Vec<Config>, String> {
+    let mut config = common.clone();
+    config.port(endpoint.port);
+    if config.get_password().is_none()
+        && let Some(password) = password::of_environment(common, endpoint)
+    {
+        config.password(password.as_bytes());
+    }
+    match &endpoint.host {
+        Host::Tcp(name) => config.host(name),
+        Host::Unix(folder) => config.host_path(folder),
+    };
+    let addresses = match (endpoint.address, &endpoint.host) {
+        (Some(address), _) => vec![address],
+        (None, Host::Unix(_)) => return Ok(vec![config]),
+        (None, Host::Tcp(name)) => {
+            let resolved = timeout(limit, lookup_host((name.as_str(), endpoint.port))).await;
+            let resolved =
+                resolved.map_err(|_| format!("the host name was not resolved within {limit:?}"))?;
+            resolved.map_err(|error| error.to_string())?.map(|address| address.ip()).collect()
+        }
+    };
+    Ok(addresses.into_iter().map(|address| config.clone().hostaddr(address).clone()).collect())
+}
