@@ -11,7 +11,6 @@ use clap::Args;
 use super::Failure;
 use super::durables::Durables;
 use super::export::Line;
-use super::print::visible;
 use super::redrive::literal_subject;
 use super::session::{Session, Target};
 use crate::cli::output;
@@ -19,6 +18,7 @@ use crate::clock::Timestamp;
 use crate::dead_letter::{Form, ParseError, is_newer, summarise};
 use crate::envelope::{Headers, is_command};
 use crate::input::{Input, InputError, Lines};
+use crate::json;
 use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
 use crate::subject::{SubjectPattern, is_service};
 use crate::text::counted;
@@ -85,15 +85,13 @@ fn parse(text: &str, number: u64) -> Result<Line, Failure> {
         return Err(Failure::Kept(ParseError::Newer.to_string()));
     }
     serde_json::from_str(text).map_err(|error| {
-        let text = error.to_string();
+        // The position in the text is within this one line.
+        let text = json::describe(&error);
         let cause = text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause);
-        // The words about a wrong type quote the value, which can be a payload.
-        let cause = cause.rsplit_once(", expected ").map_or_else(|| cause.to_owned(), |(_, kind)| format!("expected {kind}"));
         Failure::refused(format!(
-            "line {number}, column {}: it is not an exported dead letter: {}; each line must be one JSON object, as jetsink dlq \
+            "line {number}, column {}: it is not an exported dead letter: {cause}; each line must be one JSON object, as jetsink dlq \
              export writes it; nothing after it was imported",
-            error.column(),
-            visible(&cause)
+            error.column()
         ))
     })
 }
@@ -272,7 +270,7 @@ mod tests {
             ),
             (
                 r#"{"sequence":"CANARY"}"#,
-                "line 3, column 20: it is not an exported dead letter: expected u64;",
+                "line 3, column 20: it is not an exported dead letter: unexpected type or value;",
             ),
             (r#"{"schema":"jetsink.dlq_export.v2"}"#, "it was made by a newer jetsink"),
         ] {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::Failure;
 use super::print::Console;
-use crate::cli::{ConfigFile, output};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
 use crate::config::Settings;
 use crate::nats::{
     Answer, Connection, ConnectionSettings, JetStreamApi, NatsError, Observer, PublisherSettings, Refused,
@@ -22,7 +22,6 @@ use crate::subject::SubjectPattern;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const CLOSE: Duration = Duration::from_secs(2);
-const USUAL_CONFIG: &str = "jetsink.toml";
 const PASSWORD: &str = "NATS_PASSWORD";
 
 /// Flags of every command.
@@ -123,7 +122,7 @@ impl Target {
     /// The file that -c names, or the usual one if no flag names a server or a stream.
     fn config(&self) -> Option<PathBuf> {
         let usual =
-            || Some(PathBuf::from(USUAL_CONFIG)).filter(|path| *self == Self::default() && path.exists());
+            || Some(PathBuf::from(DEFAULT_CONFIG)).filter(|path| *self == Self::default() && path.exists());
         self.config.clone().or_else(usual)
     }
 

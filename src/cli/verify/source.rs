@@ -9,25 +9,21 @@ use serde::de::IgnoredAny;
 
 use super::Arguments;
 use crate::cli::dlq::{self, Failure, carried};
-use crate::cli::message::{Message, MessageError, WithoutPayload};
+use crate::cli::message::{Message, MessageError, WithoutPayload, read_text};
 use crate::cli::{block_on, connect};
 use crate::config::Settings;
 use crate::dead_letter::{self, ParseError, Part};
 use crate::envelope::HeaderBlockError;
-use crate::input::{Input, InputError};
+use crate::input::Input;
 use crate::nats::{Connection, NatsError, StreamReader};
 
 const CLOSE: Duration = Duration::from_secs(2);
-/// Bytes of a file with a dead letter. No server accepts a larger message.
-const LARGEST_RECORD: u64 = 64 << 20;
 
 /// Why there is no message to verify.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
     #[error(transparent)]
     Message(#[from] MessageError),
-    #[error("cannot read {input}")]
-    Unreadable { input: String, source: InputError },
     #[error("{input} is not a dead letter, since it is not JSON")]
     NotJson { input: String, source: serde_json::Error },
     #[error("it is not a dead letter")]
@@ -55,12 +51,9 @@ impl From<ParseError> for SourceError {
 /// The message that the arguments name.
 pub(super) fn read(arguments: &Arguments, settings: Option<&Settings>) -> Result<Message, SourceError> {
     if let Some(path) = &arguments.dead_letter {
-        let input = Input::argument(path);
-        let text = input
-            .text(LARGEST_RECORD)
-            .map_err(|source| SourceError::Unreadable { input: input.to_string(), source })?;
+        let text = read_text(path)?;
         serde_json::from_str::<IgnoredAny>(&text)
-            .map_err(|source| SourceError::NotJson { input: input.to_string(), source })?;
+            .map_err(|source| SourceError::NotJson { input: Input::argument(path).to_string(), source })?;
         let body = Bytes::copy_from_slice(text.trim_start().as_bytes());
         let letter = dead_letter::parse(&[Part { headers: Vec::new(), body }])?;
         let whole = carried(&letter, false);
