@@ -93,7 +93,7 @@ impl Schema {
 
     /// A warning if the table may lose or double rows. `syncs`: whether the server syncs inserts unless a table says otherwise.
     pub(super) fn warning(&self, name: &str, syncs: bool) -> Option<Finding> {
-        let engine = self.engine.split(['(', ' ']).next().unwrap_or_default();
+        let engine = self.engine.split(['(', ' ']).next().unwrap_or_default().trim_matches('`');
         let of_table =
             self.engine.split_once("fsync_after_insert = ").map(|(_, value)| value.starts_with('1'));
         let use_merge_tree = "let jetsink write into a MergeTree table";
