@@ -363,12 +363,13 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
             if letters.is_empty() { Ok(()) } else { Err(format!("{breaks}: {letters:?}")) }
         })
         .await;
-        let before = received().await;
+        let before = received().await.unwrap();
         rig.client.publish_many("src.a", small(50)).await;
         published += 50;
-        stays(Duration::from_secs(1), "nothing is pulled", async || {
-            let now = received().await;
-            if now == before { Ok(()) } else { Err(format!("{breaks}: {before:?} {now:?}")) }
+        // A probe passes on a full disk, so trials find out whether the sink works.
+        stays(Duration::from_secs(1), "only single messages for trials are pulled", async || {
+            let now = received().await?;
+            if now < before + 10.0 { Ok(()) } else { Err(format!("{breaks}: {before} {now}")) }
         })
         .await;
         ballast.into_iter().for_each(|ballast| std::fs::remove_file(ballast).unwrap());
