@@ -46,7 +46,9 @@ fn links_lead_somewhere() {
 fn references_to_pages_lead_somewhere() {
     let folders = ["src", "tests", "config", "deploy"].iter().flat_map(|folder| files(folder));
     let mut broken = Vec::new();
-    for path in folders.filter(|path| !path.starts_with("tests/fuzz")) {
+    let is_data =
+        |path: &Path| path.starts_with("tests/fuzz") || path.starts_with("tests/compatibility/releases");
+    for path in folders.filter(|path| !is_data(path)) {
         let text = text(&path);
         for (start, _) in text.match_indices(concat!("docs", "/")) {
             let rest = text.split_at(start).1;
