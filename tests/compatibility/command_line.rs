@@ -20,6 +20,15 @@ fn every_command_and_option_is_accepted() {
     });
 }
 
+/// The version alone does not tell releases apart.
+#[tokio::test]
+async fn the_version_names_the_commit_of_a_clone() {
+    let shown = Program::today().run("--version").await.fine().text();
+    let commit = shown.trim().strip_prefix(concat!("jetsink ", env!("CARGO_PKG_VERSION"))).unwrap();
+    let is_clone = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".git").exists();
+    assert!(!is_clone || commit == concat!(" (", env!("JETSINK_COMMIT"), ")"), "{shown}");
+}
+
 pub(crate) async fn record(release: &Release, program: &Program) {
     let mut facts = Facts::new();
     let mut commands = vec![String::new()];
