@@ -86,7 +86,9 @@ fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
 #[test]
 fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
     let scene = scene_of(&settings(Path::new("")), false);
-    let (folder, index) = (scene.folder.path(), scene.folder.path().join(&scene.index));
+    let copied = TempDir::new().unwrap();
+    let (folder, index) = (copied.path(), copied.path().join(&scene.index));
+    copy(scene.folder.path(), folder);
     let newer = b"JSINDEX2 and what a later version writes";
     fs::write(&index, newer).unwrap();
     let before = contents(folder);
