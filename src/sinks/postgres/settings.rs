@@ -74,7 +74,9 @@ impl UrlSettings for PostgresSettings {
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         match Server::parse(url, &self.tls, &Variables::of_process()) {
             Ok(Server { tls, files, warnings, .. }) => {
-                files.check(checks);
+                if files != self.tls {
+                    files.check(checks);
+                }
                 files.check_scheme(tls.is_some(), "write sslmode=verify-full in the URL", checks);
                 warnings.into_iter().for_each(|warning| checks.warn(warning));
             }
@@ -86,9 +88,7 @@ impl UrlSettings for PostgresSettings {
 impl SinkSettings for PostgresSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
-        if self.url.is_not_set() {
-            self.tls.check(checks);
-        }
+        self.tls.check(checks);
         self.table.check(checks);
     }
 
