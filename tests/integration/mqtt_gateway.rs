@@ -5,7 +5,7 @@ use jetsink::envelope::subject_to_topic;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Client, Daemon, MqttClient, MqttPublish, Rig, RigPlan, SOON, Server, ServerPlan, eventually,
+    Client, Daemon, MqttClient, MqttPublish, Rig, RigPlan, SOON, Server, ServerPlan, Stored, eventually,
     whole_records,
 };
 
@@ -38,6 +38,15 @@ async fn start(plan: RigPlan) -> (Rig, u16) {
     let mut plan = plan;
     let port = plan.server.open_mqtt_gateway();
     (plan.start().await, port)
+}
+
+/// The messages of the stream once it has this many. The gateway confirms a message before the stream has stored it.
+async fn stored_messages(rig: &Rig, count: usize) -> Vec<Stored> {
+    eventually(SOON, "the stream has all messages", async || {
+        let stored = rig.client.messages("SRC").await;
+        if stored.len() == count { Ok(stored) } else { Err(stored.len().to_string()) }
+    })
+    .await
 }
 
 /// Runs the daemon until nothing is left; gives the records in the order of the stream.
@@ -87,12 +96,7 @@ async fn the_gateway_makes_the_subjects_that_we_say_it_makes() {
     for topic in &topics {
         device.publish(&MqttPublish::new(topic, 1, b"")).await;
     }
-    // The gateway confirms a message before the stream has stored it.
-    let stored = eventually(SOON, "the stream has all messages", async || {
-        let stored = rig.client.messages("SRC").await;
-        if stored.len() == topics.len() { Ok(stored) } else { Err(stored.len().to_string()) }
-    })
-    .await;
+    let stored = stored_messages(&rig, topics.len()).await;
     for (message, topic) in stored.iter().zip(&topics) {
         assert_eq!(subject_to_topic(&message.subject).as_ref(), Some(topic));
     }
@@ -147,7 +151,7 @@ async fn retain_dup_and_will_in_a_stream() {
     for again in [false, true] {
         device.publish_unreleased(&MqttPublish { again, packet: 8, ..publish("src/twice", 2, b"3") }).await;
     }
-    assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 4);
+    stored_messages(&rig, 4).await;
     device.release(8).await;
     let will = ("src/will", 1, &b"4"[..]);
     MqttClient::connect_with_will(port, "mortal", will).await.break_off();
@@ -194,6 +198,7 @@ async fn a_puback_says_nothing_about_the_stream() {
     let (rig, port) = start(plan).await;
     let mut device = MqttClient::connect(port, "device").await;
     device.publish(&MqttPublish::new("src/a", 1, b"1")).await;
+    stored_messages(&rig, 1).await;
     // Both are confirmed to the device, although the stream is full.
     device.publish(&MqttPublish::new("src/a", 1, b"2")).await;
     device.publish(&MqttPublish::new("src/a", 2, b"3")).await;
@@ -210,7 +215,7 @@ async fn a_body_that_the_stream_does_not_take_is_confirmed_as_well() {
     let mut device = MqttClient::connect(port, "device").await;
     device.publish(&MqttPublish::new("src/a", 1, &[b'x'; 2000])).await;
     device.publish(&MqttPublish::new("src/a", 1, b"small")).await;
-    let stored = rig.client.messages("SRC").await;
+    let stored = stored_messages(&rig, 1).await;
     assert_eq!(stored.iter().map(|message| message.payload.as_slice()).collect::<Vec<_>>(), [b"small"]);
 }
 
