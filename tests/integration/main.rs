@@ -67,6 +67,8 @@ mod dlq_whole;
 #[cfg(test)]
 mod drain;
 #[cfg(test)]
+mod earlier_version;
+#[cfg(test)]
 mod existing_durable;
 #[cfg(test)]
 mod failures;
