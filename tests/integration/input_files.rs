@@ -150,7 +150,7 @@ async fn with_a_piped_configuration_a_reload_reads_the_schema_again() {
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, refused);
     let errors: String =
-        rig.client.messages("DLQ").await.iter().map(|own| own.json()["error"].to_string()).collect();
+        rig.client.messages("DLQ").await.iter().map(|letter| letter.json()["error"].to_string()).collect();
     assert!(errors.contains("trailing comma at line 1 column 4"), "{errors}");
 
     fs::write(&schema, "true").unwrap();

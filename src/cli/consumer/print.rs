@@ -31,7 +31,8 @@ fn plan_value(settings: &ConsumerSettings, plan: &ConsumerPlan, outcome: Option<
     });
     // A creation is planned in the server's names. Programs find each field under its key in the file too.
     let named = if plan.creates() { named_fields(settings) } else { Vec::new() };
-    let aliases = named.into_iter().filter(|(key, _)| plan.fields.iter().all(|own| own.field != *key));
+    let aliases =
+        named.into_iter().filter(|(key, _)| plan.fields.iter().all(|planned| planned.field != *key));
     let aliases = aliases.map(|(key, value)| {
         json!({ "field": key, "verdict": Verdict::Change.as_str(), "server": null, "file": value, "why": null })
     });

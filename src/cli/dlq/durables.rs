@@ -35,9 +35,10 @@ impl Durables {
 
     /// Names the durables on standard error if there are several, or if it is not the one of the configuration.
     pub(super) fn report(&self, session: &mut Session) {
-        let own = session.settings.as_ref().map(|settings| &settings.consumer);
+        let configured = session.settings.as_ref().map(|settings| &settings.consumer);
         let is_foreign = |(durable, stream): &(String, String)| {
-            own.is_some_and(|own| own.durable != *durable || own.stream != *stream)
+            configured
+                .is_some_and(|configured| configured.durable != *durable || configured.stream != *stream)
         };
         if self.named.len() > 1 || self.named.keys().any(is_foreign) {
             session.console.say(&format!("dead letters by durable: {self}\n"));

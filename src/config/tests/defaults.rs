@@ -47,7 +47,7 @@ fn a_default_that_contradicts_a_written_value_gives_way() {
         let entry = loaded.effective.entries().iter().find(|entry| entry.path == key).unwrap();
         assert_eq!(entry.value, Some(value), "{written:?}");
         assert!(
-            matches!(entry.origin, Origin::Fitted(to) if written.iter().any(|own| own.0 == to)),
+            matches!(entry.origin, Origin::Fitted(to) if written.iter().any(|setting| setting.0 == to)),
             "{entry:?}"
         );
         // The settings have the values that `show-config` shows.

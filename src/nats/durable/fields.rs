@@ -243,8 +243,8 @@ pub(in crate::nats) fn new_configuration(
 /// The fields that the file names, by their keys in the file, with their values in words.
 pub(crate) fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)> {
     let compared = compare(settings, &ConsumerConfig::default()).into_iter();
-    let named = compared.filter(|own| own.field != Field::InactiveThreshold);
-    named.filter_map(|own| Some((own.name, own.file?))).collect()
+    let named = compared.filter(|comparison| comparison.field != Field::InactiveThreshold);
+    named.filter_map(|comparison| Some((comparison.name, comparison.file?))).collect()
 }
 
 pub(in crate::nats) fn to_nanoseconds(duration: Duration) -> u64 {

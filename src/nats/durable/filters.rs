@@ -111,7 +111,7 @@ impl<'a> FilterChange<'a> {
             |filters: &[String]| if filters.is_empty() { vec![">".into()] } else { filters.to_vec() };
         let pattern = |filter: &String| SubjectPattern::parse(filter).ok();
         let outside: Vec<_> = or_all(outside).iter().filter_map(pattern).collect();
-        let is_covered = |own: SubjectPattern| outside.iter().any(|other| other.covers(&own));
+        let is_covered = |filter: SubjectPattern| outside.iter().any(|other| other.covers(&filter));
         let messages = StreamReader::new(self.connection, &self.settings.stream);
         'filters: for filter in or_all(inside) {
             if pattern(&filter).is_some_and(is_covered) {

@@ -173,7 +173,11 @@ impl Memory {
         }
         let identities: Vec<_> = download(store, &object).await?.iter().map(|entry| entry.identity).collect();
         self.note(object, Arc::new(Content::of(&identities)));
-        Ok(identities.iter().filter(|own| time.contains(&own.stored_at)).map(|own| own.sequence).collect())
+        Ok(identities
+            .iter()
+            .filter(|identity| time.contains(&identity.stored_at))
+            .map(|identity| identity.sequence)
+            .collect())
     }
 
     /// The positions of those messages that one object has.

@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::PostgresSettings;
 use super::connect::connect;
 use super::faults::{Failure, Judge, cannot_use};
-use super::schema::{Schema, create};
+use super::schema::{Schema, create, rows};
 use crate::disposition::Fault;
 use crate::sinks::table::{EpochQuery, Layout, list, qualified};
 
@@ -163,12 +163,9 @@ impl Session {
     /// How many rows match the condition.
     pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
         let sql = format!("SELECT count(*) FROM {} WHERE {condition}", self.table);
-        let answer =
-            self.client.simple_query(&sql).await.map_err(|error| self.judge.failure(&error, Way::Staged))?;
-        let count = answer.iter().find_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else { return None };
-            row.try_get(0).ok()??.parse().ok()
-        });
+        let counts =
+            rows(&self.client, &sql).await.map_err(|error| self.judge.failure(&error, Way::Staged))?;
+        let count = counts.first().and_then(|[count]| count.parse().ok());
         count.ok_or(Failure::Lost)
     }
 }

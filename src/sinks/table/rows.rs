@@ -189,9 +189,9 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Whether the message should have values. The deletes and purges of a key-value bucket have none.
 fn expects_json(envelope: &Envelope) -> bool {
-    let has_header = |name| envelope.headers.get(name).is_some();
-    let is_deletion =
-        envelope.payload.is_empty() && (has_header("KV-Operation") || has_header("Nats-Marker-Reason"));
+    let is_key_value_operation =
+        envelope.payload.is_empty() && envelope.headers.get("KV-Operation").is_some();
+    let is_deletion = is_key_value_operation || envelope.looks_like_a_marker();
     envelope.body == Body::Present && !is_deletion
 }
 

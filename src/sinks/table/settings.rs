@@ -17,7 +17,7 @@ use crate::setting::Checks;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TableSettings {
-    /// The table. jetsink creates it if it does not exist. Required.
+    /// The table. Without `columns`, jetsink creates it if it does not exist. Required.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub table: String,
     /// For a table of your own: the field path of the value for each column. Not set: jetsink has a table of its own.

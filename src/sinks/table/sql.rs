@@ -74,7 +74,7 @@ pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: Stri
 impl Table {
     /// The type of a column.
     pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
-        self.column(column).map(|own| own.kind.as_str())
+        self.column(column).map(|found| found.kind.as_str())
     }
 
     /// The column of exactly this name, or else one whose name differs only in case.

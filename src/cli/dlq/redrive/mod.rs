@@ -147,7 +147,7 @@ impl Pass {
     }
 
     async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), Failure> {
-        let letters = confirmed.iter().map(|own| &own.taken.letter);
+        let letters = confirmed.iter().map(|message| &message.taken.letter);
         let (deletions, ended) = delete(&mut self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
         for (Confirmed { taken, already_there }, deletion) in confirmed.iter().zip(deletions) {
@@ -349,7 +349,7 @@ fn line(letter: &Letter, destination: &Result<Destination, String>, format: Form
             "redrive": destination.is_ok(),
             "to": sent.and_then(|own| own.subject.as_ref()),
             "to_stream": sent.and_then(|own| own.stream.as_ref()),
-            "from_source_stream": sent.is_some_and(|own| own.from_source_stream),
+            "from_source_stream": sent.is_some_and(|destination| destination.from_source_stream),
             "kept_because": destination.as_ref().err(),
         }));
     }

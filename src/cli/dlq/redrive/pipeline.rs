@@ -185,17 +185,17 @@ impl Pipeline {
 
 /// Why a dead letter belongs to another pipeline; `None` if it belongs to this one.
 pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
-    let (own_stream, own_durable) = (&settings.consumer.stream, &settings.consumer.durable);
+    let (pipeline_stream, pipeline_durable) = (&settings.consumer.stream, &settings.consumer.durable);
     let stream = letter.stream.as_deref().unwrap_or("-");
-    if stream != own_stream {
+    if stream != pipeline_stream {
         return Some(format!(
-            "it is from stream {stream}, but the pipeline reads stream {own_stream}; --from-stream {own_stream} skips such letters"
+            "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; --from-stream {pipeline_stream} skips such letters"
         ));
     }
-    let durable = letter.consumer.as_ref().filter(|durable| *durable != own_durable)?;
+    let durable = letter.consumer.as_ref().filter(|durable| *durable != pipeline_durable)?;
     Some(format!(
-        "it is from durable {durable}, but the pipeline has durable {own_durable}; redrive it with the configuration of {durable}; \
-         --consumer {own_durable} skips such letters"
+        "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive it with the configuration of {durable}; \
+         --consumer {pipeline_durable} skips such letters"
     ))
 }
 

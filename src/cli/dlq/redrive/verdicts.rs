@@ -39,7 +39,7 @@ pub(super) struct Verdicts {
     stream: String,
     durable: String,
     config: ConsumerConfig,
-    patience: Duration,
+    max_wait: Duration,
     /// Sequence in the source stream → sequence of the dead letter.
     sent: BTreeMap<u64, u64>,
     /// New dead letters are searched from this sequence on.
@@ -49,7 +49,7 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     /// Reads the durable first. If that is not possible, nothing is sent.
-    pub(super) async fn open(session: &Session, patience: Duration) -> Result<Self, Failure> {
+    pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, Failure> {
         let settings = session.settings.as_ref();
         let letters = settings.and_then(|settings| settings.dead_letter.as_ref().map(|own| (settings, own)));
         let Some((settings, letters)) = letters else {
@@ -86,7 +86,7 @@ impl Verdicts {
             stream,
             durable,
             config,
-            patience,
+            max_wait,
             sent: BTreeMap::new(),
             from,
             counts: Counts::default(),
@@ -135,7 +135,7 @@ impl Verdicts {
     /// Waits until the durable has settled the messages, and reports those that were rejected again.
     pub(super) async fn decide(&mut self, session: &mut Session) -> Result<(), Failure> {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else { return Ok(()) };
-        let ends = Instant::now() + self.patience;
+        let ends = Instant::now() + self.max_wait;
         let floor = loop {
             let found = self.reader.consumer(&self.stream, &self.durable).await;
             let floor = found.found().map_or(0, |found| found.ack_floor.stream_seq);
@@ -153,7 +153,7 @@ impl Verdicts {
                 session.console.note(&format!(
                     "{letter}: sent as message {sequence}, and not settled within {:?}: does the daemon run, and does durable {} \
                      filter its subject?",
-                    self.patience, self.durable
+                    self.max_wait, self.durable
                 ));
             }
         }
