@@ -12,8 +12,13 @@ const ARCHIVED: &str = "$Format:%H$";
 
 fn main() {
     println!("cargo::rerun-if-env-changed=JETSINK_COMMIT");
-    let given = std::env::var("JETSINK_COMMIT").ok().filter(|commit| !commit.is_empty());
-    let commit = given.or_else(of_archive).or_else(of_repository).unwrap_or_default();
+    let given = std::env::var("JETSINK_COMMIT")
+        .ok()
+        .filter(|commit| !commit.is_empty());
+    let commit = given
+        .or_else(of_archive)
+        .or_else(of_repository)
+        .unwrap_or_default();
     println!("cargo::rustc-env=JETSINK_COMMIT={commit}");
 }
 
@@ -30,10 +35,19 @@ fn of_repository() -> Option<String> {
     for path in ["src", "Cargo.toml", "Cargo.lock", &head_log] {
         println!("cargo::rerun-if-changed={path}");
     }
-    git(&["describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"])
+    git(&[
+        "describe",
+        "--always",
+        "--dirty",
+        "--abbrev=12",
+        "--exclude=*",
+    ])
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

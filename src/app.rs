@@ -49,9 +49,16 @@ const CLOSE: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
-    let Loaded { settings, effective } = loaded;
+    let Loaded {
+        settings,
+        effective,
+    } = loaded;
     let dead_letter_sequences = watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
-    let started = Started { file, effective, dead_letter_sequences };
+    let started = Started {
+        file,
+        effective,
+        dead_letter_sequences,
+    };
     // jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs more memory.
     let _in_small_pages = rustix::thread::disable_transparent_huge_pages(true);
     raise_limit_on_open_files();
@@ -93,14 +100,23 @@ fn runtimes() -> std::io::Result<(Runtime, Runtime)> {
     let workers = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
     Ok((
         Builder::new_current_thread().enable_all().build()?,
-        Builder::new_multi_thread().worker_threads(workers).enable_all().build()?,
+        Builder::new_multi_thread()
+            .worker_threads(workers)
+            .enable_all()
+            .build()?,
     ))
 }
 
 /// Raises the soft limit on open files to the hard limit.
 fn raise_limit_on_open_files() {
     let limit = getrlimit(Resource::Nofile);
-    let _as_before = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let _as_before = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    );
 }
 
 async fn start(
@@ -110,7 +126,9 @@ async fn start(
     workers: &Handle,
 ) -> ExitCode {
     // An error in jetsink. Logging has not started.
-    let Ok(metrics) = Metrics::new().map(Arc::new) else { return ExitCode::from(EXIT_SOFTWARE) };
+    let Ok(metrics) = Metrics::new().map(Arc::new) else {
+        return ExitCode::from(EXIT_SOFTWARE);
+    };
     if let Err(error) = logs::init(&settings.logging, metrics.log_lines_left_out.clone()) {
         return config_error(&error);
     }
@@ -130,7 +148,15 @@ async fn start(
         None => None,
         Some(listen) => {
             let (metrics, health) = (Arc::clone(&metrics), health.clone());
-            match admin::serve(listen, metrics, health, pipeline(&settings), admin_stop.clone()).await {
+            match admin::serve(
+                listen,
+                metrics,
+                health,
+                pipeline(&settings),
+                admin_stop.clone(),
+            )
+            .await
+            {
                 Ok(admin) => Some(admin),
                 Err(error) => return config_error(&error),
             }
@@ -145,8 +171,12 @@ async fn start(
             let gate = Arc::new(gate);
             say_what_is_checked(&gate);
             let dead_letter_sequences = started.dead_letter_sequences.subscribe();
-            let reloading =
-                signals::reload_on_hangup(Arc::clone(&gate), Arc::clone(&metrics), health.clone(), started);
+            let reloading = signals::reload_on_hangup(
+                Arc::clone(&gate),
+                Arc::clone(&metrics),
+                health.clone(),
+                started,
+            );
             let app = App {
                 settings,
                 gate,
@@ -191,11 +221,17 @@ fn pipeline(settings: &Settings) -> Pipeline {
 fn say_what_is_checked(gate: &Gate) {
     let absent = gate.absent_checks();
     if !absent.is_empty() {
-        info!(checks = absent.join(", "), "these checks are off: messages pass without them");
+        info!(
+            checks = absent.join(", "),
+            "these checks are off: messages pass without them"
+        );
     }
     let key_ids = gate.key_ids();
     if !key_ids.is_empty() {
-        info!(?key_ids, "jetsink has read the keys of the authenticity rules");
+        info!(
+            ?key_ids,
+            "jetsink has read the keys of the authenticity rules"
+        );
     }
 }
 

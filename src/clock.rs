@@ -14,7 +14,10 @@ impl Timestamp {
     /// The timestamp `later` after this one; saturates at the ends of the range.
     #[must_use]
     pub fn plus(self, later: Duration) -> Self {
-        Self(self.0.saturating_add(i64::try_from(later.as_nanos()).unwrap_or(i64::MAX)))
+        Self(
+            self.0
+                .saturating_add(i64::try_from(later.as_nanos()).unwrap_or(i64::MAX)),
+        )
     }
 
     /// RFC 3339 in UTC with nanoseconds, as dead letters and records carry it.
@@ -29,14 +32,22 @@ impl Timestamp {
     pub fn from_rfc3339(text: &str) -> Option<Self> {
         // The library reads more than the standard allows: a zone in brackets, a blank for the T.
         let plain = |sign: char| sign.is_ascii_digit() || "-:.+TtZz".contains(sign);
-        let at = text.chars().all(plain).then(|| text.parse::<jiff::Timestamp>().ok()).flatten()?;
+        let at = text
+            .chars()
+            .all(plain)
+            .then(|| text.parse::<jiff::Timestamp>().ok())
+            .flatten()?;
         i64::try_from(at.as_nanosecond()).ok().map(Self)
     }
 
     /// Formats the time in UTC, by a format of strftime such as `%Y-%m-%d`. `None` if the format is unknown.
     #[must_use]
     pub fn strftime(self, format: &str) -> Option<String> {
-        jiff::fmt::strtime::format(format, jiff::Timestamp::from_nanosecond(self.0.into()).ok()?).ok()
+        jiff::fmt::strtime::format(
+            format,
+            jiff::Timestamp::from_nanosecond(self.0.into()).ok()?,
+        )
+        .ok()
     }
 }
 
@@ -51,9 +62,14 @@ pub trait Clock: Send + Sync + fmt::Debug {
 pub struct SystemClock;
 
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place that reads the wall clock"
+    )]
     fn now(&self) -> Timestamp {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         Timestamp(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
     }
 }
@@ -64,9 +80,15 @@ mod tests {
 
     #[test]
     fn timestamps_print_as_rfc3339_utc_with_nanoseconds() {
-        assert_eq!(Timestamp(1_796_078_187_322_511_484).rfc3339(), "2026-11-30T22:36:27.322511484Z");
+        assert_eq!(
+            Timestamp(1_796_078_187_322_511_484).rfc3339(),
+            "2026-11-30T22:36:27.322511484Z"
+        );
         assert_eq!(Timestamp(0).rfc3339(), "1970-01-01T00:00:00.000000000Z");
-        assert_eq!(Timestamp(1_796_078_187_322_511_484).strftime("%Y-%m-%d"), Some("2026-11-30".into()));
+        assert_eq!(
+            Timestamp(1_796_078_187_322_511_484).strftime("%Y-%m-%d"),
+            Some("2026-11-30".into())
+        );
         assert_eq!(Timestamp(0).strftime("%!"), None);
     }
 
@@ -76,9 +98,14 @@ mod tests {
         let expected = Some("2026-11-30T22:36:27.500000000Z".into());
         assert_eq!(read("2026-11-30T22:36:27.5Z"), expected);
         assert_eq!(read("2026-12-01T00:36:27.5+02:00"), expected);
-        for text in
-            ["2026-11-30", "2026-11-30T22:36:27", "2026-11-30 22:36:27Z", "9999-01-01T00:00:00Z", "x", ""]
-        {
+        for text in [
+            "2026-11-30",
+            "2026-11-30T22:36:27",
+            "2026-11-30 22:36:27Z",
+            "9999-01-01T00:00:00Z",
+            "x",
+            "",
+        ] {
             assert_eq!(read(text), None, "{text}");
         }
         assert_eq!(read("2026-11-30T22:36:27Z[UTC]"), None);
@@ -86,7 +113,10 @@ mod tests {
 
     #[test]
     fn plus_saturates() {
-        assert_eq!(Timestamp(i64::MAX).plus(Duration::from_secs(1)), Timestamp(i64::MAX));
+        assert_eq!(
+            Timestamp(i64::MAX).plus(Duration::from_secs(1)),
+            Timestamp(i64::MAX)
+        );
         assert_eq!(Timestamp(1).plus(Duration::from_nanos(2)), Timestamp(3));
     }
 }

@@ -17,7 +17,9 @@ static ARMED: OnceLock<Option<Armed>> = OnceLock::new();
 /// Passes the crash point `name`. Ends the process if `JETSINK_FAILPOINT` asks for it at this pass.
 pub fn hit(name: &str) {
     let armed = ARMED.get_or_init(|| parse(&std::env::var("JETSINK_FAILPOINT").ok()?));
-    let Some(armed) = armed.as_ref().filter(|armed| armed.name == name) else { return };
+    let Some(armed) = armed.as_ref().filter(|armed| armed.name == name) else {
+        return;
+    };
     match armed.left.fetch_sub(1, Ordering::SeqCst) {
         0 => loop {
             std::thread::park();
@@ -33,7 +35,10 @@ fn parse(text: &str) -> Option<Armed> {
         Some((name, count)) => (name, count.parse().ok().filter(|count| *count > 0)?),
         None => (text, 1),
     };
-    Some(Armed { name: name.into(), left: AtomicU64::new(count) })
+    Some(Armed {
+        name: name.into(),
+        left: AtomicU64::new(count),
+    })
 }
 
 #[cfg(test)]
@@ -43,7 +48,10 @@ mod tests {
     #[test]
     fn a_point_is_named_with_or_without_a_count() {
         let armed = parse("file.before_write:3").unwrap();
-        assert_eq!((armed.name.as_str(), armed.left.into_inner()), ("file.before_write", 3));
+        assert_eq!(
+            (armed.name.as_str(), armed.left.into_inner()),
+            ("file.before_write", 3)
+        );
         assert_eq!(parse("file.before_write").unwrap().left.into_inner(), 1);
         assert!(parse("file.before_write:0").is_none());
     }

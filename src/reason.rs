@@ -139,7 +139,10 @@ mod tests {
     #[test]
     fn codes_are_distinct_and_fit_a_metric_label() {
         let mut texts: Vec<_> = ReasonCode::ALL.iter().map(|code| code.as_str()).collect();
-        assert!(texts.iter().all(|text| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')));
+        assert!(texts.iter().all(|text| {
+            text.bytes()
+                .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        }));
         texts.sort_unstable();
         texts.dedup();
         assert_eq!(texts.len(), ReasonCode::ALL.len());

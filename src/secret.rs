@@ -101,12 +101,17 @@ impl SecretSource {
     pub fn read(&self) -> Result<Secret, SecretError> {
         match self {
             Self::File(path) => self.read_file(path),
-            Self::Environment(name) => std::env::var(name)
-                .map(Secret::new)
-                .map_err(|_| SecretError::Environment { place: self.place() }),
-            Self::Credential(name) => {
-                credential(name).map_or(Err(SecretError::NoCredentials), |path| self.read_file(&path))
+            Self::Environment(name) => {
+                std::env::var(name)
+                    .map(Secret::new)
+                    .map_err(|_| SecretError::Environment {
+                        place: self.place(),
+                    })
             }
+            Self::Credential(name) => credential(name)
+                .map_or(Err(SecretError::NoCredentials), |path| {
+                    self.read_file(&path)
+                }),
             Self::Inline(secret) => Ok(secret.clone()),
         }
     }
@@ -114,8 +119,13 @@ impl SecretSource {
     fn read_file(&self, path: &Path) -> Result<Secret, SecretError> {
         match Input::File(path).secret() {
             Ok(mut text) => Ok(Secret(std::mem::take(&mut text))),
-            Err(InputError::NotText { .. }) => Err(SecretError::NotText { place: self.place() }),
-            Err(error) => Err(SecretError::File { place: self.place(), source: error.into() }),
+            Err(InputError::NotText { .. }) => Err(SecretError::NotText {
+                place: self.place(),
+            }),
+            Err(error) => Err(SecretError::File {
+                place: self.place(),
+                source: error.into(),
+            }),
         }
     }
 
@@ -193,13 +203,17 @@ fn is_in_folder(path: &Path) -> bool {
 
 /// Whether a name ends as those of files with keys do.
 fn is_key_file(path: &Path) -> bool {
-    let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
+    let ending = path
+        .extension()
+        .and_then(|ending| ending.to_str())
+        .unwrap_or_default();
     ["creds", "key", "nk", "pem", "pub", "token", "txt"].contains(&ending)
 }
 
 /// Whether a name is written as variables are: `NATS_TOKEN`.
 fn is_constant(name: &str) -> bool {
-    let fits = |letter: u8| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == b'_';
+    let fits =
+        |letter: u8| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == b'_';
     name.contains('_') && name.bytes().all(fits)
 }
 
@@ -216,7 +230,15 @@ mod tests {
 
     #[test]
     fn a_secret_in_the_place_of_a_name_is_not_shown() {
-        for text in ["hunter2", "/aB3/dEf+=", "/hunter2", "CANARY", "SUAE_", "my_pass", "https://h/a.token"] {
+        for text in [
+            "hunter2",
+            "/aB3/dEf+=",
+            "/hunter2",
+            "CANARY",
+            "SUAE_",
+            "my_pass",
+            "https://h/a.token",
+        ] {
             let sources = [
                 SecretSource::File(text.into()),
                 SecretSource::Environment(text.to_lowercase()),
@@ -225,7 +247,10 @@ mod tests {
             for source in sources {
                 let error = source.read().unwrap_err();
                 let shown = format!("{source:?} {} {error} {error:?}", source.place());
-                assert!(!shown.to_lowercase().contains(&text.to_lowercase()), "{shown}");
+                assert!(
+                    !shown.to_lowercase().contains(&text.to_lowercase()),
+                    "{shown}"
+                );
             }
         }
     }
@@ -238,24 +263,46 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             SecretSource::File(path.clone()).read()
         };
-        let utf16: Vec<_> = "\u{feff}sä \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in ["sä ".as_bytes(), "\u{feff}sä \r\n".as_bytes(), "sä \n\n \n".as_bytes(), &utf16] {
+        let utf16: Vec<_> = "\u{feff}sä \r\n"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        for bytes in [
+            "sä ".as_bytes(),
+            "\u{feff}sä \r\n".as_bytes(),
+            "sä \n\n \n".as_bytes(),
+            &utf16,
+        ] {
             assert_eq!(read(bytes).unwrap().expose(), "sä ", "{bytes:?}");
-            assert!(SecretSource::File(path.clone()).refusal_hint().contains("white space"));
+            assert!(
+                SecretSource::File(path.clone())
+                    .refusal_hint()
+                    .contains("white space")
+            );
         }
         assert_eq!(read(b"s e\ncret\r\n").unwrap().expose(), "s e\ncret");
         assert_eq!(SecretSource::File(path.clone()).refusal_hint(), "");
         assert_eq!(read(b"\n").unwrap().expose(), "");
-        assert_eq!(SecretSource::File(path.clone()).refusal_hint(), "; it is empty");
+        assert_eq!(
+            SecretSource::File(path.clone()).refusal_hint(),
+            "; it is empty"
+        );
         assert!(matches!(read(b"s\xe4"), Err(SecretError::NotText { .. })));
-        assert!(matches!(read(&vec![b'a'; 2 << 20]), Err(SecretError::File { .. })));
+        assert!(matches!(
+            read(&vec![b'a'; 2 << 20]),
+            Err(SecretError::File { .. })
+        ));
     }
 
     #[test]
     fn a_missing_secret_names_its_place() {
-        let error = SecretSource::Environment("JETSINK_NO_SUCH".into()).read().unwrap_err();
+        let error = SecretSource::Environment("JETSINK_NO_SUCH".into())
+            .read()
+            .unwrap_err();
         assert!(error.to_string().contains("JETSINK_NO_SUCH"));
-        let error = SecretSource::File("/run/secrets/none".into()).read().unwrap_err();
+        let error = SecretSource::File("/run/secrets/none".into())
+            .read()
+            .unwrap_err();
         assert!(error.to_string().contains("/run/secrets/none"));
     }
 }

@@ -227,8 +227,16 @@ mod tests {
             ("a.*.c", "a.b.>", true),
             ("a.b", "a.c", false),
         ] {
-            assert_eq!(pattern(one).overlaps(&pattern(another)), expected, "{one} {another}");
-            assert_eq!(pattern(another).overlaps(&pattern(one)), expected, "{another} {one}");
+            assert_eq!(
+                pattern(one).overlaps(&pattern(another)),
+                expected,
+                "{one} {another}"
+            );
+            assert_eq!(
+                pattern(another).overlaps(&pattern(one)),
+                expected,
+                "{another} {one}"
+            );
         }
     }
 
@@ -246,7 +254,11 @@ mod tests {
             ("a.b", "a.b", true),
             ("a.b", "a.b.c", false),
         ] {
-            assert_eq!(pattern(one).covers(&pattern(another)), expected, "{one} {another}");
+            assert_eq!(
+                pattern(one).covers(&pattern(another)),
+                expected,
+                "{one} {another}"
+            );
         }
     }
 

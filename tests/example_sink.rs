@@ -30,19 +30,33 @@ pub struct AppendSettings {
 
 impl SinkSettings for AppendSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        checks.path("path", &mut self.path, "write the file that gets the messages");
+        checks.path(
+            "path",
+            &mut self.path,
+            "write the file that gets the messages",
+        );
     }
 
     fn destination(&self) -> String {
         format!("into {}", self.path.display())
     }
 
-    fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let opened = File::options().create(true).append(true).open(&self.path).await;
-            let file = opened
-                .map_err(|error| OpenError::Down(format!("cannot open {}: {error}", self.path.display())))?;
-            Ok(Arc::new(AppendSink { output: Mutex::new(Output { file, torn: false }) }) as _)
+            let opened = File::options()
+                .create(true)
+                .append(true)
+                .open(&self.path)
+                .await;
+            let file = opened.map_err(|error| {
+                OpenError::Down(format!("cannot open {}: {error}", self.path.display()))
+            })?;
+            Ok(Arc::new(AppendSink {
+                output: Mutex::new(Output { file, torn: false }),
+            }) as _)
         })
     }
 }
@@ -83,7 +97,10 @@ impl Writer for AppendSink {
     }
 
     fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
-        (RecordEncoder::new(Record::Full, PayloadMode::JsonOnly), Vec::new())
+        (
+            RecordEncoder::new(Record::Full, PayloadMode::JsonOnly),
+            Vec::new(),
+        )
     }
 
     /// A record that can never be stored is refused, and becomes a dead letter.
@@ -92,7 +109,9 @@ impl Writer for AppendSink {
         (encoder, lines): &mut Self::Request,
         envelope: &Envelope,
     ) -> Result<Destination, Refusal> {
-        encoder.write_line(envelope, lines).map(|()| Destination::default())
+        encoder
+            .write_line(envelope, lines)
+            .map(|()| Destination::default())
     }
 
     /// Returns only when a power cut can lose nothing.
@@ -139,20 +158,32 @@ mod tests {
     /// The sequences in the file, line by line.
     fn stored(path: &std::path::Path) -> Vec<u64> {
         let text = std::fs::read_to_string(path).unwrap();
-        let records = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
-        records.map(|record| record["stream_sequence"].as_u64().unwrap()).collect()
+        let records = text
+            .lines()
+            .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        records
+            .map(|record| record["stream_sequence"].as_u64().unwrap())
+            .collect()
     }
 
     #[tokio::test]
     async fn append_conforms() {
         conformance::run(async || {
             let folder = tempfile::tempdir().unwrap();
-            let settings = AppendSettings { path: folder.path().join("messages") };
+            let settings = AppendSettings {
+                path: folder.path().join("messages"),
+            };
             Rig {
-                sink: settings.open(&SourceNames::shared("ORDERS", "sink")).await.unwrap(),
+                sink: settings
+                    .open(&SourceNames::shared("ORDERS", "sink"))
+                    .await
+                    .unwrap(),
                 stored: Box::new(move || stored(&folder.path().join("messages"))),
                 ordered: true,
-                refused: Some(Envelope { payload: "no JSON".into(), ..message(3) }),
+                refused: Some(Envelope {
+                    payload: "no JSON".into(),
+                    ..message(3)
+                }),
                 largest: large_message(2, 8 << 20),
             }
         })

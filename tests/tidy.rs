@@ -41,8 +41,21 @@ mod rules {
             // The size policy measures the record that a sink would write.
             "checks" => Some(&["disposition", "delivery", "record"]),
             // A sink reports problems of its destination as findings, as `nats` does for the server. The nats sink publishes.
-            "sinks" => Some(&["backpressure", "disposition", "delivery", "nats", "preflight", "record"]),
-            "nats" => Some(&["disposition", "delivery", "dead_letter", "preflight", "telemetry"]),
+            "sinks" => Some(&[
+                "backpressure",
+                "disposition",
+                "delivery",
+                "nats",
+                "preflight",
+                "record",
+            ]),
+            "nats" => Some(&[
+                "disposition",
+                "delivery",
+                "dead_letter",
+                "preflight",
+                "telemetry",
+            ]),
             "telemetry" | "preflight" => Some(&[]),
             "runner" => Some(&["backpressure", "disposition", "delivery", "telemetry"]),
             // Only settings and the types of their fields, see `config_imports_settings_only`.
@@ -73,7 +86,11 @@ mod rules {
         let mut found = Vec::new();
         let mut folders = vec![root().join(folder)];
         while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(&folder).into_iter().flatten().map(Result::unwrap) {
+            for entry in fs::read_dir(&folder)
+                .into_iter()
+                .flatten()
+                .map(Result::unwrap)
+            {
                 let name = entry.file_name();
                 if name == "target" || name == ".git" {
                     continue;
@@ -90,11 +107,17 @@ mod rules {
     }
 
     pub(crate) fn rust_files(folder: &str) -> Vec<PathBuf> {
-        files(folder).into_iter().filter(|path| path.extension().is_some_and(|own| own == "rs")).collect()
+        files(folder)
+            .into_iter()
+            .filter(|path| path.extension().is_some_and(|own| own == "rs"))
+            .collect()
     }
 
     pub(crate) fn markdown_files() -> Vec<PathBuf> {
-        files("").into_iter().filter(|path| path.extension().is_some_and(|own| own == "md")).collect()
+        files("")
+            .into_iter()
+            .filter(|path| path.extension().is_some_and(|own| own == "md"))
+            .collect()
     }
 
     pub(crate) fn text(path: &Path) -> String {
@@ -103,25 +126,35 @@ mod rules {
 
     /// A file without its test modules, which stand at its end.
     fn without_tests(path: &Path) -> String {
-        if path.components().any(|part| matches!(part.as_os_str().to_str(), Some("tests" | "tests.rs"))) {
+        if path
+            .components()
+            .any(|part| matches!(part.as_os_str().to_str(), Some("tests" | "tests.rs")))
+        {
             return String::new();
         }
         let lines = text(path);
-        let own = lines.lines().take_while(|line| line.trim_end() != "#[cfg(test)]");
+        let own = lines
+            .lines()
+            .take_while(|line| line.trim_end() != "#[cfg(test)]");
         own.collect::<Vec<_>>().join("\n")
     }
 
     /// The text of a file without its tests and comments, so that words in comments do not look like code.
     fn code(path: &Path) -> String {
         let own = without_tests(path);
-        let lines = own.lines().map(|line| line.split("//").next().unwrap_or_default());
+        let lines = own
+            .lines()
+            .map(|line| line.split("//").next().unwrap_or_default());
         lines.collect::<Vec<_>>().join("\n")
     }
 
     /// The module path of a source file: `src/sinks/file/mod.rs` is `sinks`, `file`.
     fn module(path: &Path) -> Vec<String> {
         let parts = path.strip_prefix("src").unwrap().with_extension("");
-        let mut parts = parts.iter().map(|part| part.to_str().unwrap().to_owned()).collect::<Vec<_>>();
+        let mut parts = parts
+            .iter()
+            .map(|part| part.to_str().unwrap().to_owned())
+            .collect::<Vec<_>>();
         if parts.last().is_some_and(|last| last == "mod") {
             parts.pop();
         }
@@ -160,12 +193,16 @@ mod rules {
                 rest = grow(rest, prefix, found).trim_start();
                 match rest.strip_prefix(',') {
                     Some(further) if !further.trim_start().starts_with('}') => rest = further,
-                    Some(further) => return further.trim_start().strip_prefix('}').unwrap_or(further),
+                    Some(further) => {
+                        return further.trim_start().strip_prefix('}').unwrap_or(further);
+                    }
                     None => return rest.strip_prefix('}').unwrap_or(rest),
                 }
             }
         }
-        let end = rest.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(rest.len());
+        let end = rest
+            .find(|letter: char| !letter.is_alphanumeric() && letter != '_')
+            .unwrap_or(rest.len());
         let (name, further) = rest.split_at(end);
         let mut path = prefix.to_vec();
         path.push(name.to_owned());
@@ -185,7 +222,11 @@ mod rules {
     #[test]
     fn paths_are_read_as_the_compiler_reads_them() {
         let mut found = Vec::new();
-        grow("{a::{B, c::D}, e, f::g::H}; rest", &["x".to_owned()], &mut found);
+        grow(
+            "{a::{B, c::D}, e, f::g::H}; rest",
+            &["x".to_owned()],
+            &mut found,
+        );
         let found = found.iter().map(|path| path.join("::")).collect::<Vec<_>>();
         assert_eq!(found, ["x::a::B", "x::a::c::D", "x::e", "x::f::g::H"]);
     }
@@ -195,19 +236,30 @@ mod rules {
         let mut broken = Vec::new();
         for path in rust_files("src") {
             let own = module(&path);
-            let Some(allowed) = may_import(&own[0]) else { continue };
-            let rooms =
-                imports(&path).into_iter().map(|mut import| import.remove(0)).collect::<BTreeSet<_>>();
+            let Some(allowed) = may_import(&own[0]) else {
+                continue;
+            };
+            let rooms = imports(&path)
+                .into_iter()
+                .map(|mut import| import.remove(0))
+                .collect::<BTreeSet<_>>();
             for room in rooms {
                 let is_room = root().join("src").join(&room).is_dir()
-                    || root().join("src").join(&room).with_extension("rs").is_file();
+                    || root()
+                        .join("src")
+                        .join(&room)
+                        .with_extension("rs")
+                        .is_file();
                 let fits = room == own[0] || GROUND.contains(&&*room) || allowed.contains(&&*room);
                 if is_room && !fits {
                     broken.push(format!("{}: {} imports {room}", path.display(), own[0]));
                 }
             }
         }
-        fail_with(&broken, "an import that `may_import` in tests/tidy.rs does not allow");
+        fail_with(
+            &broken,
+            "an import that `may_import` in tests/tidy.rs does not allow",
+        );
     }
 
     #[test]
@@ -216,9 +268,13 @@ mod rules {
         let mut broken = Vec::new();
         for path in rust_files("src/sinks") {
             let own = module(&path);
-            let Some(sink) = own.get(1).filter(|name| sinks.contains(name)) else { continue };
+            let Some(sink) = own.get(1).filter(|name| sinks.contains(name)) else {
+                continue;
+            };
             for import in imports(&path) {
-                let [room, other, ..] = &import[..] else { continue };
+                let [room, other, ..] = &import[..] else {
+                    continue;
+                };
                 if room == "sinks" && other != sink && sinks.contains(other) {
                     broken.push(format!("{}: {}", path.display(), import.join("::")));
                 }
@@ -230,7 +286,11 @@ mod rules {
     /// The names of the sinks, as the list in `src/sinks/mod.rs` has them.
     fn sinks() -> Vec<String> {
         let text = text(Path::new("src/sinks/mod.rs"));
-        let list = text.split("sinks! {").nth(1).and_then(|rest| rest.split('}').next()).unwrap();
+        let list = text
+            .split("sinks! {")
+            .nth(1)
+            .and_then(|rest| rest.split('}').next())
+            .unwrap();
         let entries = list.lines().filter_map(|line| line.trim().split_once(':'));
         entries.map(|(name, _)| name.to_owned()).collect()
     }
@@ -244,11 +304,17 @@ mod rules {
         let may = ["src/sinks", "src/cli/config_import/keys.rs"];
         let others = rust_files("src").into_iter();
         for path in others.filter(|path| !may.iter().any(|own| path.starts_with(own))) {
-            let imports = imports(&path).into_iter().filter(|import| import[0] == "sinks");
-            let named = imports.filter(|import| import.get(1).is_some_and(|name| sinks.contains(name)));
+            let imports = imports(&path)
+                .into_iter()
+                .filter(|import| import[0] == "sinks");
+            let named =
+                imports.filter(|import| import.get(1).is_some_and(|name| sinks.contains(name)));
             broken.extend(named.map(|import| format!("{}: {}", path.display(), import.join("::"))));
             let code = code(&path);
-            let keys = sinks.iter().map(|name| format!("sink.{name}")).filter(|key| code.contains(key));
+            let keys = sinks
+                .iter()
+                .map(|name| format!("sink.{name}"))
+                .filter(|key| code.contains(key));
             broken.extend(keys.map(|key| format!("{}: {key}", path.display())));
         }
         fail_with(&broken, "a file outside src/sinks/ that names a sink");
@@ -258,22 +324,32 @@ mod rules {
     fn the_guide_shows_the_sink_that_the_tests_run() {
         let page = text(Path::new("docs/guides/writing-a-sink.md"));
         let code = text(Path::new("tests/example_sink.rs"));
-        assert!(page.contains(&code), "docs/guides/writing-a-sink.md differs from tests/example_sink.rs");
+        assert!(
+            page.contains(&code),
+            "docs/guides/writing-a-sink.md differs from tests/example_sink.rs"
+        );
     }
 
     /// The public types of every `settings.rs` of a module, and the types of their fields.
     fn settings_of(room: &str) -> BTreeSet<String> {
         let files = rust_files(&format!("src/{room}"));
-        let files = files.into_iter().filter(|path| path.ends_with("settings.rs"));
-        let mut types =
-            BTreeSet::from(["SinkTable", "Backoff", "Order", "Template", "FieldPath"].map(str::to_owned));
+        let files = files
+            .into_iter()
+            .filter(|path| path.ends_with("settings.rs"));
+        let mut types = BTreeSet::from(
+            ["SinkTable", "Backoff", "Order", "Template", "FieldPath"].map(str::to_owned),
+        );
         for file in files {
             for line in without_tests(&file).lines() {
                 // Enums within `closed_set!` are indented.
                 let line = line.trim_start();
-                let name = line.strip_prefix("pub struct ").or_else(|| line.strip_prefix("pub enum "));
-                types
-                    .extend(name.and_then(|name| name.split([' ', '(', '{', ';']).next()).map(str::to_owned));
+                let name = line
+                    .strip_prefix("pub struct ")
+                    .or_else(|| line.strip_prefix("pub enum "));
+                types.extend(
+                    name.and_then(|name| name.split([' ', '(', '{', ';']).next())
+                        .map(str::to_owned),
+                );
             }
         }
         types
@@ -292,11 +368,15 @@ mod rules {
                 let code = code(&path);
                 let prefix = format!("{room}::");
                 let spelled = code.split(&prefix).skip(1);
-                let spelled =
-                    spelled.filter_map(|rest| rest.split(|sign: char| !sign.is_alphanumeric()).next());
+                let spelled = spelled
+                    .filter_map(|rest| rest.split(|sign: char| !sign.is_alphanumeric()).next());
                 let types = settings_of(room);
                 let is_setting = |name: &str| types.contains(name);
-                let fits = match import.iter().skip(1).find(|part| part.starts_with(char::is_uppercase)) {
+                let fits = match import
+                    .iter()
+                    .skip(1)
+                    .find(|part| part.starts_with(char::is_uppercase))
+                {
                     Some(name) => is_setting(name),
                     None => import.len() == 1 && spelled.into_iter().all(is_setting),
                 };
@@ -318,18 +398,28 @@ mod rules {
                 .any(|own| path == Path::new(own))
                 || made_for_tests.iter().any(|own| path.starts_with(own))
         };
-        let makers = rust_files("src").into_iter().filter(|path| code(path).contains("Received::new("));
-        let broken = makers.filter(|path| !allowed(path)).map(|path| path.display().to_string());
+        let makers = rust_files("src")
+            .into_iter()
+            .filter(|path| code(path).contains("Received::new("));
+        let broken = makers
+            .filter(|path| !allowed(path))
+            .map(|path| path.display().to_string());
         fail_with(
             &broken.collect::<Vec<_>>(),
             "a delivery made outside nats/pulls/, nats/streams/replay.rs and testing/",
         );
         let makers = rust_files("src").into_iter();
         let makers = makers.filter(|path| code(path).contains("Received::doomed("));
-        let makers = makers.map(|path| path.display().to_string()).collect::<Vec<_>>();
+        let makers = makers
+            .map(|path| path.display().to_string())
+            .collect::<Vec<_>>();
         assert_eq!(
             makers,
-            ["src/nats/advisories/given_up.rs", "src/nats/isolation/source.rs", "src/nats/pulls/arrivals.rs"],
+            [
+                "src/nats/advisories/given_up.rs",
+                "src/nats/isolation/source.rs",
+                "src/nats/pulls/arrivals.rs"
+            ],
             "the files that make messages which can only be dead-lettered"
         );
     }
@@ -338,28 +428,46 @@ mod rules {
     #[test]
     fn the_work_around_for_the_client_can_be_deleted() {
         let names_it = |import: &Vec<String>| import.iter().take(2).eq(["nats", "isolation"]);
-        let users = rust_files("src").into_iter().filter(|path| !path.starts_with("src/nats/isolation"));
+        let users = rust_files("src")
+            .into_iter()
+            .filter(|path| !path.starts_with("src/nats/isolation"));
         let users = users.filter(|path| imports(path).iter().any(names_it));
-        let users = users.map(|path| path.display().to_string()).collect::<Vec<_>>();
-        assert_eq!(users, ["src/nats/advisories/reader.rs", "src/nats/durable/bind.rs"]);
+        let users = users
+            .map(|path| path.display().to_string())
+            .collect::<Vec<_>>();
+        assert_eq!(
+            users,
+            ["src/nats/advisories/reader.rs", "src/nats/durable/bind.rs"]
+        );
     }
 
     #[test]
     fn only_nats_knows_the_client_library() {
         // The log filter names `async_nats`.
         let may = ["src/nats", "src/telemetry/logs.rs"];
-        let others =
-            rust_files("src").into_iter().filter(|path| !may.iter().any(|own| path.starts_with(own)));
+        let others = rust_files("src")
+            .into_iter()
+            .filter(|path| !may.iter().any(|own| path.starts_with(own)));
         let broken = others.filter(|path| code(path).contains("async_nats"));
         fail_with(
-            &broken.map(|path| path.display().to_string()).collect::<Vec<_>>(),
+            &broken
+                .map(|path| path.display().to_string())
+                .collect::<Vec<_>>(),
             "async_nats outside nats/",
         );
     }
 
     #[test]
     fn the_ground_stands_on_the_standard_library() {
-        let foreign = ["serde", "tokio", "async_nats", "tracing", "serde_json", "prometheus", "axum"];
+        let foreign = [
+            "serde",
+            "tokio",
+            "async_nats",
+            "tracing",
+            "serde_json",
+            "prometheus",
+            "axum",
+        ];
         let mut broken = Vec::new();
         for path in rust_files("src") {
             if !["envelope", "reason", "clock"].contains(&&*module(&path)[0]) {
@@ -373,23 +481,41 @@ mod rules {
                     .map(|name| format!("{}: {name}", path.display())),
             );
         }
-        fail_with(&broken, "envelope, reason and clock may use only std and bytes");
+        fail_with(
+            &broken,
+            "envelope, reason and clock may use only std and bytes",
+        );
     }
 
     #[test]
     fn every_metric_is_written() {
         let declared = text(Path::new("src/telemetry/metrics.rs"));
-        let fields = declared.lines().filter(|line| line.contains(" = \"jetsink_"));
-        let fields = fields.filter_map(|line| line.split(':').next()).map(|name| format!(".{}", name.trim()));
-        let own = rust_files("src").into_iter().filter(|path| !path.starts_with("src/testing"));
+        let fields = declared
+            .lines()
+            .filter(|line| line.contains(" = \"jetsink_"));
+        let fields = fields
+            .filter_map(|line| line.split(':').next())
+            .map(|name| format!(".{}", name.trim()));
+        let own = rust_files("src")
+            .into_iter()
+            .filter(|path| !path.starts_with("src/testing"));
         let code = own.map(|path| code(&path)).collect::<String>();
         // A counter that is cloned is written by whoever has the clone.
-        let writes = [".increment(", ".add(", ".set(", ".set_hundredths(", ".observe(", ".clone("];
+        let writes = [
+            ".increment(",
+            ".add(",
+            ".set(",
+            ".set_hundredths(",
+            ".observe(",
+            ".clone(",
+        ];
         let is_written = |field: &String| {
             let mut uses = code.split(&**field).skip(1).map(str::trim_start);
             uses.any(|rest| writes.iter().any(|write| rest.starts_with(write)))
         };
-        let silent = fields.filter(|field| !is_written(field)).collect::<Vec<_>>();
+        let silent = fields
+            .filter(|field| !is_written(field))
+            .collect::<Vec<_>>();
         fail_with(&silent, "a metric that nothing writes");
     }
 
@@ -398,7 +524,9 @@ mod rules {
         let files = rust_files("src/delivery");
         let deep = files.iter().filter(|path| path.components().count() > 3);
         fail_with(
-            &deep.map(|path| path.display().to_string()).collect::<Vec<_>>(),
+            &deep
+                .map(|path| path.display().to_string())
+                .collect::<Vec<_>>(),
             "src/delivery stays flat",
         );
     }
@@ -409,10 +537,17 @@ mod rules {
         let mut broken = Vec::new();
         for path in rust_files("src").into_iter().chain(rust_files("tests")) {
             let text = text(&path);
-            let modules = text.lines().filter_map(|line| line.trim_start().split_once("mod "));
-            let modules = modules.filter(|(before, _)| before.is_empty() || before.starts_with("pub"));
-            let names = modules.map(|(_, name)| name.to_owned()).chain([path.display().to_string()]);
-            for name in names.filter(|name| empty.iter().any(|word| name.to_lowercase().contains(word))) {
+            let modules = text
+                .lines()
+                .filter_map(|line| line.trim_start().split_once("mod "));
+            let modules =
+                modules.filter(|(before, _)| before.is_empty() || before.starts_with("pub"));
+            let names = modules
+                .map(|(_, name)| name.to_owned())
+                .chain([path.display().to_string()]);
+            for name in
+                names.filter(|name| empty.iter().any(|word| name.to_lowercase().contains(word)))
+            {
                 broken.push(format!("{}: {name}", path.display()));
             }
         }
@@ -421,11 +556,16 @@ mod rules {
 
     #[test]
     fn decisions_are_numbered_without_gaps() {
-        let names =
-            files("adr").into_iter().map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
+        let names = files("adr")
+            .into_iter()
+            .map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
         let numbers = names.filter(|name| name.ends_with(".md") && !name.starts_with("0000"));
-        let numbers = numbers
-            .map(|name| name.split_at(4).0.parse().unwrap_or_else(|_| panic!("adr/{name} has no number")));
+        let numbers = numbers.map(|name| {
+            name.split_at(4)
+                .0
+                .parse()
+                .unwrap_or_else(|_| panic!("adr/{name} has no number"))
+        });
         let numbers = numbers.collect::<Vec<u32>>();
         assert!(!numbers.is_empty(), "there are no decisions in adr/");
         let expected = (1..=u32::try_from(numbers.len()).unwrap()).collect::<Vec<_>>();
@@ -434,13 +574,25 @@ mod rules {
 
     #[test]
     fn tests_neither_sleep_nor_hide() {
-        let banned = [concat!("#[ig", "nore"), concat!("thread::sl", "eep"), concat!("time::sl", "eep(")];
+        let banned = [
+            concat!("#[ig", "nore"),
+            concat!("thread::sl", "eep"),
+            concat!("time::sl", "eep("),
+        ];
         let mut broken = Vec::new();
         // The ignored function of this file is no test: it records a release.
         let recorder = Path::new("tests/compatibility/release.rs");
-        for path in rust_files("tests").into_iter().chain(rust_files("src")).filter(|path| path != recorder) {
+        for path in rust_files("tests")
+            .into_iter()
+            .chain(rust_files("src"))
+            .filter(|path| path != recorder)
+        {
             let text = text(&path);
-            let banned = if path.starts_with("src") { &banned[..1] } else { &banned[..] };
+            let banned = if path.starts_with("src") {
+                &banned[..1]
+            } else {
+                &banned[..]
+            };
             broken.extend(
                 banned
                     .iter()
@@ -453,8 +605,12 @@ mod rules {
 
     #[test]
     fn nothing_knows_the_machine_it_was_written_on() {
-        let homes =
-            [concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/wo", "rk/"), concat!("/Us", "ers/")];
+        let homes = [
+            concat!("/ro", "ot/"),
+            concat!("/ho", "me/"),
+            concat!("/wo", "rk/"),
+            concat!("/Us", "ers/"),
+        ];
         let mut broken = Vec::new();
         for path in files("") {
             let text = text(&path);
@@ -462,7 +618,9 @@ mod rules {
                 text.lines()
                     .enumerate()
                     .filter(|(_, line)| homes.iter().any(|home| line.contains(home)))
-                    .map(|(number, line)| format!("{}:{}: {}", path.display(), number + 1, line.trim())),
+                    .map(|(number, line)| {
+                        format!("{}:{}: {}", path.display(), number + 1, line.trim())
+                    }),
             );
         }
         fail_with(&broken, "an absolute path of a machine");

@@ -13,7 +13,9 @@ use tracing::{error, info, warn};
 use super::observer::AppObserver;
 use super::preflight::{self, wanted_ack_pending};
 use super::stream_watch::StreamWatch;
-use super::{App, CLOSE, EXIT_CONFIG, EXIT_SOFTWARE, EXIT_UNAVAILABLE, EXIT_UNFINISHED, open_sink, signals};
+use super::{
+    App, CLOSE, EXIT_CONFIG, EXIT_SOFTWARE, EXIT_UNAVAILABLE, EXIT_UNFINISHED, open_sink, signals,
+};
 use crate::clock::SystemClock;
 use crate::delivery::{DeadLetterPublisher, Sink, SourceError};
 use crate::disposition::{Backoff, Death, LeftBehind, Rng};
@@ -42,7 +44,9 @@ impl BindingEnd {
     /// Whether the next binding can use the same connection. Dead letters go through it meanwhile.
     const fn keeps_connection(&self) -> bool {
         match self {
-            Self::Ended(RunError::Ended(SourceError::Disconnected { .. }) | RunError::Bug(_)) => false,
+            Self::Ended(RunError::Ended(SourceError::Disconnected { .. }) | RunError::Bug(_)) => {
+                false
+            }
             Self::Ended(RunError::Ended(_)) | Self::NotBound(NatsError::Missing(_)) => true,
             Self::Stopped(_) | Self::NotBound(_) => false,
         }
@@ -82,14 +86,21 @@ impl App {
         let seed = Rng::random().next_u64();
         let mut runner = Runner::new(ports, self.settings.delivery.clone(), telemetry, seed);
         runner.follow_dead_letter_sequences(self.dead_letter_sequences.clone());
-        let mut last = Last { sink: Arc::clone(sink), connection: None, bound: None };
+        let mut last = Last {
+            sink: Arc::clone(sink),
+            connection: None,
+            bound: None,
+        };
         let code = self.binding_loop(&mut runner, &mut last).await;
         last.close().await;
         code
     }
 
     async fn binding_loop(&self, runner: &mut Runner, last: &mut Last) -> ExitCode {
-        let backoff = Backoff { max: Duration::from_secs(10), ..Backoff::default() };
+        let backoff = Backoff {
+            max: Duration::from_secs(10),
+            ..Backoff::default()
+        };
         let mut rng = Rng::random();
         let mut failures = 0u32;
         loop {
@@ -99,7 +110,10 @@ impl App {
             let end = self.run_binding(runner, last).await;
             if let Some(code) = self.judge(&end, last.was_bound()) {
                 if last.was_bound()
-                    && !matches!(end, BindingEnd::Stopped(_) | BindingEnd::Ended(RunError::Bug(_)))
+                    && !matches!(
+                        end,
+                        BindingEnd::Stopped(_) | BindingEnd::Ended(RunError::Bug(_))
+                    )
                 {
                     let _exits_anyway = runner
                         .stop("the durable is gone: jetsink stores the messages in memory, then exits")
@@ -113,7 +127,11 @@ impl App {
             // If jetsink has found a malformed message that ended the client, that is progress. So the delays start from the
             // shortest again.
             let was_good = began.elapsed() >= HEALTHY || self.quarantine.isolated() > isolated;
-            failures = if was_good { 1 } else { failures.saturating_add(1) };
+            failures = if was_good {
+                1
+            } else {
+                failures.saturating_add(1)
+            };
             tokio::select! {
                 () = sleep(backoff.delay(failures, &mut rng)) => {}
                 // `run_binding` also checks for the stop, and stops in order.
@@ -130,7 +148,10 @@ impl App {
     fn judge(&self, end: &BindingEnd, was_bound: bool) -> Option<ExitCode> {
         match end {
             BindingEnd::Stopped(ended) if ended.drained => {
-                info!(unfinished = ended.unfinished, "jetsink has stopped normally");
+                info!(
+                    unfinished = ended.unfinished,
+                    "jetsink has stopped normally"
+                );
                 Some(ExitCode::SUCCESS)
             }
             BindingEnd::Stopped(ended) if ended.unfinished == 0 => {
@@ -171,22 +192,29 @@ impl App {
                     error = format!("{error}{}", self.last_position()),
                     "jetsink stops pulling, writes the messages that it already has to the sink, and then {then} (consumer.on_gone)"
                 );
-                self.health.not_ready(NotReady::ConsumerGone, format!("{error}{}", self.last_position()));
+                self.health.not_ready(
+                    NotReady::ConsumerGone,
+                    format!("{error}{}", self.last_position()),
+                );
                 return self.exit_if_gone();
             }
             SourceError::Disconnected { .. } => {
                 error!(%error, "jetsink connects again with a new client; nothing is lost");
-                self.health.not_ready(NotReady::Disconnected, error.to_string());
+                self.health
+                    .not_ready(NotReady::Disconnected, error.to_string());
                 // A new connection clears `Disconnected`. This reason stays until the durable is bound too.
-                self.health.not_ready(NotReady::ConsumerUnbound, error.to_string());
+                self.health
+                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Changed { .. } | SourceError::Again { .. } => {
                 warn!(%error, "jetsink stops pulling and checks the durable again; `error` says why. If the durable is usable, jetsink pulls again");
-                self.health.not_ready(NotReady::ConsumerUnbound, error.to_string());
+                self.health
+                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
             }
             SourceError::Refused { .. } => {
                 error!(%error, "the server refuses the pulls: jetsink checks the durable and tries again");
-                self.health.not_ready(NotReady::PullRefused, error.to_string());
+                self.health
+                    .not_ready(NotReady::PullRefused, error.to_string());
             }
         }
         None
@@ -199,11 +227,18 @@ impl App {
             (NatsError::Missing(_), false) => Some(ExitCode::from(EXIT_UNAVAILABLE)),
             _ => (error.is_configuration() && !was_bound).then(|| ExitCode::from(EXIT_CONFIG)),
         };
-        let then = if exit.is_some() { "exits" } else { "tries again" };
+        let then = if exit.is_some() {
+            "exits"
+        } else {
+            "tries again"
+        };
         error!(error = text, "jetsink cannot use the durable, and {then}");
         match error {
             NatsError::Missing(_) => {
-                self.health.not_ready(NotReady::ConsumerGone, format!("{text}{}", self.last_position()));
+                self.health.not_ready(
+                    NotReady::ConsumerGone,
+                    format!("{text}{}", self.last_position()),
+                );
             }
             NatsError::Connect(_) => self.health.not_ready(NotReady::Disconnected, text),
             NatsError::Secret(_)
@@ -212,7 +247,9 @@ impl App {
             | NatsError::Drift { .. }
             | NatsError::Changed(_)
             | NatsError::Malformed { .. }
-            | NatsError::DeadLetterStream(_) => self.health.not_ready(NotReady::ConsumerUnbound, text),
+            | NatsError::DeadLetterStream(_) => {
+                self.health.not_ready(NotReady::ConsumerUnbound, text)
+            }
         }
         exit
     }
@@ -280,11 +317,16 @@ impl App {
             created = bound.created_now,
             "jetsink has bound the durable and pulls messages"
         );
-        drop(signals::tell_service_manager(vec![sd_notify::NotifyState::Ready]));
+        drop(signals::tell_service_manager(vec![
+            sd_notify::NotifyState::Ready,
+        ]));
         beside.spawn(watch.run());
         last.bound = Some(bound);
         runner.bind(binding);
-        runner.run(&self.stop).await.map_or_else(BindingEnd::Ended, BindingEnd::Stopped)
+        runner
+            .run(&self.stop)
+            .await
+            .map_or_else(BindingEnd::Ended, BindingEnd::Stopped)
     }
 
     /// Connects and binds the durable. Dropping the set ends the tasks that belong to the binding.
@@ -297,37 +339,53 @@ impl App {
             None => {
                 let consumer = &self.settings.consumer;
                 let durable = advisory_durable(&consumer.stream, &consumer.durable);
-                let observer = AppObserver::shared(Arc::clone(&self.metrics), self.health.clone(), durable);
+                let observer =
+                    AppObserver::shared(Arc::clone(&self.metrics), self.health.clone(), durable);
                 let connection = Connection::open(&self.settings.connection, observer).await?;
                 last.connection.insert(connection).clone()
             }
         };
         let bound = Box::pin(self.bind(&connection, last)).await?;
         if let Some(stream) = &bound.stream {
-            connection.describe_stream(&*last.sink, stream, Some(&bound.info)).await;
+            connection
+                .describe_stream(&*last.sink, stream, Some(&bound.info))
+                .await;
         }
         let mut beside = JoinSet::new();
         let publisher = self.publisher(&bound, last, &mut beside).await?;
         let delivery = &self.settings.delivery;
         let durable = durable(&bound, !last.was_bound());
         let pulls = PullSettings {
-            messages: (delivery.batch_size.saturating_mul(delivery.max_in_flight_batches) / 2).max(1),
+            messages: (delivery
+                .batch_size
+                .saturating_mul(delivery.max_in_flight_batches)
+                / 2)
+            .max(1),
             bytes: delivery.batch_bytes,
             bytes_give_way: self.settings.defaulted.batch_bytes,
             expires: self.settings.consumer.expires,
-            crash_limit: durable
-                .max_deliver
-                .map_or(delivery.crash_limit, |most| delivery.crash_limit.min(most.saturating_sub(1))),
+            crash_limit: durable.max_deliver.map_or(delivery.crash_limit, |most| {
+                delivery.crash_limit.min(most.saturating_sub(1))
+            }),
         };
         // The channel holds one message that the server gave up on.
         let (to_loop, given_up) = mpsc::channel(1);
         let source = IsolatingSource::open(&bound, pulls, given_up).await?;
         beside.spawn(bound.clone().watch_quorum());
         if let Some(dead_letter) = &self.settings.dead_letter {
-            let (may_create, memory) = (self.settings.consumer.may_create(), Arc::clone(&self.advisories));
+            let (may_create, memory) = (
+                self.settings.consumer.may_create(),
+                Arc::clone(&self.advisories),
+            );
             let sink = Arc::clone(&last.sink);
-            let advisories =
-                AdvisoryReader::new(&bound, &dead_letter.advisories, may_create, to_loop, sink, memory);
+            let advisories = AdvisoryReader::new(
+                &bound,
+                &dead_letter.advisories,
+                may_create,
+                to_loop,
+                sink,
+                memory,
+            );
             beside.spawn(advisories.run(delivery.watch_interval));
         }
         let binding = Binding {
@@ -353,7 +411,12 @@ impl App {
             Past::New { .. } | Past::Unknown => None,
         };
         if is_start {
-            Box::pin(preflight::look_before(connection, &self.settings, &destination.past)).await?;
+            Box::pin(preflight::look_before(
+                connection,
+                &self.settings,
+                &destination.past,
+            ))
+            .await?;
         }
         let plan = BindPlan {
             last: last.bound.clone(),
@@ -366,7 +429,13 @@ impl App {
         for warning in &bound.warnings {
             warn!("{warning}");
         }
-        preflight::look(connection, &self.settings, &bound, is_start.then_some(destination)).await?;
+        preflight::look(
+            connection,
+            &self.settings,
+            &bound,
+            is_start.then_some(destination),
+        )
+        .await?;
         Ok(bound)
     }
 
@@ -376,12 +445,20 @@ impl App {
         last: &Last,
         beside: &mut JoinSet<()>,
     ) -> Result<Arc<dyn DeadLetterPublisher>, NatsError> {
-        let Some(settings) = &self.settings.dead_letter else { return Ok(Arc::new(NoDeadLetters)) };
-        let publisher = Arc::new(NatsPublisher::new(bound, settings.clone(), last.sink.name()));
+        let Some(settings) = &self.settings.dead_letter else {
+            return Ok(Arc::new(NoDeadLetters));
+        };
+        let publisher = Arc::new(NatsPublisher::new(
+            bound,
+            settings.clone(),
+            last.sink.name(),
+        ));
         match publisher.look().await {
             // The dead-letter stream was usable when jetsink started, and broke later. So jetsink stores good messages, keeps rejected
             // ones waiting, and is not ready.
-            Err(NatsError::Missing(detail) | NatsError::DeadLetterStream(detail)) if last.was_bound() => {
+            Err(NatsError::Missing(detail) | NatsError::DeadLetterStream(detail))
+                if last.was_bound() =>
+            {
                 warn!(
                     detail,
                     "the dead-letter stream cannot be used: rejected messages wait for it, all others are stored"
@@ -400,11 +477,18 @@ fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
     Durable {
         incarnation: bound.incarnation(),
         ack_wait: Duration::from_nanos(config.shortest_wait()),
-        max_ack_pending: limit(config.max_ack_pending).and_then(|limit| usize::try_from(limit).ok()),
+        max_ack_pending: limit(config.max_ack_pending)
+            .and_then(|limit| usize::try_from(limit).ok()),
         max_deliver: limit(config.max_deliver),
-        stream_makes_markers: bound.stream.as_ref().is_some_and(|stream| stream.config.makes_markers()),
+        stream_makes_markers: bound
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.config.makes_markers()),
         // Without permission to read the stream jetsink assumes that the stream has limits.
-        stream_may_remove: bound.stream.as_ref().is_none_or(|stream| stream.config.removes_unsettled()),
+        stream_may_remove: bound
+            .stream
+            .as_ref()
+            .is_none_or(|stream| stream.config.removes_unsettled()),
         settles_together: config.settles_together(),
         // Only what an earlier process left. The source knows what a client of this process left.
         left_behind: (is_start && info.num_ack_pending > 0).then(|| LeftBehind {

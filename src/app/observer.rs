@@ -21,7 +21,12 @@ pub(super) struct AppObserver {
 const QUIET: Duration = Duration::from_secs(10);
 
 /// Requests that only give more information. A denial does no harm.
-const OPTIONAL: [&str; 4] = [".STREAM.INFO.", ".STREAM.NAMES", ".STREAM.MSG.GET.", ".CONSUMER.LIST."];
+const OPTIONAL: [&str; 4] = [
+    ".STREAM.INFO.",
+    ".STREAM.NAMES",
+    ".STREAM.MSG.GET.",
+    ".CONSUMER.LIST.",
+];
 
 impl AppObserver {
     pub(super) fn shared(
@@ -29,7 +34,12 @@ impl AppObserver {
         health: Health,
         advisory_durable: String,
     ) -> Arc<dyn Observer> {
-        Arc::new(Self { metrics, health, denials: Arc::default(), advisory_durable })
+        Arc::new(Self {
+            metrics,
+            health,
+            denials: Arc::default(),
+            advisory_durable,
+        })
     }
 
     /// Clears the reason after a time without denials. One task does it for all of them.
@@ -61,7 +71,10 @@ impl Observer for AppObserver {
 
     fn permission_violation(&self, text: &str) {
         self.metrics.permission_violations.increment();
-        let mut names = OPTIONAL.iter().copied().chain([self.advisory_durable.as_str()]);
+        let mut names = OPTIONAL
+            .iter()
+            .copied()
+            .chain([self.advisory_durable.as_str()]);
         if names.any(|name| text.contains(name)) {
             return;
         }

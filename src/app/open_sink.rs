@@ -25,7 +25,10 @@ pub(crate) async fn open(
     stop: &CancellationToken,
 ) -> Result<Option<Arc<dyn Sink>>, Box<dyn Error + Send + Sync>> {
     let (sink, source) = (sink_of(settings), source_of(settings));
-    let backoff = Backoff { max: Duration::from_secs(2), ..Backoff::default() };
+    let backoff = Backoff {
+        max: Duration::from_secs(2),
+        ..Backoff::default()
+    };
     let mut rng = Rng::random();
     let mut failures = 0u32;
     loop {
@@ -58,7 +61,10 @@ pub(crate) async fn open(
 
 /// What the sink sees at its destination, without opening it.
 pub(crate) async fn check_destination(settings: &Settings) -> DestinationCheck {
-    sink_of(settings).chosen().check_destination(&source_of(settings)).await
+    sink_of(settings)
+        .chosen()
+        .check_destination(&source_of(settings))
+        .await
 }
 
 /// The sink, which knows the connection settings of `[nats]`.

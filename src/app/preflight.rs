@@ -11,7 +11,9 @@ use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
     advisory_durable,
 };
-use crate::preflight::{Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, inspect, judge_left_out};
+use crate::preflight::{
+    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, inspect, judge_left_out,
+};
 use crate::runner::DeliverySettings;
 use crate::sinks::DestinationCheck;
 
@@ -21,24 +23,46 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for parked messages.
 /// It gives way to the limits of server, account and stream.
 pub(crate) fn wanted_ack_pending(delivery: &DeliverySettings) -> usize {
-    let wanted = delivery.batch_size.saturating_mul(delivery.max_in_flight_batches);
+    let wanted = delivery
+        .batch_size
+        .saturating_mul(delivery.max_in_flight_batches);
     // The runner gives parked messages half of the limit at the most.
-    let with_parked = delivery.max_parked.map_or(0, |parked| parked.saturating_add(parked.max(wanted)));
-    wanted.saturating_mul(4).div_ceil(3).max(with_parked).max(1000)
+    let with_parked = delivery
+        .max_parked
+        .map_or(0, |parked| parked.saturating_add(parked.max(wanted)));
+    wanted
+        .saturating_mul(4)
+        .div_ceil(3)
+        .max(with_parked)
+        .max(1000)
 }
 
 /// What jetsink is going to do with this configuration.
 pub(crate) fn plan(settings: &Settings) -> Plan {
-    let Settings { consumer, delivery, connection, .. } = settings;
-    let in_hand = delivery.batch_size.saturating_mul(delivery.max_in_flight_batches);
+    let Settings {
+        consumer,
+        delivery,
+        connection,
+        ..
+    } = settings;
+    let in_hand = delivery
+        .batch_size
+        .saturating_mul(delivery.max_in_flight_batches);
     let letters = settings.dead_letter.as_ref().map(|letters| LetterPlan {
         pattern: letters
             .pattern(&consumer.stream, &consumer.durable)
-            .map_or_else(|_| letters.subject.clone(), |pattern| pattern.as_str().to_owned()),
+            .map_or_else(
+                |_| letters.subject.clone(),
+                |pattern| pattern.as_str().to_owned(),
+            ),
         subjects: letters.all(&consumer.stream, &consumer.durable),
         stream: letters.stream.clone(),
         advisories: Some((
-            letters.advisories.stream.clone().unwrap_or_else(|| "*".into()),
+            letters
+                .advisories
+                .stream
+                .clone()
+                .unwrap_or_else(|| "*".into()),
             advisory_durable(&consumer.stream, &consumer.durable),
         )),
         left_out: left_out(letters, &settings.gate.authenticity),
@@ -48,7 +72,8 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         durable: consumer.durable.clone(),
         may_create: consumer.may_create(),
         resets: consumer.ack_policy == AckPolicy::All,
-        first_run_only: consumer.mode == BindMode::CreateForFirstRun && consumer.deliver_policy.is_none(),
+        first_run_only: consumer.mode == BindMode::CreateForFirstRun
+            && consumer.deliver_policy.is_none(),
         defaulted: settings.defaulted,
         past: Past::Unknown,
         sink_memory: None,
@@ -71,7 +96,10 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         crash_limit: delivery.crash_limit,
         dead_letters: letters,
         api: connection.api.prefix(),
-        inbox: connection.inbox_prefix.clone().unwrap_or_else(|| "_INBOX".into()),
+        inbox: connection
+            .inbox_prefix
+            .clone()
+            .unwrap_or_else(|| "_INBOX".into()),
     }
 }
 
@@ -101,7 +129,10 @@ pub(super) async fn look_before(
     if !settings.consumer.may_create() {
         return Ok(());
     }
-    let plan = Plan { past: past.clone(), ..plan(settings) };
+    let plan = Plan {
+        past: past.clone(),
+        ..plan(settings)
+    };
     let reader = FactsReader::new(connection, PATIENCE);
     let is_to_be_written = async || {
         let facts = reader.read_durable(&settings.consumer, &plan).await;
@@ -133,24 +164,37 @@ pub(super) async fn look(
     let letters = plan.dead_letters.take();
     let reader = FactsReader::new(connection, PATIENCE);
     let is_start = destination.is_some();
-    let DestinationCheck { past, findings: of_destination, remembers_for } = destination.unwrap_or_default();
+    let DestinationCheck {
+        past,
+        findings: of_destination,
+        remembers_for,
+    } = destination.unwrap_or_default();
     (plan.past, plan.sink_memory) = (past, remembers_for);
     // After a lost connection jetsink should work again soon. The durable alone shows whether it can, except for schedules.
-    let mut facts =
-        if is_start || bound.stream.as_ref().is_some_and(|stream| stream.config.removes_schedules()) {
-            reader.read(&settings.consumer, &plan, Vec::new()).await
-        } else {
-            reader.read_durable(&settings.consumer, &plan).await
-        };
+    let mut facts = if is_start
+        || bound
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.config.removes_schedules())
+    {
+        reader.read(&settings.consumer, &plan, Vec::new()).await
+    } else {
+        reader.read_durable(&settings.consumer, &plan).await
+    };
     facts.created_now = bound.created_now;
     let mut findings = inspect(&plan, &facts);
     findings.extend(of_destination);
     if let Some(letters) = letters {
         // Uses the stream as it was at the bind: somebody has perhaps created it again since then.
-        let keeps = bound.stream.as_ref().map(|stream| stream.config.keeps_what_is_settled());
+        let keeps = bound
+            .stream
+            .as_ref()
+            .map(|stream| stream.config.keeps_what_is_settled());
         findings.extend(judge_left_out(&plan.stream, keeps, letters.left_out));
     }
-    for finding in findings.iter().filter(|finding| is_start && finding.code != Code::DeadLetterNotConfigured)
+    for finding in findings
+        .iter()
+        .filter(|finding| is_start && finding.code != Code::DeadLetterNotConfigured)
     {
         log(finding);
     }
@@ -159,10 +203,18 @@ pub(super) async fn look(
 
 /// The first finding that ends the daemon. Missing things have an exit code of their own.
 fn refused(findings: &[Finding]) -> Result<(), NatsError> {
-    let Some(refusal) = findings.iter().find(|finding| finding.ends_the_daemon()) else { return Ok(()) };
-    let is_missing =
-        matches!(refusal.code, Code::StreamMissing | Code::DurableMissing | Code::DeadLetterStreamMissing);
-    Err(if is_missing { NatsError::Missing(refusal.text()) } else { NatsError::Settings(refusal.text()) })
+    let Some(refusal) = findings.iter().find(|finding| finding.ends_the_daemon()) else {
+        return Ok(());
+    };
+    let is_missing = matches!(
+        refusal.code,
+        Code::StreamMissing | Code::DurableMissing | Code::DeadLetterStreamMissing
+    );
+    Err(if is_missing {
+        NatsError::Missing(refusal.text())
+    } else {
+        NatsError::Settings(refusal.text())
+    })
 }
 
 fn log(finding: &Finding) {

@@ -42,11 +42,17 @@ pub(super) struct Started {
 pub(super) async fn second_signal(stop: CancellationToken, may_take: Duration) {
     // Catches SIGXFSZ: a write above the file-size limit must fail, and not end the process.
     let _file_size_limit = signal(SignalKind::from_raw(25)).ok();
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate()), listen(SignalKind::interrupt()));
+    let (mut terminate, mut interrupt) = (
+        listen(SignalKind::terminate()),
+        listen(SignalKind::interrupt()),
+    );
     first_of(&mut terminate, &mut interrupt).await;
     info!("jetsink received a signal to stop");
     let may_take = u32::try_from(may_take.as_micros()).unwrap_or(u32::MAX);
-    drop(tell_service_manager(vec![NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(may_take)]));
+    drop(tell_service_manager(vec![
+        NotifyState::Stopping,
+        NotifyState::ExtendTimeoutUsec(may_take),
+    ]));
     stop.cancel();
     first_of(&mut terminate, &mut interrupt).await;
 }
@@ -86,7 +92,9 @@ pub(super) async fn reload_on_hangup(
             }
         };
         // Whatever makes a reload fail, the old keys stay in use. Without keys there is none that could be out of date.
-        metrics.key_reloads.increment(if has_keys { outcome } else { Reload::Succeeded });
+        metrics
+            .key_reloads
+            .increment(if has_keys { outcome } else { Reload::Succeeded });
         metrics.reloads.increment(outcome);
     }
 }
@@ -96,15 +104,23 @@ impl Started {
     fn reload(&self, gate: &Gate) -> Result<String, String> {
         let loaded = config::reload(&self.file, &self.effective, &Environment::of_process())
             .map_err(|error| chain(&error))?;
-        gate.replace(loaded.settings.gate).map_err(|error| chain(&error))?;
-        self.dead_letter_sequences.send_replace(loaded.settings.delivery.dead_letter_sequences);
+        gate.replace(loaded.settings.gate)
+            .map_err(|error| chain(&error))?;
+        self.dead_letter_sequences
+            .send_replace(loaded.settings.delivery.dead_letter_sequences);
         let mut changed = self.effective.changed(&loaded.effective);
         changed.retain(|path| !RELOADED.iter().any(|section| path.starts_with(section)));
-        let done = format!("SIGHUP: the checks are replaced; keys in use: {:?}", gate.key_ids());
+        let done = format!(
+            "SIGHUP: the checks are replaced; keys in use: {:?}",
+            gate.key_ids()
+        );
         if changed.is_empty() {
             return Ok(done);
         }
-        Ok(format!("{done}. These changes need a restart: {}", changed.join(", ")))
+        Ok(format!(
+            "{done}. These changes need a restart: {}",
+            changed.join(", ")
+        ))
     }
 }
 

@@ -20,7 +20,11 @@ const DENIED: Duration = Duration::from_secs(600);
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Warnings that end as soon as a look does not find them.
-const PRESENT: [Warning; 3] = [Warning::LimitFill, Warning::FirstSequenceStands, Warning::DurablePaused];
+const PRESENT: [Warning; 3] = [
+    Warning::LimitFill,
+    Warning::FirstSequenceStands,
+    Warning::DurablePaused,
+];
 
 /// The watch of one binding.
 #[derive(Debug)]
@@ -36,9 +40,15 @@ pub(super) struct StreamWatch {
 impl StreamWatch {
     /// Reads the durable at the start, before anything is pulled: only then it is still where the last run left it.
     pub(super) async fn look_at_the_start(&mut self, sink: &dyn Sink) {
-        let Ok(Ok(look)) = timeout(PATIENCE, self.look()).await else { return };
-        let passed = look.durable.delivered.stream_seq + 1..=look.stream.state.first_seq.saturating_sub(1);
-        let since = self.bound.stream_exists_since().unwrap_or_else(|| look.stream.exists_since());
+        let Ok(Ok(look)) = timeout(PATIENCE, self.look()).await else {
+            return;
+        };
+        let passed =
+            look.durable.delivered.stream_seq + 1..=look.stream.state.first_seq.saturating_sub(1);
+        let since = self
+            .bound
+            .stream_exists_since()
+            .unwrap_or_else(|| look.stream.exists_since());
         let stored_at = Timestamp(since)..=Timestamp(i64::MAX);
         // A server that is killed forgets deliveries. The sink still has these messages.
         let in_sink = if passed.is_empty() {
@@ -74,7 +84,11 @@ impl StreamWatch {
                 Err(error) => {
                     self.metrics.watch_failures.increment();
                     let text = format!("the state of stream and durable cannot be read: {error}");
-                    self.health.warn(Warning::StreamUnseen, text, Warning::StreamUnseen.lasts(self.every));
+                    self.health.warn(
+                        Warning::StreamUnseen,
+                        text,
+                        Warning::StreamUnseen.lasts(self.every),
+                    );
                     if !std::mem::replace(&mut is_blind, true) {
                         warn!(%error, "jetsink cannot read the state of stream and durable: their metrics are not updated, messages are still stored");
                     }
@@ -87,7 +101,10 @@ impl StreamWatch {
     }
 
     async fn look(&self) -> Result<Look, ApiError> {
-        let look = self.bound.look(self.watch.deleted_before(), self.began.elapsed()).await?;
+        let look = self
+            .bound
+            .look(self.watch.deleted_before(), self.began.elapsed())
+            .await?;
         self.show(&look);
         Ok(look)
     }
@@ -102,27 +119,40 @@ impl StreamWatch {
         metrics.stream_last_sequence.set(state.last_seq);
         metrics.stream_deleted.set(state.num_deleted);
         metrics.stream_consumers.set(state.consumer_count);
-        metrics.consumer_ack_pending_limit.set(look.durable.config.max_ack_pending.max(0));
+        metrics
+            .consumer_ack_pending_limit
+            .set(look.durable.config.max_ack_pending.max(0));
         metrics.consumer_paused.set(i64::from(look.durable.paused));
     }
 
     fn show_changes(&self, report: &Report) {
         let metrics = &self.metrics;
-        let limits = [StreamLimit::Messages, StreamLimit::Bytes, StreamLimit::AccountBytes];
+        let limits = [
+            StreamLimit::Messages,
+            StreamLimit::Bytes,
+            StreamLimit::AccountBytes,
+        ];
         for (limit, fill) in limits.into_iter().zip(report.fill) {
             metrics.stream_limit_fill.set_hundredths(limit, fill);
         }
-        metrics.consumer_ack_floor_age.set(report.ack_floor_age.as_secs());
+        metrics
+            .consumer_ack_floor_age
+            .set(report.ack_floor_age.as_secs());
         metrics.stream_vanished.add(report.vanished);
-        metrics.stream_deleted_in_flight.add(report.deleted_in_flight);
+        metrics
+            .stream_deleted_in_flight
+            .add(report.deleted_in_flight);
         metrics.stream_removed_unread.add(report.removed_unread);
         metrics.leader_changes.add(report.leader_changes);
-        for warning in PRESENT.into_iter().filter(|own| report.warnings.iter().all(|(found, _)| found != own))
+        for warning in PRESENT
+            .into_iter()
+            .filter(|own| report.warnings.iter().all(|(found, _)| found != own))
         {
             self.health.end_warning(warning);
         }
         for (warning, text) in &report.warnings {
-            self.health.warn(*warning, text.clone(), warning.lasts(self.every));
+            self.health
+                .warn(*warning, text.clone(), warning.lasts(self.every));
         }
         for notice in &report.notices {
             self.health.changed(notice.text.clone());

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState};
+use opentelemetry::trace::{
+    SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
+};
 use opentelemetry::{InstrumentationScope, Key, KeyValue};
 use opentelemetry_otlp::{SpanExporter, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
@@ -19,7 +21,10 @@ use crate::sinks::plain_client;
 use crate::telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};
 
 /// One of them switches traces on.
-const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
+const ENDPOINTS: [&str; 2] = [
+    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+    "OTEL_EXPORTER_OTLP_ENDPOINT",
+];
 /// The most spans in one request.
 const BATCH: usize = 512;
 /// How long a request waits for further spans.
@@ -33,7 +38,10 @@ pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let variable = ENDPOINTS.into_iter().find(|name| is_set(name))?;
     let exporter = plain_client().and_then(|client| {
-        let exporter = SpanExporter::builder().with_http().with_http_client(client).build();
+        let exporter = SpanExporter::builder()
+            .with_http()
+            .with_http_client(client)
+            .build();
         // The error can contain the value, and a URL can contain a password.
         exporter.map_err(|_| {
             "an environment variable that begins with OTEL_EXPORTER_OTLP cannot be used".to_owned()
@@ -52,14 +60,22 @@ pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
     };
     exporter.set_resource(&resource());
     let (spans, ended) = Spans::new(metrics.spans_left_out.clone());
-    info!(variable, "jetsink sends a span to the collector for each message whose trace is sampled");
-    Some((spans, tokio::spawn(send(exporter, ended, metrics.spans_left_out.clone()))))
+    info!(
+        variable,
+        "jetsink sends a span to the collector for each message whose trace is sampled"
+    );
+    Some((
+        spans,
+        tokio::spawn(send(exporter, ended, metrics.spans_left_out.clone())),
+    ))
 }
 
 /// The attributes of this process, from the standard variables. Without a variable for `service.name` it is `jetsink`.
 fn resource() -> Resource {
     let resource = Resource::builder().build();
-    let name = resource.get(&Key::new("service.name")).map(|name| name.to_string());
+    let name = resource
+        .get(&Key::new("service.name"))
+        .map(|name| name.to_string());
     if name.is_some_and(|name| !name.starts_with("unknown_service")) {
         resource
     } else {
@@ -68,7 +84,9 @@ fn resource() -> Resource {
 }
 
 async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left_out: Counter) {
-    let scope = InstrumentationScope::builder("jetsink").with_version(env!("CARGO_PKG_VERSION")).build();
+    let scope = InstrumentationScope::builder("jetsink")
+        .with_version(env!("CARGO_PKG_VERSION"))
+        .build();
     let mut rng = Rng::random();
     let mut batch = Vec::new();
     let mut has_failed = false;
@@ -81,7 +99,10 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
         {
             batch.push(span);
         }
-        let spans: Vec<_> = batch.drain(..).map(|span| span_data(span, &scope, rng.next_u64())).collect();
+        let spans: Vec<_> = batch
+            .drain(..)
+            .map(|span| span_data(span, &scope, rng.next_u64()))
+            .collect();
         let count = spans.len();
         let sent = match timeout(DEADLINE, exporter.export(spans)).await {
             Ok(sent) => sent.map_err(|error| error.to_string()),
@@ -103,21 +124,31 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
 }
 
 /// The names follow OpenTelemetry's conventions for messaging.
-fn span_data(EndedSpan { span, end, ended }: EndedSpan, scope: &InstrumentationScope, id: u64) -> SpanData {
+fn span_data(
+    EndedSpan { span, end, ended }: EndedSpan,
+    scope: &InstrumentationScope,
+    id: u64,
+) -> SpanData {
     let mut attributes = vec![
         KeyValue::new("messaging.system", "nats"),
         KeyValue::new("messaging.operation.name", "process"),
         KeyValue::new("messaging.operation.type", "process"),
         KeyValue::new("messaging.destination.name", span.subject),
         KeyValue::new("jetsink.stream", span.stream.clone()),
-        KeyValue::new("jetsink.stream_sequence", i64::try_from(span.stream_sequence).unwrap_or(i64::MAX)),
+        KeyValue::new(
+            "jetsink.stream_sequence",
+            i64::try_from(span.stream_sequence).unwrap_or(i64::MAX),
+        ),
     ];
     let (outcome, status) = match end {
         SpanEnd::Stored => ("stored", Status::Unset),
         SpanEnd::GivenBack => ("given_back", Status::Unset),
         SpanEnd::DeadLetter(reason) => {
             attributes.push(KeyValue::new("error.type", reason.as_str()));
-            ("dead_letter", Status::error("jetsink published a dead letter"))
+            (
+                "dead_letter",
+                Status::error("jetsink published a dead letter"),
+            )
         }
     };
     attributes.push(KeyValue::new("jetsink.outcome", outcome));

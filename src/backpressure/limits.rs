@@ -91,14 +91,22 @@ impl Limits {
             next_request: now,
             paused_until: now,
             epoch: 0,
-            sent: Meter { began: now, current: 0.0, previous: 0.0 },
+            sent: Meter {
+                began: now,
+                current: 0.0,
+                previous: 0.0,
+            },
             throttled_share: 0.0,
         }
     }
 
     /// The requests per second that jetsink sends at most.
     pub(super) fn rate(&self) -> Option<f64> {
-        self.adapted.map(|adapted| adapted.rate).into_iter().chain(self.ceiling).reduce(f64::min)
+        self.adapted
+            .map(|adapted| adapted.rate)
+            .into_iter()
+            .chain(self.ceiling)
+            .reduce(f64::min)
     }
 
     pub(super) const fn paused_until(&self) -> Instant {
@@ -112,7 +120,9 @@ impl Limits {
         if earliest > now {
             return Admission::At(earliest);
         }
-        let adapted = self.adapted.map_or(usize::MAX, |adapted| to_count(adapted.concurrency));
+        let adapted = self
+            .adapted
+            .map_or(usize::MAX, |adapted| to_count(adapted.concurrency));
         if self.in_flight >= concurrency.min(adapted).max(1) {
             return Admission::WhenFree;
         }
@@ -124,7 +134,10 @@ impl Limits {
         }
         self.in_flight += 1;
         self.sent.add(to_float(requests), now);
-        Admission::Now { requests, epoch: self.epoch }
+        Admission::Now {
+            requests,
+            epoch: self.epoch,
+        }
     }
 
     /// A call has ended, with or without a response.
@@ -137,7 +150,8 @@ impl Limits {
         let responses = to_float(feedback.accepted + feedback.throttled);
         if responses > 0.0 {
             let share = to_float(feedback.throttled) / responses;
-            self.throttled_share += (share - self.throttled_share) * (responses / RESPONSES).min(1.0);
+            self.throttled_share +=
+                (share - self.throttled_share) * (responses / RESPONSES).min(1.0);
         }
         if let Some(pause) = feedback.retry_after {
             self.paused_until = self.paused_until.max(now + pause.min(LONGEST_PAUSE));
@@ -156,9 +170,18 @@ impl Limits {
 
     fn decrease(&mut self, is_costly: bool, now: Instant) {
         let is_far_above = self.throttled_share > FAR_ABOVE;
-        let factor = if is_far_above { LARGE_DECREASE } else { SMALL_DECREASE };
-        let refused_rate = self.adapted.map_or_else(|| self.sent.per_second(now), |adapted| adapted.rate);
-        let earlier_peak = self.adapted.filter(|_| !is_far_above && !is_costly).map(|adapted| adapted.peak);
+        let factor = if is_far_above {
+            LARGE_DECREASE
+        } else {
+            SMALL_DECREASE
+        };
+        let refused_rate = self
+            .adapted
+            .map_or_else(|| self.sent.per_second(now), |adapted| adapted.rate);
+        let earlier_peak = self
+            .adapted
+            .filter(|_| !is_far_above && !is_costly)
+            .map(|adapted| adapted.peak);
         let peak = earlier_peak.unwrap_or_default().max(refused_rate);
         let mut rate = refused_rate * factor;
         let mut concurrency = to_float(self.in_flight) * factor;
@@ -191,9 +214,12 @@ impl Limits {
 
 impl Adapted {
     fn increase(&mut self, accepted: f64, now: Instant) {
-        let calm = now.duration_since(self.since).div_duration_f64(ACCELERATION);
+        let calm = now
+            .duration_since(self.since)
+            .div_duration_f64(ACCELERATION);
         let caution = if self.is_costly { 0.25 } else { 1.0 };
-        let growth = GROWTH_PER_REQUEST.min(GROWTH_PER_SECOND / self.rate) * caution * (1.0 + calm * calm);
+        let growth =
+            GROWTH_PER_REQUEST.min(GROWTH_PER_SECOND / self.rate) * caution * (1.0 + calm * calm);
         self.rate *= 1.0 + (growth * accepted).min(1.0);
         self.concurrency += 1.0 / (4.0 * self.concurrency);
         self.has_accepted = true;
@@ -223,9 +249,17 @@ impl Meter {
     fn advance(&mut self, now: Instant) {
         let elapsed = now.duration_since(self.began);
         if elapsed >= 2 * SECOND {
-            *self = Self { began: now, current: 0.0, previous: 0.0 };
+            *self = Self {
+                began: now,
+                current: 0.0,
+                previous: 0.0,
+            };
         } else if elapsed >= SECOND {
-            *self = Self { began: self.began + SECOND, current: 0.0, previous: self.current };
+            *self = Self {
+                began: self.began + SECOND,
+                current: 0.0,
+                previous: self.current,
+            };
         }
     }
 }
@@ -234,7 +268,11 @@ fn to_float(count: usize) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates, as wanted")]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the cast saturates, as wanted"
+)]
 pub(super) const fn to_count(number: f64) -> usize {
     number as usize
 }

@@ -37,7 +37,13 @@ impl Pacing {
         slice: Option<Duration>,
         adapts: bool,
     ) -> Self {
-        Self { pacer, request_timeout, slice, adapts, has_request_deadlines: AtomicBool::new(false) }
+        Self {
+            pacer,
+            request_timeout,
+            slice,
+            adapts,
+            has_request_deadlines: AtomicBool::new(false),
+        }
     }
 
     /// Declares that the sink gives each request its own deadline, so the write as a whole needs none.

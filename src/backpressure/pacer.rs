@@ -40,9 +40,18 @@ impl Pacer {
     pub(crate) async fn acquire(&self, wanted: usize, concurrency: usize) -> Permit<'_> {
         let _first = self.queue.lock().await;
         loop {
-            let admission = self.limits.lock().admit(wanted, concurrency, Instant::now());
+            let admission = self
+                .limits
+                .lock()
+                .admit(wanted, concurrency, Instant::now());
             match admission {
-                Admission::Now { requests, epoch } => return Permit { pacer: self, requests, epoch },
+                Admission::Now { requests, epoch } => {
+                    return Permit {
+                        pacer: self,
+                        requests,
+                        epoch,
+                    };
+                }
                 Admission::At(time) => sleep_until(time).await,
                 Admission::WhenFree => self.call_ended.notified().await,
             }
@@ -86,7 +95,10 @@ impl Permit<'_> {
         if feedback.accepted > 0 {
             self.pacer.note_progress();
         }
-        self.pacer.limits.lock().adapt(feedback, self.epoch, Instant::now());
+        self.pacer
+            .limits
+            .lock()
+            .adapt(feedback, self.epoch, Instant::now());
     }
 }
 

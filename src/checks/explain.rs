@@ -117,11 +117,21 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
         policy: Policy::NotRequired,
         metadata: settings.metadata.clone(),
     };
-    let only_authenticity = GateSettings { authenticity: settings.authenticity.clone(), ..nothing.clone() };
-    let only_size = GateSettings { size: settings.size.clone(), ..nothing.clone() };
-    let only_policy = GateSettings { policy: settings.policy.clone(), ..nothing.clone() };
+    let only_authenticity = GateSettings {
+        authenticity: settings.authenticity.clone(),
+        ..nothing.clone()
+    };
+    let only_size = GateSettings {
+        size: settings.size.clone(),
+        ..nothing.clone()
+    };
+    let only_policy = GateSettings {
+        policy: settings.policy.clone(),
+        ..nothing.clone()
+    };
     Explanation {
-        metadata: judge(nothing.clone(), envelope).map_or(SharedMetadata::NONE, |judged| judged.metadata),
+        metadata: judge(nothing.clone(), envelope)
+            .map_or(SharedMetadata::NONE, |judged| judged.metadata),
         origins: origins(&settings.metadata, envelope),
         signature_rule: signature_rule(&settings.authenticity, &envelope.subject),
         policy_rules: policy_rules(&settings.policy, &nothing, envelope),
@@ -159,7 +169,10 @@ pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
 ///
 /// # Errors
 /// A header is malformed. The rejection is the one that the checks would give.
-pub fn read_metadata(settings: &GateSettings, envelope: &Envelope) -> Result<SharedMetadata, Box<Rejection>> {
+pub fn read_metadata(
+    settings: &GateSettings,
+    envelope: &Envelope,
+) -> Result<SharedMetadata, Box<Rejection>> {
     let reading = MetadataReader::new(settings.metadata.clone()).read(envelope);
     reading.malformed.map_or(Ok(reading.metadata), Err)
 }
@@ -173,7 +186,9 @@ fn finding(stage: Stage, settings: GateSettings, envelope: &Envelope) -> Finding
     match judge(settings, envelope).map(|judged| judged.verdict) {
         Ok(Verdict::Permitted) => Finding::Passes,
         Ok(Verdict::PermittedWithWarning(warning)) => Finding::Warns(warning),
-        Ok(Verdict::Rejected(rejection)) if rejection.stage == stage => Finding::Fails(rejection.into()),
+        Ok(Verdict::Rejected(rejection)) if rejection.stage == stage => {
+            Finding::Fails(rejection.into())
+        }
         // The size check always runs and rejects malformed metadata. If it comes after this check, this check has passed. If it
         // comes before, this check did not run.
         Ok(Verdict::Rejected(rejection)) if rejection.stage > stage => Finding::Passes,
@@ -186,23 +201,43 @@ fn signature_rule(authenticity: &Authenticity, subject: &str) -> SignatureRuleFo
     match authenticity {
         Authenticity::NotRequired => SignatureRuleFound::NotRequired,
         Authenticity::Required(settings) => {
-            let first = settings.rules.iter().position(|rule| rule.subject.matches(subject));
+            let first = settings
+                .rules
+                .iter()
+                .position(|rule| rule.subject.matches(subject));
             first.map_or(
-                SignatureRuleFound::None { allowed: settings.allow_unmatched },
+                SignatureRuleFound::None {
+                    allowed: settings.allow_unmatched,
+                },
                 SignatureRuleFound::Rule,
             )
         }
     }
 }
 
-fn policy_rules(policy: &Policy, nothing: &GateSettings, envelope: &Envelope) -> Vec<(usize, Finding)> {
-    let Policy::Required(settings) = policy else { return Vec::new() };
-    let matching =
-        settings.rules.iter().enumerate().filter(|(_, rule)| rule.subject.matches(&envelope.subject));
-    let alone = |rule: &PolicyRule| PolicySettings { rules: vec![rule.clone()], ..settings.clone() };
+fn policy_rules(
+    policy: &Policy,
+    nothing: &GateSettings,
+    envelope: &Envelope,
+) -> Vec<(usize, Finding)> {
+    let Policy::Required(settings) = policy else {
+        return Vec::new();
+    };
+    let matching = settings
+        .rules
+        .iter()
+        .enumerate()
+        .filter(|(_, rule)| rule.subject.matches(&envelope.subject));
+    let alone = |rule: &PolicyRule| PolicySettings {
+        rules: vec![rule.clone()],
+        ..settings.clone()
+    };
     matching
         .map(|(index, rule)| {
-            let settings = GateSettings { policy: Policy::Required(alone(rule)), ..nothing.clone() };
+            let settings = GateSettings {
+                policy: Policy::Required(alone(rule)),
+                ..nothing.clone()
+            };
             (index, finding(Stage::Policy, settings, envelope))
         })
         .collect()
@@ -211,18 +246,40 @@ fn policy_rules(policy: &Policy, nothing: &GateSettings, envelope: &Envelope) ->
 fn origins(settings: &MetadataSettings, envelope: &Envelope) -> Origins {
     let has = |name: &str| envelope.headers.all_ignoring_case(name).next().is_some();
     let of = |header: &str, is_set: fn(&MetadataValues) -> bool| {
-        let rules = settings.rules.iter().map(|rule| (&rule.subject, is_set(&rule.values)));
-        origin(has(header), rules, &envelope.subject, is_set(&settings.defaults))
+        let rules = settings
+            .rules
+            .iter()
+            .map(|rule| (&rule.subject, is_set(&rule.values)));
+        origin(
+            has(header),
+            rules,
+            &envelope.subject,
+            is_set(&settings.defaults),
+        )
     };
     Origins {
-        priority: of(&settings.headers.priority, |values| values.priority.is_some()),
-        classification: of(&settings.headers.classification, |values| values.classification.is_some()),
-        labels: of(&settings.headers.labels, |values| values.labels.is_some()),
-        mission_metadata: of(&settings.headers.mission_metadata, |values| values.mission_metadata.is_some()),
-        security_labels: settings.security_labels.as_ref().map_or(Origin::Nowhere, |labels| {
-            let rules = labels.rules.iter().map(|rule| (&rule.subject, true));
-            origin(has(&labels.header), rules, &envelope.subject, labels.default.is_some())
+        priority: of(&settings.headers.priority, |values| {
+            values.priority.is_some()
         }),
+        classification: of(&settings.headers.classification, |values| {
+            values.classification.is_some()
+        }),
+        labels: of(&settings.headers.labels, |values| values.labels.is_some()),
+        mission_metadata: of(&settings.headers.mission_metadata, |values| {
+            values.mission_metadata.is_some()
+        }),
+        security_labels: settings
+            .security_labels
+            .as_ref()
+            .map_or(Origin::Nowhere, |labels| {
+                let rules = labels.rules.iter().map(|rule| (&rule.subject, true));
+                origin(
+                    has(&labels.header),
+                    rules,
+                    &envelope.subject,
+                    labels.default.is_some(),
+                )
+            }),
     }
 }
 
@@ -236,7 +293,10 @@ fn origin<'a>(
     if has_header {
         return Origin::Header;
     }
-    match rules.into_iter().position(|(pattern, sets)| sets && pattern.matches(subject)) {
+    match rules
+        .into_iter()
+        .position(|(pattern, sets)| sets && pattern.matches(subject))
+    {
         Some(index) => Origin::Rule(index),
         None if has_default => Origin::Default,
         None => Origin::Nowhere,
@@ -260,18 +320,34 @@ mod tests {
     fn signature(source: SecretSource) -> SignatureRule {
         SignatureRule {
             algorithm: Algorithm::HmacSha256,
-            keys: vec![KeySettings { key_id: "k".into(), source, not_before: None, not_after: None }],
+            keys: vec![KeySettings {
+                key_id: "k".into(),
+                source,
+                not_before: None,
+                not_after: None,
+            }],
             signed_fields: vec![SignedField::Subject],
         }
     }
 
     /// Rules for signatures on `src.*` except `src.open`, a missing key for `other.>`, required labels, and a small size limit.
     fn settings() -> GateSettings {
-        let key = SecretSource::Inline(Secret::new("MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=".into()));
-        let rule = |subject, signature| AuthenticityRule { subject: pattern(subject), signature };
+        let key = SecretSource::Inline(Secret::new(
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=".into(),
+        ));
+        let rule = |subject, signature| AuthenticityRule {
+            subject: pattern(subject),
+            signature,
+        };
         let missing = SecretSource::Environment("JETSINK_NO_SUCH_KEY".into());
-        let labels = PolicyRule { required_labels: vec!["audit".into()], ..PolicyRule::new(pattern(">")) };
-        let priority = PolicyRule { require_priority: true, ..PolicyRule::new(pattern("src.a")) };
+        let labels = PolicyRule {
+            required_labels: vec!["audit".into()],
+            ..PolicyRule::new(pattern(">"))
+        };
+        let priority = PolicyRule {
+            require_priority: true,
+            ..PolicyRule::new(pattern("src.a"))
+        };
         GateSettings {
             authenticity: Authenticity::Required(AuthenticitySettings {
                 headers: AuthenticityHeaders::default(),
@@ -282,7 +358,10 @@ mod tests {
                 ],
                 allow_unmatched: false,
             }),
-            size: SizeLimits { max_payload_bytes: 4, ..SizeLimits::default() },
+            size: SizeLimits {
+                max_payload_bytes: 4,
+                ..SizeLimits::default()
+            },
             policy: Policy::Required(PolicySettings {
                 only_warns: false,
                 allow_unmatched: false,
@@ -295,7 +374,10 @@ mod tests {
     fn reason(finding: &Finding) -> Option<ReasonCode> {
         match finding {
             Finding::Fails(rejection) => Some(rejection.reason),
-            Finding::Passes | Finding::Warns(_) | Finding::NotReached(_) | Finding::CannotJudge(_) => None,
+            Finding::Passes
+            | Finding::Warns(_)
+            | Finding::NotReached(_)
+            | Finding::CannotJudge(_) => None,
         }
     }
 
@@ -304,43 +386,79 @@ mod tests {
         let settings = settings();
         let found = explain(&settings, &builders::envelope(1).payload("12345").build());
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(1));
-        assert_eq!(reason(&found.authenticity), Some(ReasonCode::AlgorithmHeaderMissing));
+        assert_eq!(
+            reason(&found.authenticity),
+            Some(ReasonCode::AlgorithmHeaderMissing)
+        );
         assert_eq!(reason(&found.size), Some(ReasonCode::PayloadTooLarge));
-        assert_eq!(reason(&found.policy), Some(ReasonCode::RequiredLabelMissing));
-        let rules: Vec<_> = found.policy_rules.iter().map(|(index, rule)| (*index, reason(rule))).collect();
+        assert_eq!(
+            reason(&found.policy),
+            Some(ReasonCode::RequiredLabelMissing)
+        );
+        let rules: Vec<_> = found
+            .policy_rules
+            .iter()
+            .map(|(index, rule)| (*index, reason(rule)))
+            .collect();
         assert_eq!(
             rules,
-            [(1, Some(ReasonCode::RequiredLabelMissing)), (2, Some(ReasonCode::PriorityRequired))]
+            [
+                (1, Some(ReasonCode::RequiredLabelMissing)),
+                (2, Some(ReasonCode::PriorityRequired))
+            ]
         );
         let verdict = found.verdict.unwrap();
-        assert!(matches!(verdict, Verdict::Rejected(rejection) if rejection.stage == Stage::Authenticity));
+        assert!(
+            matches!(verdict, Verdict::Rejected(rejection) if rejection.stage == Stage::Authenticity)
+        );
     }
 
     #[test]
     fn what_cannot_be_read_for_other_subjects_is_no_obstacle() {
         assert!(Gate::open(settings()).is_err());
-        let open = builders::envelope(1).subject("src.open").header("Nats-Sinks-Labels", "audit").build();
+        let open = builders::envelope(1)
+            .subject("src.open")
+            .header("Nats-Sinks-Labels", "audit")
+            .build();
         let found = explain(&settings(), &open);
         assert!(matches!(found.verdict, Ok(Verdict::Permitted)));
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(0));
-        let other = builders::envelope(1).subject("other.a").payload("12345").build();
+        let other = builders::envelope(1)
+            .subject("other.a")
+            .payload("12345")
+            .build();
         let found = explain(&settings(), &other);
         assert!(matches!(found.authenticity, Finding::CannotJudge(_)) && found.verdict.is_err());
         assert_eq!(reason(&found.size), Some(ReasonCode::PayloadTooLarge));
         let none = explain(&settings(), &builders::envelope(1).subject("x").build());
-        assert_eq!(none.signature_rule, SignatureRuleFound::None { allowed: false });
-        assert_eq!(reason(&none.authenticity), Some(ReasonCode::SubjectNotCoveredByAuthenticityPolicy));
+        assert_eq!(
+            none.signature_rule,
+            SignatureRuleFound::None { allowed: false }
+        );
+        assert_eq!(
+            reason(&none.authenticity),
+            Some(ReasonCode::SubjectNotCoveredByAuthenticityPolicy)
+        );
     }
 
     #[test]
     fn malformed_metadata_is_told_by_the_check_whose_turn_it_is() {
         let mut settings = settings();
         settings.authenticity = Authenticity::NotRequired;
-        let envelope = builders::envelope(1).header("Nats-Sinks-Mission-Metadata", "{").build();
+        let envelope = builders::envelope(1)
+            .header("Nats-Sinks-Mission-Metadata", "{")
+            .build();
         let found = explain(&settings, &envelope);
         assert!(matches!(found.authenticity, Finding::Passes));
-        assert_eq!(reason(&found.size), Some(ReasonCode::MissionMetadataInvalid));
-        assert!(matches!(found.policy, Finding::NotReached(_)), "{:?}", found.policy);
+        assert_eq!(
+            reason(&found.size),
+            Some(ReasonCode::MissionMetadataInvalid)
+        );
+        assert!(
+            matches!(found.policy, Finding::NotReached(_)),
+            "{:?}",
+            found.policy
+        );
         assert_eq!(found.origins.mission_metadata, Origin::Header);
         assert!(read_metadata(&settings, &envelope).is_err());
     }

@@ -55,7 +55,9 @@ impl Gate {
     /// # Errors
     /// A key or a schema cannot be read or used.
     pub fn open(settings: GateSettings) -> Result<Self, GateError> {
-        Ok(Self { present: RwLock::new(Arc::new(Present::open(settings)?)) })
+        Ok(Self {
+            present: RwLock::new(Arc::new(Present::open(settings)?)),
+        })
     }
 
     /// The security checks that are off. The daemon logs them at start.
@@ -98,7 +100,11 @@ impl Present {
         })
     }
 
-    fn pass(&self, envelope: &Envelope, reading: &Reading) -> Result<policy::Permitted, Box<Rejection>> {
+    fn pass(
+        &self,
+        envelope: &Envelope,
+        reading: &Reading,
+    ) -> Result<policy::Permitted, Box<Rejection>> {
         let authentic = self.authenticity.check(envelope, reading)?;
         let bounded = size::check(authentic, &self.size, self.metadata.headers())?;
         self.policy.check(&bounded)
@@ -111,10 +117,15 @@ impl delivery::Gate for Gate {
         let reading = present.metadata.read(envelope);
         let verdict = match present.pass(envelope, &reading) {
             Ok(policy::Permitted { warning: None }) => Verdict::Permitted,
-            Ok(policy::Permitted { warning: Some(warning) }) => Verdict::PermittedWithWarning(warning),
+            Ok(policy::Permitted {
+                warning: Some(warning),
+            }) => Verdict::PermittedWithWarning(warning),
             Err(rejection) => Verdict::Rejected(*rejection),
         };
-        Judgement { verdict, metadata: reading.metadata }
+        Judgement {
+            verdict,
+            metadata: reading.metadata,
+        }
     }
 
     fn is_heavy(&self) -> bool {

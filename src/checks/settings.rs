@@ -54,10 +54,19 @@ impl SizeLimits {
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         let headers = ("max_headers_bytes", self.max_headers_bytes);
         let labels = ("max_labels_bytes", self.max_labels_bytes);
-        let record = ("max_normalized_record_bytes", self.max_normalized_record_bytes);
+        let record = (
+            "max_normalized_record_bytes",
+            self.max_normalized_record_bytes,
+        );
         for ((whole, whole_limit), (part, part_limit)) in [
-            (headers, ("max_header_name_bytes", self.max_header_name_bytes)),
-            (headers, ("max_header_value_bytes", self.max_header_value_bytes)),
+            (
+                headers,
+                ("max_header_name_bytes", self.max_header_name_bytes),
+            ),
+            (
+                headers,
+                ("max_header_value_bytes", self.max_header_value_bytes),
+            ),
             (labels, ("max_label_bytes", self.max_label_bytes)),
             (record, ("max_payload_bytes", self.max_payload_bytes)),
         ] {
@@ -128,8 +137,10 @@ pub(super) fn warn_of_unreachable<'a>(
     for (index, subject) in subjects.iter().enumerate() {
         let mut earlier = subjects.iter().take(index).enumerate();
         if let Some((before, wider)) = earlier.find(|(_, before)| before.covers(subject)) {
-            let (rule, before) =
-                (checks.path_of(&format!("rules[{index}]")), checks.path_of(&format!("rules[{before}]")));
+            let (rule, before) = (
+                checks.path_of(&format!("rules[{index}]")),
+                checks.path_of(&format!("rules[{before}]")),
+            );
             checks.warn(format!(
                 "{rule} (subject {subject}) is never reached: {before} (subject {wider}) comes first and covers its subjects"
             ));

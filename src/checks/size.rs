@@ -38,29 +38,83 @@ pub(super) fn check<'a>(
     use ReasonCode as Code;
     let (envelope, reading) = (authentic.envelope(), authentic.reading());
     let headers = &envelope.headers;
-    let name_bytes = headers.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let value_bytes = headers.iter().map(|(_, value)| value.len()).max().unwrap_or(0);
+    let name_bytes = headers
+        .iter()
+        .map(|(name, _)| name.len())
+        .max()
+        .unwrap_or(0);
+    let value_bytes = headers
+        .iter()
+        .map(|(_, value)| value.len())
+        .max()
+        .unwrap_or(0);
     // Labels of rules and defaults were checked by the configuration.
-    let labels = if reading.own_labels { reading.metadata.labels.as_slice() } else { &[] };
+    let labels = if reading.own_labels {
+        reading.metadata.labels.as_slice()
+    } else {
+        &[]
+    };
     let label_bytes = labels.iter().map(String::len).max().unwrap_or(0);
     let labels_bytes = labels.iter().map(String::len).sum();
-    let mission_metadata = headers.all_ignoring_case(&names.mission_metadata).next().map_or(0, |value| {
-        reading.metadata.mission_metadata.as_ref().map_or_else(|| value.trim_ascii().len(), String::len)
-    });
+    let mission_metadata = headers
+        .all_ignoring_case(&names.mission_metadata)
+        .next()
+        .map_or(0, |value| {
+            reading
+                .metadata
+                .mission_metadata
+                .as_ref()
+                .map_or_else(|| value.trim_ascii().len(), String::len)
+        });
     for (size, limit, text, reason) in [
-        (envelope.payload.len(), limits.max_payload_bytes, "the payload has {} bytes", Code::PayloadTooLarge),
-        (headers.len(), limits.max_header_count, "there are {} header lines", Code::HeaderCountTooLarge),
-        (name_bytes, limits.max_header_name_bytes, "a header name has {} bytes", Code::HeaderNameTooLarge),
+        (
+            envelope.payload.len(),
+            limits.max_payload_bytes,
+            "the payload has {} bytes",
+            Code::PayloadTooLarge,
+        ),
+        (
+            headers.len(),
+            limits.max_header_count,
+            "there are {} header lines",
+            Code::HeaderCountTooLarge,
+        ),
+        (
+            name_bytes,
+            limits.max_header_name_bytes,
+            "a header name has {} bytes",
+            Code::HeaderNameTooLarge,
+        ),
         (
             value_bytes,
             limits.max_header_value_bytes,
             "a header value has {} bytes",
             Code::HeaderValueTooLarge,
         ),
-        (headers.total_bytes(), limits.max_headers_bytes, "the headers have {} bytes", Code::HeadersTooLarge),
-        (labels.len(), limits.max_label_count, "there are {} labels", Code::LabelCountTooLarge),
-        (label_bytes, limits.max_label_bytes, "a label has {} bytes", Code::LabelTooLarge),
-        (labels_bytes, limits.max_labels_bytes, "the labels have {} bytes", Code::LabelsTooLarge),
+        (
+            headers.total_bytes(),
+            limits.max_headers_bytes,
+            "the headers have {} bytes",
+            Code::HeadersTooLarge,
+        ),
+        (
+            labels.len(),
+            limits.max_label_count,
+            "there are {} labels",
+            Code::LabelCountTooLarge,
+        ),
+        (
+            label_bytes,
+            limits.max_label_bytes,
+            "a label has {} bytes",
+            Code::LabelTooLarge,
+        ),
+        (
+            labels_bytes,
+            limits.max_labels_bytes,
+            "the labels have {} bytes",
+            Code::LabelsTooLarge,
+        ),
         (
             mission_metadata,
             limits.max_mission_metadata_bytes,
@@ -89,7 +143,10 @@ fn check_record(
     {
         return Ok(());
     }
-    let record = Envelope { metadata: metadata.clone(), ..envelope.clone() };
+    let record = Envelope {
+        metadata: metadata.clone(),
+        ..envelope.clone()
+    };
     within(
         metadata_bytes(&record),
         limits.max_standard_metadata_bytes,
@@ -107,16 +164,26 @@ fn check_record(
 /// An upper bound of [`metadata_bytes`], which is enough for nearly all messages. A record has no text more than three times.
 fn metadata_bound(envelope: &Envelope, fields: &Metadata) -> usize {
     let objects = [&fields.mission_metadata, &fields.security_labels];
-    let texts = [&fields.priority, &fields.classification].into_iter().chain(objects).flatten();
+    let texts = [&fields.priority, &fields.classification]
+        .into_iter()
+        .chain(objects)
+        .flatten();
     let own: usize = texts.chain(&fields.labels).map(String::len).sum();
-    let texts = own + envelope.subject.len() + envelope.source.stream.len() + envelope.headers.total_bytes();
+    let texts = own
+        + envelope.subject.len()
+        + envelope.source.stream.len()
+        + envelope.headers.total_bytes();
     FIXED + 3 * WORST_CASE * texts + 64 * (envelope.headers.len() + fields.labels.len())
 }
 
 /// Bytes of the record without its payload.
 fn metadata_bytes(record: &Envelope) -> usize {
     let payload = Bytes::from_static(b"0");
-    record_bytes(&Envelope { payload, body: Body::Present, ..record.clone() }) - 1
+    record_bytes(&Envelope {
+        payload,
+        body: Body::Present,
+        ..record.clone()
+    }) - 1
 }
 
 /// Bytes of the record without the end of its line.
@@ -176,10 +243,13 @@ mod tests {
     fn judged(envelope: &Envelope, limits: &SizeLimits) -> Option<Rejection> {
         let reader = MetadataReader::new(MetadataSettings::default());
         let reading = reader.read(envelope);
-        let authenticity = AuthenticityCheck::open(Authenticity::NotRequired, &MetadataSettings::default());
+        let authenticity =
+            AuthenticityCheck::open(Authenticity::NotRequired, &MetadataSettings::default());
         let authenticity = authenticity.unwrap();
         let authentic = authenticity.check(envelope, &reading).unwrap();
-        check(authentic, limits, reader.headers()).err().map(|rejection| *rejection)
+        check(authentic, limits, reader.headers())
+            .err()
+            .map(|rejection| *rejection)
     }
 
     /// With `limit` as the limit the envelope passes, with one less it does not.
@@ -197,8 +267,16 @@ mod tests {
         assert_eq!(rejection.reason, reason);
         assert_eq!(rejection.stage, Stage::Size);
         assert_eq!(rejection.error_type, ErrorType::SizePolicyViolation);
-        assert!(rejection.detail.contains(&format!(" {limit} ")), "{}", rejection.detail);
-        assert!(rejection.detail.ends_with(&format!(" {}", limit - 1)), "{}", rejection.detail);
+        assert!(
+            rejection.detail.contains(&format!(" {limit} ")),
+            "{}",
+            rejection.detail
+        );
+        assert!(
+            rejection.detail.ends_with(&format!(" {}", limit - 1)),
+            "{}",
+            rejection.detail
+        );
     }
 
     #[test]
@@ -207,25 +285,51 @@ mod tests {
         let labels = ("nats-sinks-labels", " four ; a ;;four");
         let mission = ("Nats-Sinks-Mission-Metadata", "{ \"a\" : 1 }");
         let of = |lines: &[(&str, &str)]| envelope(b"12345", lines);
-        assert_boundary(&of(&[]), Code::PayloadTooLarge, 5, |own, to| own.max_payload_bytes = to);
-        let two = of(&[("Name", "value1"), ("N", "v")]);
-        assert_boundary(&two, Code::HeaderCountTooLarge, 2, |own, to| own.max_header_count = to);
-        assert_boundary(&two, Code::HeaderNameTooLarge, 4, |own, to| own.max_header_name_bytes = to);
-        assert_boundary(&two, Code::HeaderValueTooLarge, 6, |own, to| own.max_header_value_bytes = to);
-        assert_boundary(&two, Code::HeadersTooLarge, 12, |own, to| own.max_headers_bytes = to);
-        assert_boundary(&of(&[labels]), Code::LabelCountTooLarge, 2, |own, to| own.max_label_count = to);
-        assert_boundary(&of(&[labels]), Code::LabelTooLarge, 4, |own, to| own.max_label_bytes = to);
-        assert_boundary(&of(&[labels]), Code::LabelsTooLarge, 5, |own, to| own.max_labels_bytes = to);
-        assert_boundary(&of(&[mission]), Code::MissionMetadataTooLarge, 7, |own, to| {
-            own.max_mission_metadata_bytes = to;
+        assert_boundary(&of(&[]), Code::PayloadTooLarge, 5, |own, to| {
+            own.max_payload_bytes = to
         });
+        let two = of(&[("Name", "value1"), ("N", "v")]);
+        assert_boundary(&two, Code::HeaderCountTooLarge, 2, |own, to| {
+            own.max_header_count = to
+        });
+        assert_boundary(&two, Code::HeaderNameTooLarge, 4, |own, to| {
+            own.max_header_name_bytes = to
+        });
+        assert_boundary(&two, Code::HeaderValueTooLarge, 6, |own, to| {
+            own.max_header_value_bytes = to
+        });
+        assert_boundary(&two, Code::HeadersTooLarge, 12, |own, to| {
+            own.max_headers_bytes = to
+        });
+        assert_boundary(&of(&[labels]), Code::LabelCountTooLarge, 2, |own, to| {
+            own.max_label_count = to
+        });
+        assert_boundary(&of(&[labels]), Code::LabelTooLarge, 4, |own, to| {
+            own.max_label_bytes = to
+        });
+        assert_boundary(&of(&[labels]), Code::LabelsTooLarge, 5, |own, to| {
+            own.max_labels_bytes = to
+        });
+        assert_boundary(
+            &of(&[mission]),
+            Code::MissionMetadataTooLarge,
+            7,
+            |own, to| {
+                own.max_mission_metadata_bytes = to;
+            },
+        );
         let metadata = metadata_bytes(&two);
         assert_boundary(&two, Code::StandardMetadataTooLarge, metadata, |own, to| {
             own.max_standard_metadata_bytes = to;
         });
-        assert_boundary(&two, Code::NormalizedRecordTooLarge, metadata + 5, |own, to| {
-            own.max_normalized_record_bytes = to;
-        });
+        assert_boundary(
+            &two,
+            Code::NormalizedRecordTooLarge,
+            metadata + 5,
+            |own, to| {
+                own.max_normalized_record_bytes = to;
+            },
+        );
     }
 
     #[test]
@@ -257,12 +361,20 @@ mod tests {
             |own| own.max_standard_metadata_bytes = 999,
             |own| own.max_normalized_record_bytes = 999,
         ];
-        let order = ReasonCode::ALL.iter().filter(|reason| reason.as_str().ends_with("_too_large"));
-        let lines = [("Nats-Sinks-Labels", "a"), ("Nats-Sinks-Mission-Metadata", "{}")];
+        let order = ReasonCode::ALL
+            .iter()
+            .filter(|reason| reason.as_str().ends_with("_too_large"));
+        let lines = [
+            ("Nats-Sinks-Labels", "a"),
+            ("Nats-Sinks-Mission-Metadata", "{}"),
+        ];
         let envelope = envelope(b"12345", &lines);
         let mut limits = none;
         for (lift, reason) in lifts.into_iter().zip(order) {
-            assert_eq!(judged(&envelope, &limits).map(|rejection| rejection.reason), Some(*reason));
+            assert_eq!(
+                judged(&envelope, &limits).map(|rejection| rejection.reason),
+                Some(*reason)
+            );
             lift(&mut limits);
         }
         assert_eq!(judged(&envelope, &limits), None);
@@ -270,7 +382,10 @@ mod tests {
 
     #[test]
     fn a_malformed_header_has_its_place_among_the_limits() {
-        let lines = [("Nats-Sinks-Labels", "a;b"), ("Nats-Sinks-Mission-Metadata", "not json")];
+        let lines = [
+            ("Nats-Sinks-Labels", "a;b"),
+            ("Nats-Sinks-Mission-Metadata", "not json"),
+        ];
         let envelope = envelope(b"", &lines);
         let mut limits = SizeLimits {
             max_labels_bytes: 1,
@@ -278,21 +393,28 @@ mod tests {
             max_standard_metadata_bytes: 1,
             ..SizeLimits::default()
         };
-        let reason = |limits: &SizeLimits| judged(&envelope, limits).map(|rejection| rejection.reason);
+        let reason =
+            |limits: &SizeLimits| judged(&envelope, limits).map(|rejection| rejection.reason);
         assert_eq!(reason(&limits), Some(ReasonCode::LabelsTooLarge));
         limits.max_labels_bytes = 99;
         assert_eq!(reason(&limits), Some(ReasonCode::MissionMetadataTooLarge));
         limits.max_mission_metadata_bytes = 99;
         let rejection = judged(&envelope, &limits).unwrap();
         assert_eq!(rejection.reason, ReasonCode::MissionMetadataInvalid);
-        assert_eq!((rejection.stage, rejection.error_type), (Stage::Size, ErrorType::Validation));
+        assert_eq!(
+            (rejection.stage, rejection.error_type),
+            (Stage::Size, ErrorType::Validation)
+        );
     }
 
     #[test]
     fn a_large_json_payload_is_not_counted_as_if_it_grew() {
         let mut payload = vec![b' '; 16 << 20];
         payload[0] = b'1';
-        assert_eq!(judged(&envelope(&payload, &[]), &SizeLimits::default()), None);
+        assert_eq!(
+            judged(&envelope(&payload, &[]), &SizeLimits::default()),
+            None
+        );
         let binary = vec![0xff_u8; 16 << 20];
         let rejection = judged(&envelope(&binary, &[]), &SizeLimits::default()).unwrap();
         assert_eq!(rejection.reason, ReasonCode::NormalizedRecordTooLarge);
@@ -300,7 +422,10 @@ mod tests {
 
     #[test]
     fn no_value_is_told() {
-        let limits = SizeLimits { max_header_value_bytes: 3, ..SizeLimits::default() };
+        let limits = SizeLimits {
+            max_header_value_bytes: 3,
+            ..SizeLimits::default()
+        };
         let rejection = judged(&envelope(b"", &[("X-Token", "CANARY")]), &limits).unwrap();
         assert!(!rejection.detail.contains("CANARY") && !rejection.detail.contains("X-Token"));
     }

@@ -25,12 +25,21 @@ fn envelope(payload: Vec<u8>, headers: Headers) -> Envelope {
 #[test]
 fn an_ordinary_message_passes_and_a_large_one_does_not() {
     let settings = GateSettings {
-        size: SizeLimits { max_payload_bytes: 4, ..SizeLimits::default() },
+        size: SizeLimits {
+            max_payload_bytes: 4,
+            ..SizeLimits::default()
+        },
         ..GateSettings::default()
     };
     let gate = Gate::open(settings).unwrap();
-    assert_eq!(gate.judge(&envelope(b"1234".to_vec(), Headers::new())).verdict, Verdict::Permitted);
-    let Verdict::Rejected(rejection) = gate.judge(&envelope(b"12345".to_vec(), Headers::new())).verdict
+    assert_eq!(
+        gate.judge(&envelope(b"1234".to_vec(), Headers::new()))
+            .verdict,
+        Verdict::Permitted
+    );
+    let Verdict::Rejected(rejection) = gate
+        .judge(&envelope(b"12345".to_vec(), Headers::new()))
+        .verdict
     else {
         panic!("a payload above the limit passed")
     };
@@ -42,7 +51,10 @@ fn an_ordinary_message_passes_and_a_large_one_does_not() {
 #[test]
 fn an_empty_body_is_data() {
     let gate = Gate::open(GateSettings::default()).unwrap();
-    assert_eq!(gate.judge(&envelope(Vec::new(), Headers::new())).verdict, Verdict::Permitted);
+    assert_eq!(
+        gate.judge(&envelope(Vec::new(), Headers::new())).verdict,
+        Verdict::Permitted
+    );
 }
 
 #[test]
@@ -51,18 +63,36 @@ fn new_checks_replace_all_old_ones_or_none() {
     let path = folder.path().join("schema.json");
     let mut rule = policy::PolicyRule::new(crate::subject::SubjectPattern::parse(">").unwrap());
     rule.json_schema = Some(path.clone());
-    let rules = policy::PolicySettings { only_warns: false, allow_unmatched: false, rules: vec![rule] };
-    let settings = GateSettings { policy: policy::Policy::Required(rules), ..GateSettings::default() };
+    let rules = policy::PolicySettings {
+        only_warns: false,
+        allow_unmatched: false,
+        rules: vec![rule],
+    };
+    let settings = GateSettings {
+        policy: policy::Policy::Required(rules),
+        ..GateSettings::default()
+    };
     std::fs::write(&path, r#"{"type":"integer"}"#).unwrap();
     let gate = Gate::open(settings.clone()).unwrap();
-    let passes = || gate.judge(&envelope(b"\"text\"".to_vec(), Headers::new())).verdict == Verdict::Permitted;
+    let passes = || {
+        gate.judge(&envelope(b"\"text\"".to_vec(), Headers::new()))
+            .verdict
+            == Verdict::Permitted
+    };
     assert!(!passes());
     std::fs::write(&path, r#"{"type":"string"}"#).unwrap();
     gate.replace(settings.clone()).unwrap();
     assert!(passes());
     std::fs::write(&path, "no schema").unwrap();
     assert!(gate.replace(settings).is_err() && passes());
-    let size = SizeLimits { max_payload_bytes: 1, ..SizeLimits::default() };
-    gate.replace(GateSettings { size, ..GateSettings::default() }).unwrap();
+    let size = SizeLimits {
+        max_payload_bytes: 1,
+        ..SizeLimits::default()
+    };
+    gate.replace(GateSettings {
+        size,
+        ..GateSettings::default()
+    })
+    .unwrap();
     assert!(!passes());
 }

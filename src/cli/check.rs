@@ -19,7 +19,8 @@ use crate::checks::policy::{Policy, PolicyRule, PolicySettings};
 use crate::checks::{Gate, GateSettings};
 use crate::config::Settings;
 use crate::nats::{
-    Connection, FactsReader, NatsError, advisory_subjects, chain, find_capturing_stream, try_permissions,
+    Connection, FactsReader, NatsError, advisory_subjects, chain, find_capturing_stream,
+    try_permissions,
 };
 use crate::preflight::{Code, Finding, For, Level, inspect, needed};
 use crate::sinks::DestinationCheck;
@@ -53,7 +54,9 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     }
     if !policy.is_empty() || !arguments.connect {
         for key in &keys {
-            text.push_str(&format!("warning: the daemon would not start here: {key}\n"));
+            text.push_str(&format!(
+                "warning: the daemon would not start here: {key}\n"
+            ));
         }
     }
     if !policy.is_empty() {
@@ -73,21 +76,36 @@ pub(super) fn check(arguments: &Arguments) -> Done {
 /// What is wrong with the rules of the policy. `Gate::open` reports only the first problem, so it gets one rule at a time. Empty
 /// rules stand in for the others, so that errors name the right index.
 fn faults_of_policy(gate: &GateSettings) -> Vec<String> {
-    let Policy::Required(policy) = &gate.policy else { return Vec::new() };
+    let Policy::Required(policy) = &gate.policy else {
+        return Vec::new();
+    };
     let only = |place: usize| {
         let rules = policy.rules.iter().enumerate().map(|(own, rule)| {
-            if own == place { rule.clone() } else { PolicyRule::new(rule.subject.clone()) }
+            if own == place {
+                rule.clone()
+            } else {
+                PolicyRule::new(rule.subject.clone())
+            }
         });
-        let policy = PolicySettings { rules: rules.collect(), ..policy.clone() };
+        let policy = PolicySettings {
+            rules: rules.collect(),
+            ..policy.clone()
+        };
         let authenticity = Authenticity::NotRequired;
-        GateSettings { authenticity, policy: Policy::Required(policy), ..gate.clone() }
+        GateSettings {
+            authenticity,
+            policy: Policy::Required(policy),
+            ..gate.clone()
+        }
     };
     faults((0..policy.rules.len()).map(only))
 }
 
 /// What is wrong with the signing keys. `Gate::open` reports only the first problem, so it gets one key at a time.
 fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
-    let Authenticity::Required(asked) = &gate.authenticity else { return Vec::new() };
+    let Authenticity::Required(asked) = &gate.authenticity else {
+        return Vec::new();
+    };
     let only = |place: usize, key: &KeySettings| {
         let mut asked = asked.clone();
         for (own, rule) in asked.rules.iter_mut().enumerate() {
@@ -97,16 +115,25 @@ fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
             }
         }
         let authenticity = Authenticity::Required(asked);
-        GateSettings { authenticity, policy: Policy::NotRequired, ..gate.clone() }
+        GateSettings {
+            authenticity,
+            policy: Policy::NotRequired,
+            ..gate.clone()
+        }
     };
     let keys = asked.rules.iter().enumerate().flat_map(|(place, rule)| {
-        rule.signature.iter().flat_map(|signature| &signature.keys).map(move |key| (place, key))
+        rule.signature
+            .iter()
+            .flat_map(|signature| &signature.keys)
+            .map(move |key| (place, key))
     });
     faults(keys.map(|(place, key)| only(place, key)))
 }
 
 fn faults(gates: impl Iterator<Item = GateSettings>) -> Vec<String> {
-    gates.filter_map(|gate| Gate::open(gate).err().map(|error| chain(&error))).collect()
+    gates
+        .filter_map(|gate| Gate::open(gate).err().map(|error| chain(&error)))
+        .collect()
 }
 
 /// Checks the configuration at the server. `keys` says what is wrong with the keys.
@@ -114,7 +141,10 @@ fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
     let (of_destination, seen) = super::block_on(async {
         let mut destination = check_destination(&settings).await;
-        (std::mem::take(&mut destination.findings), Box::pin(look(settings, destination)).await)
+        (
+            std::mem::take(&mut destination.findings),
+            Box::pin(look(settings, destination)).await,
+        )
     })?;
     findings.extend(of_destination);
     match seen {
@@ -128,16 +158,31 @@ fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
             }
             let is_unavailable = findings.iter().all(|finding| finding.level == Level::Info)
                 && matches!(error, NatsError::Connect(_));
-            Err(fail(if is_unavailable { EXIT_UNAVAILABLE } else { EXIT_CONFIG }, &chain(&error)))
+            Err(fail(
+                if is_unavailable {
+                    EXIT_UNAVAILABLE
+                } else {
+                    EXIT_CONFIG
+                },
+                &chain(&error),
+            ))
         }
     }
 }
 
 const fn cannot_start(seen: String) -> Finding {
-    Finding { code: Code::CannotStart, level: Level::Refusal, seen, remedy: String::new() }
+    Finding {
+        code: Code::CannotStart,
+        level: Level::Refusal,
+        seen,
+        remedy: String::new(),
+    }
 }
 
-async fn look(mut settings: Settings, destination: DestinationCheck) -> Result<Vec<Finding>, NatsError> {
+async fn look(
+    mut settings: Settings,
+    destination: DestinationCheck,
+) -> Result<Vec<Finding>, NatsError> {
     let connection = super::connect(&mut settings, "check", Arc::new(())).await?;
 
     let mut plan = plan(&settings);
@@ -179,14 +224,29 @@ async fn capturing(connection: &Connection, subject: &str) -> Option<String> {
 }
 
 fn print(findings: &[Finding], format: Format) -> ExitCode {
-    let worst = findings.iter().map(|finding| finding.level).max().unwrap_or(Level::Info);
-    let count = |level| findings.iter().filter(|finding| finding.level == level).count();
+    let worst = findings
+        .iter()
+        .map(|finding| finding.level)
+        .max()
+        .unwrap_or(Level::Info);
+    let count = |level| {
+        findings
+            .iter()
+            .filter(|finding| finding.level == level)
+            .count()
+    };
     let (refusals, warnings) = (count(Level::Refusal), count(Level::Warning));
     let written = match format {
         Format::Text => {
-            let lines = findings.iter().map(|finding| output::on_one_line(&finding.to_string()) + "\n");
+            let lines = findings
+                .iter()
+                .map(|finding| output::on_one_line(&finding.to_string()) + "\n");
             let mut text: String = lines.collect();
-            text.push_str(&format!("{}, {}\n", counted(refusals, "refusal"), counted(warnings, "warning")));
+            text.push_str(&format!(
+                "{}, {}\n",
+                counted(refusals, "refusal"),
+                counted(warnings, "warning")
+            ));
             output::to_stdout(&text)
         }
         Format::Json => {

@@ -38,7 +38,9 @@ enum KeygenError {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    Ok(output::to_stdout(&generate(arguments).map_err(refuse_input)?))
+    Ok(output::to_stdout(
+        &generate(arguments).map_err(refuse_input)?,
+    ))
 }
 
 fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
@@ -57,7 +59,9 @@ fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
             path.clone()
         }
         (Some(public), None) => {
-            answer.push_str(&format!("# The public key, for the file that key_file names:\n# {public}\n\n"));
+            answer.push_str(&format!(
+                "# The public key, for the file that key_file names:\n# {public}\n\n"
+            ));
             PathBuf::from(format!("{}.pub", arguments.key_id))
         }
     };
@@ -67,12 +71,19 @@ fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
 
 /// Writes a new file; an existing one is an error.
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), KeygenError> {
-    let written =
-        OpenOptions::new().write(true).create_new(true).mode(mode).open(path).and_then(|mut file| {
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .and_then(|mut file| {
             file.write_all(format!("{text}\n").as_bytes())?;
             file.sync_all()
         });
-    written.map_err(|source| KeygenError::Unwritable { path: path.to_path_buf(), source })
+    written.map_err(|source| KeygenError::Unwritable {
+        path: path.to_path_buf(),
+        source,
+    })
 }
 
 /// The rule to paste into a configuration.

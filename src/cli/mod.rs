@@ -148,7 +148,11 @@ fn dispatch(command: &Command) -> Done {
 impl ConfigFile {
     /// The file of an optional `-c`, where the command cannot do without one.
     fn or_default(config: Option<&Path>) -> Self {
-        Self { config: config.unwrap_or_else(|| Path::new(DEFAULT_CONFIG)).to_owned() }
+        Self {
+            config: config
+                .unwrap_or_else(|| Path::new(DEFAULT_CONFIG))
+                .to_owned(),
+        }
     }
 
     /// Loads the configuration with the environment of this process. Reports all problems on standard error.
@@ -163,7 +167,10 @@ impl ConfigFile {
 /// Runs the work of one command. The connection has threads of its own, so it stays alive while jetsink waits for the operator's
 /// answer.
 fn block_on<T>(work: impl Future<Output = T>) -> Result<T, ExitCode> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|error| fail(1, &format!("cannot start: {error}")))?;
     let done = runtime.block_on(work);
     runtime.shutdown_timeout(Duration::from_millis(500));
@@ -199,7 +206,10 @@ fn one_of<T: Copy + Send + Sync + 'static>(
 ) -> impl TypedValueParser<Value = T> {
     let names = PossibleValuesParser::new(all.iter().map(|member| text(*member)));
     names.try_map(move |name| {
-        all.iter().copied().find(|own| text(*own) == name).ok_or("it is not in the list")
+        all.iter()
+            .copied()
+            .find(|own| text(*own) == name)
+            .ok_or("it is not in the list")
     })
 }
 
@@ -217,7 +227,10 @@ fn refuse_input(error: impl std::error::Error + 'static) -> ExitCode {
 fn report(error: &ConfigError) {
     let mut text = error.to_string();
     if let ConfigError::Invalid(problems) = error {
-        text.push_str(&format!("\nthe configuration is not valid: {}", counted(problems.len(), "problem")));
+        text.push_str(&format!(
+            "\nthe configuration is not valid: {}",
+            counted(problems.len(), "problem")
+        ));
     }
     if matches!(error, ConfigError::Unreadable { path, .. } if path.as_os_str() == DEFAULT_CONFIG) {
         text.push_str(", or name another file with -c FILE");
@@ -236,11 +249,21 @@ mod tests {
         for arguments in [
             &["jetsink", "run", "-c", "a.toml"] as &[&str],
             &["jetsink", "run", "-c", "a.toml", "--apply"],
-            &["jetsink", "consumer", "show", "-c", "a.toml", "--format", "json"],
+            &[
+                "jetsink", "consumer", "show", "-c", "a.toml", "--format", "json",
+            ],
             &["jetsink", "consumer", "plan", "-c", "a.toml"],
             &["jetsink", "consumer", "apply", "-c", "a.toml", "--yes"],
             &["jetsink", "check", "--config", "a.toml"],
-            &["jetsink", "check", "-c", "a.toml", "--connect", "--format", "json"],
+            &[
+                "jetsink",
+                "check",
+                "-c",
+                "a.toml",
+                "--connect",
+                "--format",
+                "json",
+            ],
             &["jetsink", "permissions", "-c", "a.toml", "--for", "dlq"],
             &["jetsink", "show-config", "-c", "a.toml", "--format", "json"],
             &["jetsink", "show-config", "--schema"],
@@ -249,8 +272,26 @@ mod tests {
             &["jetsink", "status", "--address", "localhost:9464"],
             &["jetsink", "config", "import", "a.json"],
             &["jetsink", "completions", "zsh"],
-            &["jetsink", "keygen", "--algorithm", "hmac-sha256", "--out", "key"],
-            &["jetsink", "sign", "-c", "a.toml", "--key-id", "k", "--key-env", "KEY", "--subject", "a"],
+            &[
+                "jetsink",
+                "keygen",
+                "--algorithm",
+                "hmac-sha256",
+                "--out",
+                "key",
+            ],
+            &[
+                "jetsink",
+                "sign",
+                "-c",
+                "a.toml",
+                "--key-id",
+                "k",
+                "--key-env",
+                "KEY",
+                "--subject",
+                "a",
+            ],
             &[
                 "jetsink",
                 "sign",
@@ -263,10 +304,37 @@ mod tests {
                 "--message",
                 "m",
             ],
-            &["jetsink", "verify", "-c", "a.toml", "--stream", "S", "--sequence", "1"],
+            &[
+                "jetsink",
+                "verify",
+                "-c",
+                "a.toml",
+                "--stream",
+                "S",
+                "--sequence",
+                "1",
+            ],
             &["jetsink", "verify", "-c", "a.toml", "--dead-letter", "-"],
-            &["jetsink", "explain", "-c", "a.toml", "--subject", "a", "-H", "A: b", "--payload", "-"],
-            &["jetsink", "test", "-c", "a.toml", "cases.toml", "--without-keys"],
+            &[
+                "jetsink",
+                "explain",
+                "-c",
+                "a.toml",
+                "--subject",
+                "a",
+                "-H",
+                "A: b",
+                "--payload",
+                "-",
+            ],
+            &[
+                "jetsink",
+                "test",
+                "-c",
+                "a.toml",
+                "cases.toml",
+                "--without-keys",
+            ],
         ] {
             assert!(Cli::try_parse_from(arguments).is_ok(), "{arguments:?}");
         }
@@ -275,7 +343,18 @@ mod tests {
             &["jetsink", "consumer", "plan", "-c", "a.toml", "--yes"],
             &["jetsink", "check", "-c", "a.toml", "--format", "json"],
             &["jetsink", "keygen", "--algorithm", "ed25519"],
-            &["jetsink", "sign", "-c", "a.toml", "--algorithm", "ed25519", "--key-id", "k", "--subject", "a"],
+            &[
+                "jetsink",
+                "sign",
+                "-c",
+                "a.toml",
+                "--algorithm",
+                "ed25519",
+                "--key-id",
+                "k",
+                "--subject",
+                "a",
+            ],
             &[
                 "jetsink",
                 "sign",
@@ -292,8 +371,26 @@ mod tests {
             ],
             &["jetsink", "verify", "-c", "a.toml"],
             &["jetsink", "verify", "-c", "a.toml", "--stream", "S"],
-            &["jetsink", "verify", "-c", "a.toml", "--subject", "a", "--message", "m"],
-            &["jetsink", "explain", "-c", "a.toml", "--subject", "a", "-H", "no colon"],
+            &[
+                "jetsink",
+                "verify",
+                "-c",
+                "a.toml",
+                "--subject",
+                "a",
+                "--message",
+                "m",
+            ],
+            &[
+                "jetsink",
+                "explain",
+                "-c",
+                "a.toml",
+                "--subject",
+                "a",
+                "-H",
+                "no colon",
+            ],
             &["jetsink", "explain", "-c", "a.toml"],
         ] {
             assert!(Cli::try_parse_from(arguments).is_err(), "{arguments:?}");

@@ -19,7 +19,10 @@ pub(super) enum Format {
 /// Writes an answer to standard output.
 pub(super) fn to_stdout(text: &str) -> ExitCode {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    match stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
+    {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => super::fail(1, &format!("cannot write the answer: {error}")),
@@ -54,8 +57,14 @@ pub(super) fn confirm(question: &str, yes: bool) -> Result<(), String> {
     }
     to_stderr(&format!("{question}? [y/N] "));
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(|error| format!("cannot read the answer: {error}"))?;
-    if matches!(answer.trim(), "y" | "Y" | "yes") { Ok(()) } else { Err("nothing was done".to_owned()) }
+    io::stdin()
+        .read_line(&mut answer)
+        .map_err(|error| format!("cannot read the answer: {error}"))?;
+    if matches!(answer.trim(), "y" | "Y" | "yes") {
+        Ok(())
+    } else {
+        Err("nothing was done".to_owned())
+    }
 }
 
 /// Quotes a text, so that a POSIX shell or xargs takes it as one word.
@@ -80,7 +89,8 @@ pub(super) fn on_one_line(text: &str) -> String {
 pub(super) fn json_for_terminal(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
-        if !character.is_ascii() && (character.is_control() || is_unseen(character)) || character == '\u{7f}'
+        if !character.is_ascii() && (character.is_control() || is_unseen(character))
+            || character == '\u{7f}'
         {
             for unit in character.encode_utf16(&mut [0; 2]) {
                 line.push_str(&format!("\\u{unit:04x}"));
@@ -107,9 +117,15 @@ mod tests {
 
     #[test]
     fn a_terminal_is_told_no_commands() {
-        assert_eq!(on_one_line("a\u{1b}[2J\nb\u{2028}ü"), "a\\u{1b}[2J\\nb\\u{2028}ü");
+        assert_eq!(
+            on_one_line("a\u{1b}[2J\nb\u{2028}ü"),
+            "a\\u{1b}[2J\\nb\\u{2028}ü"
+        );
         let json = json_for_terminal("{\"a\":\"\u{9b}2J\u{7f}ü\u{e0001}\"}\n");
         assert_eq!(json, "{\"a\":\"\\u009b2J\\u007fü\\udb40\\udc01\"}\n");
-        assert_eq!(on_one_line("a\u{202e}b\u{200b}größe 注文"), "a\\u{202e}b\\u{200b}größe 注文");
+        assert_eq!(
+            on_one_line("a\u{202e}b\u{200b}größe 注文"),
+            "a\\u{202e}b\\u{200b}größe 注文"
+        );
     }
 }

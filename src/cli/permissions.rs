@@ -22,12 +22,20 @@ pub(super) fn print(arguments: &Arguments) -> Done {
         && let Err(error) = apply_context(&context, &mut settings.connection)
     {
         // The context may set a prefix or a domain. If it is missing on this machine, the command goes on without it.
-        output::to_stderr(&format!("warning: without the context {context}: {}\n", chain(&error)));
+        output::to_stderr(&format!(
+            "warning: without the context {context}: {}\n",
+            chain(&error)
+        ));
     }
     let whom = arguments.whom;
     let plan = plan(&settings);
     let mut text = String::new();
-    if whom != For::Consumer && plan.dead_letters.as_ref().is_some_and(|letters| letters.stream.is_none()) {
+    if whom != For::Consumer
+        && plan
+            .dead_letters
+            .as_ref()
+            .is_some_and(|letters| letters.stream.is_none())
+    {
         text.push_str(
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",
         );

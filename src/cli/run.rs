@@ -17,7 +17,10 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Done {
     let mut loaded = arguments.file.load()?;
     if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
-        return Err(fail(EXIT_CONFIG, "jetsink run: --apply needs consumer.mode = \"reconcile\""));
+        return Err(fail(
+            EXIT_CONFIG,
+            "jetsink run: --apply needs consumer.mode = \"reconcile\"",
+        ));
     }
     loaded.settings.consumer.apply |= arguments.apply;
     Ok(crate::app::run(arguments.file.config.clone(), loaded))

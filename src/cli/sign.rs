@@ -39,10 +39,21 @@ enum HeaderFormat {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let rules = arguments.rule.rules(None)?;
-    let mut message = arguments.message.read(WithoutPayload::StandardInput).map_err(refuse_input)?;
-    let source = arguments.key.clone().source().ok_or(SignError::NoKey).map_err(refuse_input)?;
+    let mut message = arguments
+        .message
+        .read(WithoutPayload::StandardInput)
+        .map_err(refuse_input)?;
+    let source = arguments
+        .key
+        .clone()
+        .source()
+        .ok_or(SignError::NoKey)
+        .map_err(refuse_input)?;
     let before = message.headers.len();
-    let with = SignWith { source, key_id: arguments.key_id.clone() };
+    let with = SignWith {
+        source,
+        key_id: arguments.key_id.clone(),
+    };
     signing::sign_message(&mut message, &rules.gate, &with).map_err(refuse_input)?;
     if rules.settings.is_some() {
         // The configuration has the keys, so jetsink can check now whether the daemon would accept the signature.
@@ -54,8 +65,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         }
     }
     let lines = message.headers.iter().skip(before);
-    let lines: Vec<_> =
-        lines.map(|(name, value)| (name, String::from_utf8_lossy(value).into_owned())).collect();
+    let lines: Vec<_> = lines
+        .map(|(name, value)| (name, String::from_utf8_lossy(value).into_owned()))
+        .collect();
     Ok(output::to_stdout(&render(&lines, arguments.format)))
 }
 
@@ -69,11 +81,16 @@ fn render(lines: &[(&str, String)], format: HeaderFormat) -> String {
             format!("{}\n", arguments.join(" "))
         }
         HeaderFormat::Json => {
-            let object: Map<String, Value> =
-                lines.iter().map(|(name, value)| ((*name).to_owned(), value.clone().into())).collect();
+            let object: Map<String, Value> = lines
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.clone().into()))
+                .collect();
             format!("{:#}\n", Value::Object(object))
         }
-        HeaderFormat::Lines => lines.iter().map(|(name, value)| format!("{name}: {value}\n")).collect(),
+        HeaderFormat::Lines => lines
+            .iter()
+            .map(|(name, value)| format!("{name}: {value}\n"))
+            .collect(),
     }
 }
 
@@ -84,8 +101,14 @@ mod tests {
     #[test]
     fn headers_are_one_word_each_for_a_shell() {
         let lines = [("A", "it's".to_owned()), ("B", "$(x) \"y\"".to_owned())];
-        assert_eq!(render(&lines, HeaderFormat::Nats), "-H 'A:it'\\''s' -H 'B:$(x) \"y\"'\n");
-        assert_eq!(render(&lines, HeaderFormat::Lines), "A: it's\nB: $(x) \"y\"\n");
+        assert_eq!(
+            render(&lines, HeaderFormat::Nats),
+            "-H 'A:it'\\''s' -H 'B:$(x) \"y\"'\n"
+        );
+        assert_eq!(
+            render(&lines, HeaderFormat::Lines),
+            "A: it's\nB: $(x) \"y\"\n"
+        );
         assert_eq!(
             render(&lines, HeaderFormat::Json),
             "{\n  \"A\": \"it's\",\n  \"B\": \"$(x) \\\"y\\\"\"\n}\n"

@@ -80,8 +80,13 @@ impl RuleArguments {
             if key.is_some() {
                 return Err(fail(2, "a key on the command line needs --algorithm"));
             }
-            let settings = ConfigFile::or_default(self.config.as_deref()).load()?.settings;
-            return Ok(Rules { gate: settings.gate.clone(), settings: Some(settings) });
+            let settings = ConfigFile::or_default(self.config.as_deref())
+                .load()?
+                .settings;
+            return Ok(Rules {
+                gate: settings.gate.clone(),
+                settings: Some(settings),
+            });
         };
         let keys = key.map(|key| KeySettings {
             key_id: key.key_id.clone(),
@@ -94,13 +99,22 @@ impl RuleArguments {
             keys: keys.into_iter().collect(),
             signed_fields: self.signed_fields.clone(),
         };
-        let rules = AuthenticityRule { subject: SubjectPattern::everything(), signature: Some(signature) };
+        let rules = AuthenticityRule {
+            subject: SubjectPattern::everything(),
+            signature: Some(signature),
+        };
         let authenticity = Authenticity::Required(AuthenticitySettings {
             headers: AuthenticityHeaders::default(),
             rules: vec![rules],
             allow_unmatched: false,
         });
-        Ok(Rules { gate: GateSettings { authenticity, ..GateSettings::default() }, settings: None })
+        Ok(Rules {
+            gate: GateSettings {
+                authenticity,
+                ..GateSettings::default()
+            },
+            settings: None,
+        })
     }
 }
 
@@ -120,7 +134,9 @@ pub(super) enum SignError {
     NoKey,
     #[error("no rule for signatures applies to the subject, so there is nothing to sign for")]
     NoRule,
-    #[error("the rule for the subject is an exemption (enabled = false), so there is nothing to sign for")]
+    #[error(
+        "the rule for the subject is an exemption (enabled = false), so there is nothing to sign for"
+    )]
     Exempt,
     #[error("the rule for the subject has no key with this id; it has {0}")]
     UnknownKeyId(String),
@@ -160,10 +176,21 @@ impl<'de> Deserialize<'de> for SignWith {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         use serde::de::Error as _;
         let raw = RawSignWith::deserialize(deserializer)?;
-        let RawSignWith { key_file, key_env, key_credential, key_id } = raw;
-        let source = KeyArguments { key_file, key_env, key_credential }.source();
-        let source =
-            source.ok_or_else(|| D::Error::custom("sign takes one of key_file, key_env, key_credential"))?;
+        let RawSignWith {
+            key_file,
+            key_env,
+            key_credential,
+            key_id,
+        } = raw;
+        let source = KeyArguments {
+            key_file,
+            key_env,
+            key_credential,
+        }
+        .source();
+        let source = source.ok_or_else(|| {
+            D::Error::custom("sign takes one of key_file, key_env, key_credential")
+        })?;
         Ok(Self { source, key_id })
     }
 }
@@ -191,10 +218,15 @@ pub(super) fn sign_message(
     }
     let key = SigningKey::parse(rule.algorithm, &with.source.read()?)?;
     let envelope = message.envelope(SourceNames::shared("", ""));
-    let metadata = read_metadata(gate, &envelope)
-        .map_err(|rejection| SignError::Metadata { reason: rejection.reason, detail: rejection.detail })?;
+    let metadata = read_metadata(gate, &envelope).map_err(|rejection| SignError::Metadata {
+        reason: rejection.reason,
+        detail: rejection.detail,
+    })?;
     let input = input(&envelope, &metadata);
-    for (name, value) in key.sign(&with.key_id, &rule.signed_fields, &input).headers(names) {
+    for (name, value) in key
+        .sign(&with.key_id, &rule.signed_fields, &input)
+        .headers(names)
+    {
         message.headers.append(name, value.to_owned());
     }
     Ok(())
@@ -204,11 +236,21 @@ pub(super) fn sign_message(
 /// asks for a signature.
 pub(super) fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
     let (settings, rule) = rule_for(gate, &envelope.subject).ok()?;
-    let named = envelope.headers.all_ignoring_case(&settings.headers.key_id).next();
-    let named = named.and_then(|value| std::str::from_utf8(value).ok()).map(str::trim);
+    let named = envelope
+        .headers
+        .all_ignoring_case(&settings.headers.key_id)
+        .next();
+    let named = named
+        .and_then(|value| std::str::from_utf8(value).ok())
+        .map(str::trim);
     let key_id = named.or_else(|| rule.keys.first().map(|key| key.key_id.as_str()))?;
     let metadata = read_metadata(gate, envelope).ok()?;
-    Some(bytes_of(rule.algorithm, key_id, &rule.signed_fields, &input(envelope, &metadata)))
+    Some(bytes_of(
+        rule.algorithm,
+        key_id,
+        &rule.signed_fields,
+        &input(envelope, &metadata),
+    ))
 }
 
 fn input<'a>(envelope: &'a Envelope, metadata: &'a Metadata) -> SigningInput<'a> {
@@ -225,7 +267,13 @@ fn rule_for<'a>(
     gate: &'a GateSettings,
     subject: &str,
 ) -> Result<(&'a AuthenticitySettings, &'a SignatureRule), SignError> {
-    let Authenticity::Required(settings) = &gate.authenticity else { return Err(SignError::NoRule) };
-    let rule = settings.rules.iter().find(|rule| rule.subject.matches(subject)).ok_or(SignError::NoRule)?;
+    let Authenticity::Required(settings) = &gate.authenticity else {
+        return Err(SignError::NoRule);
+    };
+    let rule = settings
+        .rules
+        .iter()
+        .find(|rule| rule.subject.matches(subject))
+        .ok_or(SignError::NoRule)?;
     Ok((settings, rule.signature.as_ref().ok_or(SignError::Exempt)?))
 }

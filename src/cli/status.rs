@@ -47,7 +47,11 @@ pub(super) fn show(arguments: &Arguments) -> Done {
         Format::Json => output::json_to_stdout(&status),
         Format::Text => output::to_stdout(&in_lines(&status)),
     };
-    Ok(if status.ready { written } else { ExitCode::FAILURE })
+    Ok(if status.ready {
+        written
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Shows the state until somebody ends the command.
@@ -76,9 +80,14 @@ struct Found {
 impl Target {
     fn find(&self) -> Result<Found, ExitCode> {
         if let Some(address) = self.address {
-            return Ok(Found { address, pipeline: None });
+            return Ok(Found {
+                address,
+                pipeline: None,
+            });
         }
-        let settings = ConfigFile::or_default(self.config.as_deref()).load()?.settings;
+        let settings = ConfigFile::or_default(self.config.as_deref())
+            .load()?
+            .settings;
         let destination = settings.sink.chosen().destination();
         let (listen, source) = (settings.admin.listen, settings.consumer);
         let mut address = listen.ok_or_else(|| {
@@ -92,13 +101,18 @@ impl Target {
         }
         Ok(Found {
             address,
-            pipeline: Some(Pipeline { stream: source.stream, durable: source.durable, destination }),
+            pipeline: Some(Pipeline {
+                stream: source.stream,
+                durable: source.durable,
+                destination,
+            }),
         })
     }
 }
 
 fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
-    crate::setting::address::parse(text).ok_or("it is not an address and a port, such as 127.0.0.1:9464")
+    crate::setting::address::parse(text)
+        .ok_or("it is not an address and a port, such as 127.0.0.1:9464")
 }
 
 fn ask(found: &Found) -> Result<Status, ExitCode> {
@@ -110,15 +124,28 @@ fn ask(found: &Found) -> Result<Status, ExitCode> {
         super::fail(EXIT_UNAVAILABLE, &text)
     };
     let answer = get(address).map_err(|error| unavailable(&error.to_string()))?;
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
+    let body = answer
+        .split_once("\r\n\r\n")
+        .map(|(_, body)| body)
+        .unwrap_or_default();
     let status: Status = serde_json::from_str(body)
         .map_err(|_| unavailable("another program answers, or another version of jetsink"))?;
-    let (Pipeline { stream, durable, destination }, Some(own)) = (&status.pipeline, &found.pipeline) else {
+    let (
+        Pipeline {
+            stream,
+            durable,
+            destination,
+        },
+        Some(own),
+    ) = (&status.pipeline, &found.pipeline)
+    else {
         return Ok(status);
     };
     if (&own.stream, &own.durable) != (stream, durable) {
         let other = format!("durable {durable} of stream {stream} answers");
-        return Err(unavailable(&format!("{other}; give each pipeline an admin.listen of its own")));
+        return Err(unavailable(&format!(
+            "{other}; give each pipeline an admin.listen of its own"
+        )));
     }
     // The names in the destination can depend on the environment of the daemon.
     if own.destination != *destination {
@@ -155,15 +182,34 @@ fn in_lines(status: &Status) -> String {
         ));
     }
     let (flow, stream, pipeline) = (&status.flow, &status.stream, &status.pipeline);
-    let or_never = |time: &Option<String>| time.clone().unwrap_or_else(|| "not since the start".into());
-    let mut row = |name: &str, value: String| text.push_str(&format!("{name:<14}{}\n", on_one_line(&value)));
+    let or_never =
+        |time: &Option<String>| time.clone().unwrap_or_else(|| "not since the start".into());
+    let mut row =
+        |name: &str, value: String| text.push_str(&format!("{name:<14}{}\n", on_one_line(&value)));
     row(
         "pipeline",
-        format!("durable {} of stream {} {}", pipeline.durable, pipeline.stream, pipeline.destination),
+        format!(
+            "durable {} of stream {} {}",
+            pipeline.durable, pipeline.stream, pipeline.destination
+        ),
     );
-    row("stored", format!("{}/s, last {}", flow.stored_per_second, or_never(&flow.last_stored)));
+    row(
+        "stored",
+        format!(
+            "{}/s, last {}",
+            flow.stored_per_second,
+            or_never(&flow.last_stored)
+        ),
+    );
     row("published", format!("{}/s", flow.published_per_second));
-    row("waiting", if status.knows_waiting() { flow.waiting.to_string() } else { "not known now".into() });
+    row(
+        "waiting",
+        if status.knows_waiting() {
+            flow.waiting.to_string()
+        } else {
+            "not known now".into()
+        },
+    );
     row(
         "stream",
         format!(
@@ -174,8 +220,12 @@ fn in_lines(status: &Status) -> String {
             or_never(&stream.read)
         ),
     );
-    let rejected: Vec<_> =
-        status.dead_letters.last_hour.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    let rejected: Vec<_> = status
+        .dead_letters
+        .last_hour
+        .iter()
+        .map(|(reason, count)| format!("{count} {reason}"))
+        .collect();
     let rejected = if rejected.is_empty() {
         "none in the last hour".into()
     } else {
@@ -206,7 +256,10 @@ fn chart(values: &[u64]) -> String {
         let height = usize::try_from(value.saturating_mul(7) / most.max(1)).unwrap_or(0);
         BARS.get(height).copied().unwrap_or(' ')
     };
-    format!("{} up to {most}", values.chunks(group).map(bar).collect::<String>())
+    format!(
+        "{} up to {most}",
+        values.chunks(group).map(bar).collect::<String>()
+    )
 }
 
 #[cfg(test)]
@@ -217,6 +270,9 @@ mod tests {
     fn a_chart_has_one_line_whatever_its_length() {
         assert_eq!(chart(&[0, 7, 14]), "▁▄█ up to 14");
         assert_eq!(chart(&[]), " up to 0");
-        assert_eq!(chart(&vec![5; 360]).chars().count(), COLUMNS + " up to 5".len());
+        assert_eq!(
+            chart(&vec![5; 360]).chars().count(),
+            COLUMNS + " up to 5".len()
+        );
     }
 }

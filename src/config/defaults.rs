@@ -29,8 +29,15 @@ pub(super) struct Fitted {
 }
 
 /// Changes the defaults that contradict written values, and returns them.
-pub(super) fn give_way(sections: &mut Sections, places: &Places, warnings: &mut Vec<String>) -> Vec<Fitted> {
-    let mut fitting = Fitting { places, fitted: Vec::new() };
+pub(super) fn give_way(
+    sections: &mut Sections,
+    places: &Places,
+    warnings: &mut Vec<String>,
+) -> Vec<Fitted> {
+    let mut fitting = Fitting {
+        places,
+        fitted: Vec::new(),
+    };
     fitting.batch_size(sections);
     fitting.shutdown(sections);
     fitting.write_timeout(sections);
@@ -55,7 +62,10 @@ pub(super) fn defaulted(places: &Places) -> Defaulted {
 
 /// The shortest ack wait of the durable, as far as the configuration tells.
 pub(super) fn ack_wait(consumer: &ConsumerSettings) -> Duration {
-    consumer.ack_wait.or_else(|| consumer.backoff.iter().min().copied()).unwrap_or(SERVERS_ACK_WAIT)
+    consumer
+        .ack_wait
+        .or_else(|| consumer.backoff.iter().min().copied())
+        .unwrap_or(SERVERS_ACK_WAIT)
 }
 
 struct Fitting<'a> {
@@ -68,12 +78,24 @@ impl Fitting<'_> {
     fn gives_way(&mut self, key: &'static str, to: &'static str, value: impl Serialize) -> bool {
         let is_default = !self.places.contains_key(key);
         if is_default {
-            self.fitted.push(Fitted { key, to, value: json!(value) });
+            self.fitted.push(Fitted {
+                key,
+                to,
+                value: json!(value),
+            });
         }
         is_default
     }
 
-    fn batch_size(&mut self, Sections { delivery, consumer, size_policy, .. }: &mut Sections) {
+    fn batch_size(
+        &mut self,
+        Sections {
+            delivery,
+            consumer,
+            size_policy,
+            ..
+        }: &mut Sections,
+    ) {
         let (size, limit) = ("delivery.batch_size", "size_policy.max_batch_messages");
         if delivery.batch_size > size_policy.max_batch_messages {
             if self.gives_way(size, limit, size_policy.max_batch_messages) {
@@ -82,7 +104,9 @@ impl Fitting<'_> {
                 size_policy.max_batch_messages = delivery.batch_size;
             }
         }
-        if let Some(pending) = consumer.max_ack_pending.and_then(|limit| usize::try_from(limit).ok())
+        if let Some(pending) = consumer
+            .max_ack_pending
+            .and_then(|limit| usize::try_from(limit).ok())
             && (1..delivery.batch_size).contains(&pending)
             && !delivery.linger.is_zero()
             && self.gives_way(size, "consumer.max_ack_pending", pending)
@@ -91,7 +115,12 @@ impl Fitting<'_> {
         }
     }
 
-    fn shutdown(&mut self, Sections { delivery, consumer, .. }: &mut Sections) {
+    fn shutdown(
+        &mut self,
+        Sections {
+            delivery, consumer, ..
+        }: &mut Sections,
+    ) {
         if delivery.shutdown_timeout > consumer.expires {
             return;
         }
@@ -105,7 +134,12 @@ impl Fitting<'_> {
         }
     }
 
-    fn write_timeout(&mut self, Sections { delivery, consumer, .. }: &mut Sections) {
+    fn write_timeout(
+        &mut self,
+        Sections {
+            delivery, consumer, ..
+        }: &mut Sections,
+    ) {
         let (write, cap) = ("delivery.write_timeout", "delivery.in_progress_cap");
         if !delivery.in_progress && delivery.write_timeout >= ack_wait(consumer) {
             let shorter = (ack_wait(consumer) / 2).max(SHORTEST);
@@ -137,7 +171,9 @@ impl Fitting<'_> {
     fn order(&mut self, delivery: &mut DeliverySettings, warnings: &mut Vec<String>) {
         let (order, action) = ("delivery.order", "delivery.temporary_failure_action");
         if delivery.strict {
-            if delivery.order == Order::Any && self.gives_way(order, "delivery.strict", Order::Stream) {
+            if delivery.order == Order::Any
+                && self.gives_way(order, "delivery.strict", Order::Stream)
+            {
                 delivery.order = Order::Stream;
             }
         } else if delivery.temporary_failure_action != TemporaryFailureAction::HoldBatch
@@ -156,17 +192,37 @@ impl Fitting<'_> {
     /// The limit of a whole is at least that of its part. A raised one keeps the room that the defaults leave beside the part.
     fn sizes(&mut self, limits: &mut SizeLimits) {
         type Limit = (&'static str, fn(&mut SizeLimits) -> &mut usize);
-        let headers: Limit = ("size_policy.max_headers_bytes", |all| &mut all.max_headers_bytes);
+        let headers: Limit = ("size_policy.max_headers_bytes", |all| {
+            &mut all.max_headers_bytes
+        });
         let pairs: [(Limit, Limit); 4] = [
-            (headers, ("size_policy.max_header_name_bytes", |all| &mut all.max_header_name_bytes)),
-            (headers, ("size_policy.max_header_value_bytes", |all| &mut all.max_header_value_bytes)),
             (
-                ("size_policy.max_labels_bytes", |all| &mut all.max_labels_bytes),
-                ("size_policy.max_label_bytes", |all| &mut all.max_label_bytes),
+                headers,
+                ("size_policy.max_header_name_bytes", |all| {
+                    &mut all.max_header_name_bytes
+                }),
             ),
             (
-                ("size_policy.max_normalized_record_bytes", |all| &mut all.max_normalized_record_bytes),
-                ("size_policy.max_payload_bytes", |all| &mut all.max_payload_bytes),
+                headers,
+                ("size_policy.max_header_value_bytes", |all| {
+                    &mut all.max_header_value_bytes
+                }),
+            ),
+            (
+                ("size_policy.max_labels_bytes", |all| {
+                    &mut all.max_labels_bytes
+                }),
+                ("size_policy.max_label_bytes", |all| {
+                    &mut all.max_label_bytes
+                }),
+            ),
+            (
+                ("size_policy.max_normalized_record_bytes", |all| {
+                    &mut all.max_normalized_record_bytes
+                }),
+                ("size_policy.max_payload_bytes", |all| {
+                    &mut all.max_payload_bytes
+                }),
             ),
         ];
         let usual = &mut SizeLimits::default();

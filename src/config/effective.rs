@@ -62,23 +62,37 @@ impl fmt::Display for Origin {
 }
 
 /// Keys whose values come from a context of the nats command.
-const OF_CONTEXT: [&str; 4] =
-    ["nats.servers", "nats.tls.ca_file", "nats.tls.certificate_file", "nats.tls.key_file"];
+const OF_CONTEXT: [&str; 4] = [
+    "nats.servers",
+    "nats.tls.ca_file",
+    "nats.tls.certificate_file",
+    "nats.tls.key_file",
+];
 
 impl Effective {
     /// `of_sink`: the defaults that the chosen sink declares.
-    pub(super) fn new(written: &Written, of_sink: &Value, table: &Table, sections: &Sections) -> Self {
+    pub(super) fn new(
+        written: &Written,
+        of_sink: &Value,
+        table: &Table,
+        sections: &Sections,
+    ) -> Self {
         let tree = Value::Object(written.tree.clone());
         let sink = sections.sink.name();
         let of_another_sink = |path: &str| {
-            let rest = path.strip_prefix("sink.").and_then(|rest| rest.split_once('.'));
+            let rest = path
+                .strip_prefix("sink.")
+                .and_then(|rest| rest.split_once('.'));
             rest.is_some_and(|(name, _)| name != sink)
         };
         let no_dead_letters = sections.dead_letter.letters.subject.is_empty();
         // Defaults of a section that is off would look as if they were in effect.
-        let in_use =
-            |path: &str| !(of_another_sink(path) || no_dead_letters && path.starts_with("dead_letter."));
-        let redacted_headers = json!(Redaction::usual(&sections.message_authenticity.headers.signature));
+        let in_use = |path: &str| {
+            !(of_another_sink(path) || no_dead_letters && path.starts_with("dead_letter."))
+        };
+        let redacted_headers = json!(Redaction::usual(
+            &sections.message_authenticity.headers.signature
+        ));
         let entries = keys::leaves(table).into_iter().map(|(path, key)| {
             let (value, origin) = match (written.places.get(&path), &sections.nats.context) {
                 (Some(place), _) => (find(&tree, &path), Origin::Written(place.clone())),
@@ -90,12 +104,22 @@ impl Effective {
                 }
                 (None, _) => match find(of_sink, &path) {
                     Some(value) => (Some(value), Origin::Sink(sink)),
-                    None => (key.default.as_ref().filter(|_| in_use(&path)), Origin::Default),
+                    None => (
+                        key.default.as_ref().filter(|_| in_use(&path)),
+                        Origin::Default,
+                    ),
                 },
             };
-            Entry { value: value.map(|value| redacted(value, &key.kind)), path, origin }
+            Entry {
+                value: value.map(|value| redacted(value, &key.kind)),
+                path,
+                origin,
+            }
         });
-        Self { entries: entries.collect(), piped_text: None }
+        Self {
+            entries: entries.collect(),
+            piped_text: None,
+        }
     }
 
     /// The same with the defaults that have given way.
@@ -118,11 +142,26 @@ impl Effective {
     #[must_use]
     pub fn changed(&self, other: &Self) -> Vec<String> {
         let differs = |one: &Self, other: &Self| {
-            let value_of = |path| other.entries.iter().find(|entry| entry.path == path)?.value.clone();
-            let entries = one.entries.iter().filter(|entry| entry.value != value_of(entry.path.as_str()));
-            entries.map(|entry| entry.path.clone()).collect::<BTreeSet<_>>()
+            let value_of = |path| {
+                other
+                    .entries
+                    .iter()
+                    .find(|entry| entry.path == path)?
+                    .value
+                    .clone()
+            };
+            let entries = one
+                .entries
+                .iter()
+                .filter(|entry| entry.value != value_of(entry.path.as_str()));
+            entries
+                .map(|entry| entry.path.clone())
+                .collect::<BTreeSet<_>>()
         };
-        differs(self, other).union(&differs(other, self)).cloned().collect()
+        differs(self, other)
+            .union(&differs(other, self))
+            .cloned()
+            .collect()
     }
 
     /// As TOML, each value with its origin as a comment. Keys without a value are comments, and so are tables without a
@@ -139,15 +178,22 @@ impl Effective {
                 text.push_str(&format!("{gap}{comment}[{table}]\n"));
                 current = Some(table);
             }
-            let line = entry.value.as_ref().and_then(|value| toml_text(value, &entry.origin)).map_or_else(
-                || match &entry.origin {
-                    Origin::Context(_) => format!("# {name}: {}\n", entry.origin),
-                    Origin::Default | Origin::Sink(_) | Origin::Fitted(_) | Origin::Written(_) => {
-                        format!("# {name}: not set\n")
-                    }
-                },
-                |value| format!("{name} = {value}\n"),
-            );
+            let line = entry
+                .value
+                .as_ref()
+                .and_then(|value| toml_text(value, &entry.origin))
+                .map_or_else(
+                    || match &entry.origin {
+                        Origin::Context(_) => format!("# {name}: {}\n", entry.origin),
+                        Origin::Default
+                        | Origin::Sink(_)
+                        | Origin::Fitted(_)
+                        | Origin::Written(_) => {
+                            format!("# {name}: not set\n")
+                        }
+                    },
+                    |value| format!("{name} = {value}\n"),
+                );
             text.push_str(&line);
         }
         text
@@ -169,9 +215,15 @@ impl Effective {
     }
 
     fn has_value_in(&self, table: &str) -> bool {
-        let is_within =
-            |entry: &Entry| entry.path.strip_prefix(table).is_some_and(|rest| rest.starts_with('.'));
-        self.entries.iter().any(|entry| entry.value.is_some() && is_within(entry))
+        let is_within = |entry: &Entry| {
+            entry
+                .path
+                .strip_prefix(table)
+                .is_some_and(|rest| rest.starts_with('.'))
+        };
+        self.entries
+            .iter()
+            .any(|entry| entry.value.is_some() && is_within(entry))
     }
 
     /// In the order of TOML: the keys of a table before the tables in it.
@@ -184,11 +236,20 @@ impl Effective {
 
 /// The value and its origin; a list of tables has a line for each table.
 fn toml_text(value: &Value, origin: &Origin) -> Option<String> {
-    let text = |value: &Value| toml::Value::try_from(value).ok().map(|value| value.to_string());
+    let text = |value: &Value| {
+        toml::Value::try_from(value)
+            .ok()
+            .map(|value| value.to_string())
+    };
     match value.as_array() {
         Some(tables) if tables.iter().any(Value::is_object) => {
-            let lines = tables.iter().map(|table| Some(format!("    {},\n", text(table)?)));
-            Some(format!("[  # {origin}\n{}]", lines.collect::<Option<String>>()?))
+            let lines = tables
+                .iter()
+                .map(|table| Some(format!("    {},\n", text(table)?)));
+            Some(format!(
+                "[  # {origin}\n{}]",
+                lines.collect::<Option<String>>()?
+            ))
         }
         Some(_) | None => Some(format!("{}  # {origin}", text(value)?)),
     }
@@ -211,9 +272,16 @@ fn redacted(value: &Value, kind: &Kind) -> Value {
             // Headers and parameters of requests. Other tables, such as columns, hold no secrets.
             let is_free_text = matches!(**member, Kind::Text(Form::Template | Form::Line));
             let shown = |name: &str, value| {
-                if is_free_text && names_credential(name) { REDACTED.into() } else { redacted(value, member) }
+                if is_free_text && names_credential(name) {
+                    REDACTED.into()
+                } else {
+                    redacted(value, member)
+                }
             };
-            values.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect()
+            values
+                .iter()
+                .map(|(name, value)| (name.clone(), shown(name, value)))
+                .collect()
         }
         (Kind::Text(form), Value::String(text)) => shown(text, *form).into(),
         _ => value.clone(),
@@ -235,7 +303,9 @@ fn shown(text: &str, form: Form) -> String {
         return text.to_owned();
     };
     let is_name = form == Form::VariableName && names_a_secret(text);
-    place.name().unwrap_or_else(|| if is_name { text } else { REDACTED }.into())
+    place
+        .name()
+        .unwrap_or_else(|| if is_name { text } else { REDACTED }.into())
 }
 
 /// Whether a text says what it holds, as `pw` and `PGPASSWORD` do. It is a name then, also on a machine without that variable.
@@ -254,12 +324,19 @@ fn names_a_secret(text: &str) -> bool {
         "url",
     ];
     let lower = text.to_ascii_lowercase();
-    let is_plain = text.chars().all(|sign| sign.is_ascii_alphanumeric() || "_-./".contains(sign));
-    let last_word = lower.rsplit(['_', '-', '.', '/']).next().unwrap_or_default();
+    let is_plain = text
+        .chars()
+        .all(|sign| sign.is_ascii_alphanumeric() || "_-./".contains(sign));
+    let last_word = lower
+        .rsplit(['_', '-', '.', '/'])
+        .next()
+        .unwrap_or_default();
     // A password such as `supersecret` has one of these endings too.
     let has_ending = match (text == lower, text == text.to_ascii_uppercase()) {
         (true, _) => ENDINGS.contains(&last_word),
-        (false, is_upper_case) => is_upper_case && ENDINGS.iter().any(|ending| lower.ends_with(ending)),
+        (false, is_upper_case) => {
+            is_upper_case && ENDINGS.iter().any(|ending| lower.ends_with(ending))
+        }
     };
     is_plain && has_ending && kind_of(text).is_none()
 }

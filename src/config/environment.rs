@@ -37,27 +37,38 @@ impl Environment {
         let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname")
             .or_else(|_| std::fs::read_to_string("/etc/hostname"))
             .map(|name| name.trim().to_owned());
-        Self { variables: std::env::vars_os().collect(), host_name: host_name.ok() }
+        Self {
+            variables: std::env::vars_os().collect(),
+            host_name: host_name.ok(),
+        }
     }
 
     /// An environment with only these variables, and without a host name.
     pub fn with<'text>(variables: impl IntoIterator<Item = (&'text str, &'text str)>) -> Self {
-        let variables = variables.into_iter().map(|(name, value)| (name.into(), value.into()));
-        Self { variables: variables.collect(), host_name: None }
+        let variables = variables
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()));
+        Self {
+            variables: variables.collect(),
+            host_name: None,
+        }
     }
 
     /// What `{instance}` stands for: `JETSINK_INSTANCE`, else the host name.
     pub(super) fn instance(&self) -> Option<String> {
-        self.variables
-            .get(&OsString::from(INSTANCE))
-            .map_or_else(|| self.host_name.clone(), |value| value.to_str().map(str::to_owned))
+        self.variables.get(&OsString::from(INSTANCE)).map_or_else(
+            || self.host_name.clone(),
+            |value| value.to_str().map(str::to_owned),
+        )
     }
 
     /// Sets the values of the variables. They replace values of the file.
     pub(super) fn apply(&self, written: &mut Written, table: &Table, findings: &mut Findings) {
         for (name, value) in &self.variables {
             let Some(name) = name.to_str() else { continue };
-            let Some(rest) = name.strip_prefix(PREFIX) else { continue };
+            let Some(rest) = name.strip_prefix(PREFIX) else {
+                continue;
+            };
             let place = Place::Environment(printable(name));
             let path = rest.to_ascii_lowercase().replace("__", ".");
             if !rest.contains("__") {
@@ -65,11 +76,14 @@ impl Environment {
                 continue;
             }
             let read = match (find(table, &path), value.to_str()) {
-                (None, _) => {
-                    Err(Wrong::new("unknown key", nearest::remedy(&path, table, written.sink(table))))
-                }
+                (None, _) => Err(Wrong::new(
+                    "unknown key",
+                    nearest::remedy(&path, table, written.sink(table)),
+                )),
                 (Some(_), None) => Err(Wrong::new("is not UTF-8 text", "set text")),
-                (Some(_), Some(_)) if matches!(written.places.get(&path), Some(Place::Environment(_))) => {
+                (Some(_), Some(_))
+                    if matches!(written.places.get(&path), Some(Place::Environment(_))) =>
+                {
                     Err(Wrong::new("is set by two variables", "unset one of them"))
                 }
                 (Some(kind), Some(text)) => value_of(text, kind),
@@ -91,16 +105,23 @@ fn value_of(text: &str, kind: &Kind) -> Result<Value, Wrong> {
         }
         Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)) => {
             let members = text.split(',').map(|member| Value::from(member.trim()));
-            Ok(if text.trim().is_empty() { Value::Array(Vec::new()) } else { members.collect() })
+            Ok(if text.trim().is_empty() {
+                Value::Array(Vec::new())
+            } else {
+                members.collect()
+            })
         }
-        Kind::List(_) | Kind::Table(_) | Kind::Map(_) | Kind::Anything => {
-            Err(Wrong::new("cannot be set by a variable", "set it in the file, or set one of its keys"))
-        }
+        Kind::List(_) | Kind::Table(_) | Kind::Map(_) | Kind::Anything => Err(Wrong::new(
+            "cannot be set by a variable",
+            "set it in the file, or set one of its keys",
+        )),
     }
 }
 
 fn find<'table>(table: &'table Table, path: &str) -> Option<&'table Kind> {
-    let (name, rest) = path.split_once('.').map_or((path, None), |(name, rest)| (name, Some(rest)));
+    let (name, rest) = path
+        .split_once('.')
+        .map_or((path, None), |(name, rest)| (name, Some(rest)));
     match (&table.get(name)?.kind, rest) {
         (kind, None) => Some(kind),
         (Kind::Table(inner), Some(rest)) => find(inner, rest),
@@ -109,11 +130,14 @@ fn find<'table>(table: &'table Table, path: &str) -> Option<&'table Kind> {
 }
 
 fn warn_of_single_underscores(name: &str, path: &str, table: &Table, findings: &mut Findings) {
-    let meant = keys::leaves(table).into_iter().find(|(leaf, _)| leaf.replace('.', "_") == path);
+    let meant = keys::leaves(table)
+        .into_iter()
+        .find(|(leaf, _)| leaf.replace('.', "_") == path);
     if let Some((leaf, _)) = meant {
-        findings
-            .warnings
-            .push(format!("environment variable {name} is not used; for {leaf} set {}", variable_of(&leaf)));
+        findings.warnings.push(format!(
+            "environment variable {name} is not used; for {leaf} set {}",
+            variable_of(&leaf)
+        ));
     }
 }
 

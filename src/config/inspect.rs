@@ -20,7 +20,13 @@ use crate::setting::{Form, Wrong, size};
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {
     let sink = written.sink(root).to_owned();
     let Written { tree, places } = written;
-    let mut inspection = Inspection { root, sink: &sink, places, file, findings };
+    let mut inspection = Inspection {
+        root,
+        sink: &sink,
+        places,
+        file,
+        findings,
+    };
     inspection.table(tree, root, "");
     inspection.sink_type();
 }
@@ -40,7 +46,10 @@ impl Inspection<'_> {
         values.retain(|name, value| {
             let path = join(parent, name);
             let Some(key) = table.get(name) else {
-                self.refuse(&path, Wrong::new("unknown key", nearest::remedy(&path, self.root, self.sink)));
+                self.refuse(
+                    &path,
+                    Wrong::new("unknown key", nearest::remedy(&path, self.root, self.sink)),
+                );
                 return false;
             };
             self.value(value, &key.kind, &path)
@@ -50,7 +59,10 @@ impl Inspection<'_> {
         for (name, Key { about, .. }) in table.iter().filter(|(_, key)| key.is_required) {
             let path = join(parent, name);
             if !values.contains_key(name) && !self.findings.is_bad(&path) {
-                self.refuse(&path, Wrong::new("is missing", format!("write it: {about}")));
+                self.refuse(
+                    &path,
+                    Wrong::new("is missing", format!("write it: {about}")),
+                );
             }
             is_complete &= values.contains_key(name);
         }
@@ -59,16 +71,22 @@ impl Inspection<'_> {
 
     /// Who writes only the table of another sink than the default one has forgotten `sink.type`.
     fn sink_type(&mut self) {
-        let Some(Kind::Table(sink)) = self.root.get("sink").map(|key| &key.kind) else { return };
+        let Some(Kind::Table(sink)) = self.root.get("sink").map(|key| &key.kind) else {
+            return;
+        };
         let is_written = |name: &&String| {
             let path = join("sink", name);
             let inner = format!("{path}.");
-            self.places.keys().any(|written| *written == path || written.starts_with(&inner))
+            self.places
+                .keys()
+                .any(|written| *written == path || written.starts_with(&inner))
         };
         let written: Vec<_> = sink.keys().filter(is_written).collect();
         let default = keys::default_sink(self.root);
         if let Some(first) = written.first()
-            && !written.iter().any(|name| *name == "type" || *name == default)
+            && !written
+                .iter()
+                .any(|name| *name == "type" || *name == default)
         {
             let wrong = Wrong::new(
                 "is missing",
@@ -81,13 +99,22 @@ impl Inspection<'_> {
 
     /// A secret has one place: a file, a variable or a credential.
     fn secrets(&mut self, values: &Map<String, Value>, table: &Table, parent: &str) {
-        for secret in table.keys().filter_map(|name| name.strip_suffix("_credential")) {
+        for secret in table
+            .keys()
+            .filter_map(|name| name.strip_suffix("_credential"))
+        {
             let names = ["file", "env", "credential"].map(|place| format!("{secret}_{place}"));
-            let given = names.iter().filter(|name| values.contains_key(*name)).map(|name| join(parent, name));
+            let given = names
+                .iter()
+                .filter(|name| values.contains_key(*name))
+                .map(|name| join(parent, name));
             let given = given.collect::<Vec<_>>();
             if let [first, _, ..] = &given[..] {
-                let what =
-                    format!("more than one place for the {}: {}", secret.replace('_', " "), given.join(", "));
+                let what = format!(
+                    "more than one place for the {}: {}",
+                    secret.replace('_', " "),
+                    given.join(", ")
+                );
                 self.refuse(first, Wrong::new(what, "keep one of them"));
             }
         }
@@ -106,7 +133,11 @@ impl Inspection<'_> {
         match (kind, value) {
             // An empty table counts as not written. In YAML, a section without keys is null.
             (Kind::Table(_) | Kind::Map(_), Value::Null) if !path.ends_with(']') => false,
-            (Kind::Table(_), Value::Object(values)) if values.is_empty() && !path.ends_with(']') => false,
+            (Kind::Table(_), Value::Object(values))
+                if values.is_empty() && !path.ends_with(']') =>
+            {
+                false
+            }
             (Kind::Table(table), Value::Object(values)) => self.table(values, table, path),
             (Kind::List(member), Value::Array(values)) => {
                 let mut fine = true;
@@ -130,7 +161,9 @@ impl Inspection<'_> {
     }
 
     fn warn(&mut self, path: &str, warning: &str) {
-        self.findings.warnings.push(format!("{}: {warning}", printable(path)));
+        self.findings
+            .warnings
+            .push(format!("{}: {warning}", printable(path)));
     }
 
     fn refuse(&mut self, path: &str, wrong: Wrong) {
@@ -158,39 +191,54 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
         (_, Value::Null) => Err(Wrong::new("has no value", "give it one, or remove the key")),
         (Kind::Text(Form::Template), Value::String(text)) => {
             Template::parse(text).map(drop).map_err(|error| {
-                let hint = if text.contains("${") { "jetsink does not replace variables; " } else { "" };
+                let hint = if text.contains("${") {
+                    "jetsink does not replace variables; "
+                } else {
+                    ""
+                };
                 Wrong::new(error.to_string(), format!("{hint}{}", error.remedy()))
             })
         }
-        (Kind::Text(Form::FieldPath), Value::String(text)) => {
-            FieldPath::parse(text).map(drop).map_err(|error| Wrong::new(error.to_string(), error.remedy()))
-        }
+        (Kind::Text(Form::FieldPath), Value::String(text)) => FieldPath::parse(text)
+            .map(drop)
+            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
         (Kind::Integer(range), Value::Number(number)) => match number.as_i128() {
             Some(number) => within(&number, range, *range.end() >= i64::MAX.into()),
-            None => Err(Wrong::new("takes a whole number of 64 bits", "write digits only")),
+            None => Err(Wrong::new(
+                "takes a whole number of 64 bits",
+                "write digits only",
+            )),
         },
-        (Kind::Number(range), Value::Number(number)) => {
-            within(&number.as_f64().unwrap_or(f64::NAN), range, *range.end() >= f64::MAX)
-        }
+        (Kind::Number(range), Value::Number(number)) => within(
+            &number.as_f64().unwrap_or(f64::NAN),
+            range,
+            *range.end() >= f64::MAX,
+        ),
         (Kind::Text(Form::Duration), Value::Number(number)) => Err(Wrong::new(
             "takes a duration as text, found a number",
             format!("the unit is missing: write \"{number}s\" if seconds are meant"),
         )),
         (Kind::Text(Form::Size), Value::Number(number)) => {
-            let meant = number.as_u64().map_or_else(|| format!("{number} B"), size::format);
+            let meant = number
+                .as_u64()
+                .map_or_else(|| format!("{number} B"), size::format);
             let remedy = format!("the unit is missing: write \"{meant}\" if bytes are meant");
             Err(Wrong::new("takes a size as text, found a number", remedy))
         }
-        (Kind::List(member), Value::Object(_)) if matches!(**member, Kind::Table(_)) => Err(Wrong::new(
-            "takes a list of tables, found one table",
-            "write its name in double brackets, [[like.this]]; in YAML or JSON, put the table into a list",
-        )),
-        (Kind::List(member), Value::String(_)) if !matches!(**member, Kind::Table(_)) => Err(Wrong::new(
-            "takes a list, found a text with a comma",
-            "write a list in brackets, with each member in quotes",
-        )),
+        (Kind::List(member), Value::Object(_)) if matches!(**member, Kind::Table(_)) => {
+            Err(Wrong::new(
+                "takes a list of tables, found one table",
+                "write its name in double brackets, [[like.this]]; in YAML or JSON, put the table into a list",
+            ))
+        }
+        (Kind::List(member), Value::String(_)) if !matches!(**member, Kind::Table(_)) => {
+            Err(Wrong::new(
+                "takes a list, found a text with a comma",
+                "write a list in brackets, with each member in quotes",
+            ))
+        }
         (kind, value) => {
             let (wanted, example) = takes(kind);
             let what = format!("takes {wanted}, found {}", found(value));
@@ -203,10 +251,18 @@ fn choice(text: &str, choices: &[String]) -> Result<(), Wrong> {
     if choices.iter().any(|choice| choice == text) {
         return Ok(());
     }
-    let listed: Vec<String> = choices.iter().map(|choice| format!("\"{choice}\"")).collect();
-    let remedy = nearest::choice(text, choices)
-        .map_or_else(|| "choose one of them".into(), |nearest| format!("did you mean \"{nearest}\"?"));
-    Err(Wrong::new(format!("is not one of {}", listed.join(", ")), remedy))
+    let listed: Vec<String> = choices
+        .iter()
+        .map(|choice| format!("\"{choice}\""))
+        .collect();
+    let remedy = nearest::choice(text, choices).map_or_else(
+        || "choose one of them".into(),
+        |nearest| format!("did you mean \"{nearest}\"?"),
+    );
+    Err(Wrong::new(
+        format!("is not one of {}", listed.join(", ")),
+        remedy,
+    ))
 }
 
 fn within<T: Display + PartialOrd>(
@@ -228,9 +284,10 @@ fn within<T: Display + PartialOrd>(
 
 const fn takes(kind: &Kind) -> (&'static str, &'static str) {
     match kind {
-        Kind::Text(Form::JsonObject | Form::JsonTexts) => {
-            ("a JSON object as text", "text such as '{\"key\": \"value\"}'")
-        }
+        Kind::Text(Form::JsonObject | Form::JsonTexts) => (
+            "a JSON object as text",
+            "text such as '{\"key\": \"value\"}'",
+        ),
         Kind::Text(Form::Duration) => ("a duration", "text such as \"30s\""),
         Kind::Text(Form::Size) => ("a size", "text such as \"8 MiB\""),
         Kind::Text(_) | Kind::Choice(_) => ("text", "text in quotes"),

@@ -41,8 +41,12 @@ pub(super) enum Kind {
 
 /// The JSON Schema of the configuration.
 pub(super) fn schema() -> Value {
-    let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().into_root_schema_for::<Sections>().to_value();
+    let settings =
+        SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+    let mut schema = settings
+        .into_generator()
+        .into_root_schema_for::<Sections>()
+        .to_value();
     simplify(&mut schema);
     if let Some(root) = schema.as_object_mut() {
         root.insert("title".into(), "jetsink configuration".into());
@@ -72,13 +76,21 @@ pub(super) fn all(table: &Table) -> Vec<(String, &Key)> {
 
 /// The default of `sink.type`.
 pub(super) fn default_sink(root: &Table) -> &str {
-    let Some(Kind::Table(sink)) = root.get("sink").map(|key| &key.kind) else { return "" };
-    sink.get("type").and_then(|key| key.default.as_ref()?.as_str()).unwrap_or_default()
+    let Some(Kind::Table(sink)) = root.get("sink").map(|key| &key.kind) else {
+        return "";
+    };
+    sink.get("type")
+        .and_then(|key| key.default.as_ref()?.as_str())
+        .unwrap_or_default()
 }
 
 /// The path of a key within the table at `parent`.
 pub(super) fn join(parent: &str, name: &str) -> String {
-    if parent.is_empty() { name.to_owned() } else { format!("{parent}.{name}") }
+    if parent.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{parent}.{name}")
+    }
 }
 
 fn collect<'table>(
@@ -102,20 +114,36 @@ fn collect<'table>(
 
 /// The keys of the tables in a list of tables.
 pub(super) fn table_in_list(kind: &Kind) -> Option<&Table> {
-    let Kind::List(member) = kind else { return None };
-    let Kind::Table(table) = &**member else { return None };
+    let Kind::List(member) = kind else {
+        return None;
+    };
+    let Kind::Table(table) = &**member else {
+        return None;
+    };
     Some(table)
 }
 
 fn table_of(schema: &Value) -> Table {
     let required = schema.get("required").and_then(Value::as_array);
-    let properties = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
+    let properties = schema
+        .get("properties")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
     let keys = properties.map(|(name, property)| {
-        let is_required = required.is_some_and(|names| names.iter().any(|required| required == name));
-        let about = property.get("description").and_then(Value::as_str).unwrap_or_default();
+        let is_required =
+            required.is_some_and(|names| names.iter().any(|required| required == name));
+        let about = property
+            .get("description")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
         let about = about.trim_end_matches('.').replace('\n', " ");
-        let key =
-            Key { kind: kind_of(property), default: property.get("default").cloned(), is_required, about };
+        let key = Key {
+            kind: kind_of(property),
+            default: property.get("default").cloned(),
+            is_required,
+            about,
+        };
         (name.clone(), key)
     });
     keys.collect()
@@ -128,23 +156,42 @@ fn kind_of(schema: &Value) -> Kind {
     let text = |name| schema.get(name).and_then(Value::as_str);
     match text("type") {
         Some("string") => {
-            let form = Form::ALL.iter().find(|form| Some(form.as_str()) == text("format"));
+            let form = Form::ALL
+                .iter()
+                .find(|form| Some(form.as_str()) == text("format"));
             Kind::Text(form.copied().unwrap_or(Form::Line))
         }
         Some("boolean") => Kind::Boolean,
         Some("integer") => {
-            let limit =
-                |name| schema.get(name).and_then(Value::as_number).and_then(serde_json::Number::as_i128);
+            let limit = |name| {
+                schema
+                    .get(name)
+                    .and_then(Value::as_number)
+                    .and_then(serde_json::Number::as_i128)
+            };
             let least = limit("minimum");
-            let most = if least.is_some() { u64::MAX.into() } else { i64::MAX.into() };
-            Kind::Integer(least.unwrap_or_else(|| i64::MIN.into())..=limit("maximum").unwrap_or(most))
+            let most = if least.is_some() {
+                u64::MAX.into()
+            } else {
+                i64::MAX.into()
+            };
+            Kind::Integer(
+                least.unwrap_or_else(|| i64::MIN.into())..=limit("maximum").unwrap_or(most),
+            )
         }
         Some("number") => {
             let limit = |name| schema.get(name).and_then(Value::as_f64);
-            Kind::Number(limit("minimum").unwrap_or(f64::MIN)..=limit("maximum").unwrap_or(f64::MAX))
+            Kind::Number(
+                limit("minimum").unwrap_or(f64::MIN)..=limit("maximum").unwrap_or(f64::MAX),
+            )
         }
-        Some("array") => Kind::List(Box::new(schema.get("items").map_or(Kind::Anything, kind_of))),
-        Some("object") => match schema.get("additionalProperties").filter(|values| values.is_object()) {
+        Some("array") => Kind::List(Box::new(
+            schema.get("items").map_or(Kind::Anything, kind_of),
+        )),
+        Some("object") => match schema
+            .get("additionalProperties")
+            .filter(|values| values.is_object())
+        {
             Some(values) => Kind::Map(Box::new(kind_of(values))),
             None => Kind::Table(table_of(schema)),
         },
@@ -159,7 +206,10 @@ fn choices_of(schema: &Value) -> Option<Vec<String>> {
         return Some(values.iter().filter_map(text).collect());
     }
     let alternatives = schema.get("oneOf")?.as_array()?;
-    alternatives.iter().map(|alternative| text(alternative.get("const")?)).collect()
+    alternatives
+        .iter()
+        .map(|alternative| text(alternative.get("const")?))
+        .collect()
 }
 
 /// Corrects the schema for TOML: optional keys take no `null`, tables refuse unknown keys, and tables have no defaults.
@@ -181,7 +231,10 @@ fn simplify(schema: &mut Value) {
                 object.insert("additionalProperties".into(), false.into());
             }
             let is_table = object.get("type").is_some_and(|name| name == "object");
-            if object.get("default").is_some_and(|default| default.is_null() || is_table) {
+            if object
+                .get("default")
+                .is_some_and(|default| default.is_null() || is_table)
+            {
                 object.remove("default");
             }
             object.values_mut().for_each(simplify);
@@ -192,7 +245,9 @@ fn simplify(schema: &mut Value) {
 }
 
 fn drop_null_alternative(object: &mut Map<String, Value>) {
-    let Some(Value::Array(alternatives)) = object.get_mut("anyOf") else { return };
+    let Some(Value::Array(alternatives)) = object.get_mut("anyOf") else {
+        return;
+    };
     alternatives.retain(|alternative| alternative.get("type").is_none_or(|name| name != "null"));
     if let [Value::Object(only)] = alternatives.as_slice() {
         let only = only.clone();
@@ -212,7 +267,11 @@ mod tests {
         let root = table();
         assert_eq!(root.len(), 12);
         for (path, key) in all(root) {
-            let innermost = if let Kind::List(member) = &key.kind { member } else { &key.kind };
+            let innermost = if let Kind::List(member) = &key.kind {
+                member
+            } else {
+                &key.kind
+            };
             let anything = matches!(innermost, Kind::Anything);
             assert!(!anything, "{path} has no kind");
         }
@@ -220,8 +279,16 @@ mod tests {
     }
 
     fn every_property_is_described(schema: &Value) {
-        for (name, property) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
-            assert!(property.get("description").is_some(), "{name} has no description");
+        for (name, property) in schema
+            .get("properties")
+            .and_then(Value::as_object)
+            .into_iter()
+            .flatten()
+        {
+            assert!(
+                property.get("description").is_some(),
+                "{name} has no description"
+            );
             every_property_is_described(property);
             every_property_is_described(property.get("items").unwrap_or(&Value::Null));
         }

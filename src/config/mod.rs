@@ -106,11 +106,23 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
     let fitted = defaults::give_way(&mut sections, &written.places, &mut findings.warnings);
     let effective = Effective::new(&written, &of_sink, table, &sections).with_fitted(fitted);
     let instance = environment.instance();
-    let settings = validate::validate(sections, path, &written.places, instance.as_deref(), &mut findings);
+    let settings = validate::validate(
+        sections,
+        path,
+        &written.places,
+        instance.as_deref(),
+        &mut findings,
+    );
     if !findings.problems.is_empty() {
         return Err(invalid(findings));
     }
-    Ok(Loaded { effective, settings: Settings { warnings: findings.warnings, ..settings } })
+    Ok(Loaded {
+        effective,
+        settings: Settings {
+            warnings: findings.warnings,
+            ..settings
+        },
+    })
 }
 
 /// The JSON Schema of the configuration.
@@ -122,10 +134,25 @@ pub fn schema() -> serde_json::Value {
 /// The sections. The chosen sink declares defaults for keys that are not written.
 fn read(written: &Written) -> Option<(Sections, Value)> {
     let figment = Figment::from(Serialized::defaults(&written.tree));
-    let mut defaults = json!(figment.extract::<Sections>().ok()?.sink.chosen().batch_defaults());
-    defaults.as_object_mut()?.retain(|_, value| !value.is_null());
+    let mut defaults = json!(
+        figment
+            .extract::<Sections>()
+            .ok()?
+            .sink
+            .chosen()
+            .batch_defaults()
+    );
+    defaults
+        .as_object_mut()?
+        .retain(|_, value| !value.is_null());
     let defaults = json!({ "delivery": defaults });
-    Some((figment.join(Serialized::defaults(&defaults)).extract().ok()?, defaults))
+    Some((
+        figment
+            .join(Serialized::defaults(&defaults))
+            .extract()
+            .ok()?,
+        defaults,
+    ))
 }
 
 fn invalid(mut findings: Findings) -> ConfigError {
@@ -138,10 +165,14 @@ fn invalid(mut findings: Findings) -> ConfigError {
 /// does not show it.
 fn invalid_as_a_whole(path: &Path, mut findings: Findings) -> ConfigError {
     findings.problems.push(Problem {
-        place: Place::File { path: path.to_path_buf(), line: None },
+        place: Place::File {
+            path: path.to_path_buf(),
+            line: None,
+        },
         key: None,
         what: "the values do not fit the keys".into(),
-        remedy: "compare the file with config/jetsink.toml and report this as a fault of jetsink".into(),
+        remedy: "compare the file with config/jetsink.toml and report this as a fault of jetsink"
+            .into(),
     });
     invalid(findings)
 }

@@ -9,7 +9,18 @@ const SECRETS: [(&str, &[&str]); 5] = [
     ("token", &["token", "auth_token"]),
     ("nkey_seed", &["nkey", "nkey_seed", "seed"]),
     ("credentials", &["credentials", "creds", "jwt"]),
-    ("key", &["key", "secret", "secret_key", "shared_key", "hmac_key", "public_key", "private_key"]),
+    (
+        "key",
+        &[
+            "key",
+            "secret",
+            "secret_key",
+            "shared_key",
+            "hmac_key",
+            "public_key",
+            "private_key",
+        ],
+    ),
 ];
 
 /// What other programs call a key or a choice, and what jetsink calls it. A pair counts where the second name is a candidate.
@@ -41,9 +52,13 @@ pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
     let in_use = sink_of(path).unwrap_or(sink);
     paths.retain(|known| sink_of(known).is_none_or(|other| other == in_use));
     let parent_of_all = without_indices(parent);
-    let has_place = |table: &str, secret: &str| paths.contains(&format!("{table}.{secret}_credential"));
+    let has_place =
+        |table: &str, secret: &str| paths.contains(&format!("{table}.{secret}_credential"));
     let written = name.to_lowercase();
-    for (secret, _) in SECRETS.iter().filter(|(_, names)| names.contains(&written.as_str())) {
+    for (secret, _) in SECRETS
+        .iter()
+        .filter(|(_, names)| names.contains(&written.as_str()))
+    {
         let beside = has_place(&parent_of_all, secret).then_some(parent);
         if let Some(table) = beside.or_else(|| has_place("nats", secret).then_some("nats")) {
             return format!(
@@ -86,14 +101,23 @@ fn without_indices(path: &str) -> String {
 #[must_use]
 pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
     let text = text.to_lowercase();
-    let mut meant = SYNONYMS.iter().filter(|(others, _)| others.contains(&text.as_str()));
-    if let Some(found) = meant.find_map(|(_, meant)| candidates.iter().find(|candidate| candidate == meant)) {
+    let mut meant = SYNONYMS
+        .iter()
+        .filter(|(others, _)| others.contains(&text.as_str()));
+    if let Some(found) =
+        meant.find_map(|(_, meant)| candidates.iter().find(|candidate| candidate == meant))
+    {
         return Some(found);
     }
     let allowed = (text.chars().count() / 3).clamp(1, 4);
     candidates
         .iter()
-        .map(|candidate| (strsim::damerau_levenshtein(&text, candidate), candidate.as_str()))
+        .map(|candidate| {
+            (
+                strsim::damerau_levenshtein(&text, candidate),
+                candidate.as_str(),
+            )
+        })
         .filter(|(distance, _)| *distance <= allowed)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
@@ -109,9 +133,16 @@ fn nearest_path<'text>(path: &str, known: &'text [String]) -> Option<&'text str>
         .collect();
     let sibling = choice(name, &beside);
     if let Some(found) = sibling {
-        return known.iter().find(|other| split(other) == (parent, found)).map(String::as_str);
+        return known
+            .iter()
+            .find(|other| split(other) == (parent, found))
+            .map(String::as_str);
     }
-    known.iter().find(|other| split(other).1 == name).map(String::as_str).or_else(|| choice(path, known))
+    known
+        .iter()
+        .find(|other| split(other).1 == name)
+        .map(String::as_str)
+        .or_else(|| choice(path, known))
 }
 
 fn split(path: &str) -> (&str, &str) {
@@ -123,7 +154,10 @@ fn known_paths(root: &Table) -> Vec<String> {
     let mut paths: Vec<String> = root.keys().cloned().collect();
     for (leaf, _) in keys::all(root) {
         // A list of tables is a key itself, so the path ending in `]` is not needed.
-        if let Some((table, _)) = leaf.rsplit_once('.').filter(|(table, _)| !table.ends_with(']')) {
+        if let Some((table, _)) = leaf
+            .rsplit_once('.')
+            .filter(|(table, _)| !table.ends_with(']'))
+        {
             paths.push(table.to_owned());
         }
         paths.push(leaf);
@@ -146,7 +180,10 @@ mod tests {
             ("consumer.batch_size", "did you mean delivery.batch_size?"),
             ("deadletter", "did you mean dead_letter?"),
             ("sink.directory", "did you mean sink.file.directory?"),
-            ("delivery.retry.inital", "did you mean delivery.retry.initial?"),
+            (
+                "delivery.retry.inital",
+                "did you mean delivery.retry.initial?",
+            ),
             (
                 "message_authenticity.rules[1].algoritm",
                 "did you mean message_authenticity.rules[1].algorithm?",
@@ -159,19 +196,34 @@ mod tests {
                 "message_authenticity.rules[0].not_after",
                 "did you mean message_authenticity.rules[].keys[].not_after?",
             ),
-            ("pre_sink_policy.rulez", "did you mean pre_sink_policy.rules?"),
+            (
+                "pre_sink_policy.rulez",
+                "did you mean pre_sink_policy.rules?",
+            ),
             ("nats.url", "did you mean nats.servers?"),
             ("logging.level", "did you mean logging.filter?"),
             ("consumer.subject", "did you mean consumer.filter_subjects?"),
             ("sink.s3", "did you mean sink.object_store?"),
-            ("delivery.table", "remove it; docs/reference/configuration.md lists every key"),
-            ("zzzzzzzz", "remove it; docs/reference/configuration.md lists every key"),
+            (
+                "delivery.table",
+                "remove it; docs/reference/configuration.md lists every key",
+            ),
+            (
+                "zzzzzzzz",
+                "remove it; docs/reference/configuration.md lists every key",
+            ),
         ] {
             assert_eq!(remedy(path, root, "file"), expected, "{path}");
         }
-        assert_eq!(remedy("sink.url", root, "http"), "did you mean sink.http.url?");
+        assert_eq!(
+            remedy("sink.url", root, "http"),
+            "did you mean sink.http.url?"
+        );
         assert!(remedy("nats.password", root, "file").contains("nats.password_file"));
         let key = remedy("message_authenticity.rules[0].keys[1].secret", root, "file");
-        assert!(key.contains("message_authenticity.rules[0].keys[1].key_file"), "{key}");
+        assert!(
+            key.contains("message_authenticity.rules[0].keys[1].key_file"),
+            "{key}"
+        );
     }
 }

@@ -25,7 +25,10 @@ pub enum Place {
 impl fmt::Display for Place {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File { path, line: Some(line) } => write!(formatter, "{}:{line}", path.display()),
+            Self::File {
+                path,
+                line: Some(line),
+            } => write!(formatter, "{}:{line}", path.display()),
             Self::File { path, line: None } => write!(formatter, "{}", path.display()),
             Self::Environment(name) => write!(formatter, "environment variable {name}"),
         }
@@ -94,7 +97,11 @@ pub enum ConfigError {
 }
 
 fn list(problems: &[Problem]) -> String {
-    problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+    problems
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// A key in the form that jetsink prints: shortened, control characters escaped, and not at all if it is a secret.
@@ -103,7 +110,11 @@ pub(super) fn printable(name: &str) -> String {
     if kind_of(name).is_some() {
         return REDACTED.into();
     }
-    let mut text: String = name.chars().take(LONGEST).flat_map(char::escape_debug).collect();
+    let mut text: String = name
+        .chars()
+        .take(LONGEST)
+        .flat_map(char::escape_debug)
+        .collect();
     if name.chars().nth(LONGEST).is_some() {
         text.push('…');
     }
@@ -117,7 +128,10 @@ mod tests {
     #[test]
     fn a_problem_reads_as_one_line() {
         let problem = Problem {
-            place: Place::File { path: "jetsink.toml".into(), line: Some(3) },
+            place: Place::File {
+                path: "jetsink.toml".into(),
+                line: Some(3),
+            },
             key: Some("delivery.linger".into()),
             what: "a number has no unit".into(),
             remedy: "write \"5s\"".into(),

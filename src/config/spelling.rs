@@ -16,7 +16,9 @@ use crate::setting::{Form, address};
 pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {
     let (usual, warning) = match (kind, &*value) {
         (Kind::Text(Form::Time), Value::String(text)) => time(text)?,
-        (Kind::Text(Form::Address), Value::String(text)) => (address::parse(text)?.to_string().into(), None),
+        (Kind::Text(Form::Address), Value::String(text)) => {
+            (address::parse(text)?.to_string().into(), None)
+        }
         (Kind::Text(Form::FilePath), Value::String(text)) => {
             (expand_home(Path::new(text)).to_str()?.into(), None)
         }
@@ -42,7 +44,10 @@ fn scalar(value: &Value) -> Option<String> {
 
 fn choice<'choice>(text: &str, choices: &'choice [String]) -> Option<&'choice str> {
     let folded = |text: &str| text.trim().to_lowercase().replace('-', "_");
-    choices.iter().map(String::as_str).find(|choice| folded(choice) == folded(text))
+    choices
+        .iter()
+        .map(String::as_str)
+        .find(|choice| folded(choice) == folded(text))
 }
 
 fn boolean(text: &str) -> Option<bool> {
@@ -62,7 +67,8 @@ fn time(text: &str) -> Option<(Value, Option<String>)> {
     // The parser would ignore a time zone in brackets.
     let local: DateTime = text.parse().ok().filter(|_| !text.contains('['))?;
     let in_utc = format!("{local}Z");
-    let warning = format!("has no offset and is read as {in_utc}; write that, or the time that you mean");
+    let warning =
+        format!("has no offset and is read as {in_utc}; write that, or the time that you mean");
     Some((in_utc.into(), Some(warning)))
 }
 
@@ -71,7 +77,10 @@ fn list(value: &Value, member: &Kind) -> Option<Value> {
         (Kind::Table(_), _) => None,
         (Kind::Text(Form::Server), Value::String(text)) => Some(servers(text).into()),
         (Kind::Text(Form::Server), Value::Array(members)) => {
-            let texts = members.iter().map(Value::as_str).collect::<Option<Vec<_>>>()?;
+            let texts = members
+                .iter()
+                .map(Value::as_str)
+                .collect::<Option<Vec<_>>>()?;
             Some(texts.into_iter().flat_map(servers).collect())
         }
         // The comma could separate members, or be part of one.
@@ -85,5 +94,9 @@ fn list(value: &Value, member: &Kind) -> Option<Value> {
 fn servers(text: &str) -> Vec<&str> {
     let parts: Vec<_> = text.split(',').map(str::trim).collect();
     let is_clear = !text.contains('@') || parts.iter().all(|part| part.contains("://"));
-    if is_clear && parts.iter().all(|part| server_url::parse(part).is_ok()) { parts } else { vec![text] }
+    if is_clear && parts.iter().all(|part| server_url::parse(part).is_ok()) {
+        parts
+    } else {
+        vec![text]
+    }
 }

@@ -14,7 +14,11 @@ const RESPONSE_FIELDS: [&str; 2] = ["error_field", "success_field"];
 
 /// The warning about the text of the key at `path`.
 pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str> {
-    let name = path.rsplit('.').next().and_then(|last| last.split('[').next()).unwrap_or(path);
+    let name = path
+        .rsplit('.')
+        .next()
+        .and_then(|last| last.split('[').next())
+        .unwrap_or(path);
     let is_destination = form == Form::Line && DESTINATIONS.contains(&name);
     if has_variable(text, form, is_destination) {
         Some(
@@ -23,11 +27,15 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
     } else if is_literal(name, text, form) && has_placeholder(text, "{") {
         Some("is not a template, so the braces are part of the value; write the value itself")
     } else if is_destination && text.contains("://") {
-        Some("is a local path, also if it looks like a URL; write a path, or choose another sink.type")
+        Some(
+            "is a local path, also if it looks like a URL; write a path, or choose another sink.type",
+        )
     } else if is_destination && text.contains("%Y") {
         Some("a time format is text here; for folders by time use partition")
     } else if HIDDEN_HEADERS.contains(&name) && text.contains('*') {
-        Some("* is not a wildcard here, so the headers that it would match are passed on; list each name")
+        Some(
+            "* is not a wildcard here, so the headers that it would match are passed on; list each name",
+        )
     } else if RESPONSE_FIELDS.contains(&name)
         && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
     {
@@ -37,7 +45,9 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
     } else if form == Form::Subject && text.contains(',') {
         Some("the comma is part of the subject and does not separate subjects")
     } else if form == Form::Duration && has_decimal_comma(text) {
-        Some("the comma is a decimal point, so 1,000ms is one millisecond; write the number without it")
+        Some(
+            "the comma is a decimal point, so 1,000ms is one millisecond; write the number without it",
+        )
     } else if matches!(form, Form::Template | Form::Url) {
         Template::parse(text).ok()?.warning()
     } else {
@@ -47,9 +57,16 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
 
 /// `${NAME}` anywhere. `$NAME` only in a path or as a later word, since subjects and topics such as `$KV.orders` begin so.
 fn has_variable(text: &str, form: Form, is_destination: bool) -> bool {
-    let opening = if is_destination || form == Form::FilePath { "$" } else { " $" };
+    let opening = if is_destination || form == Form::FilePath {
+        "$"
+    } else {
+        " $"
+    };
     has_placeholder(text, "${")
-        || text.split(opening).skip(1).any(|rest| rest.starts_with(char::is_uppercase))
+        || text
+            .split(opening)
+            .skip(1)
+            .any(|rest| rest.starts_with(char::is_uppercase))
 }
 
 /// Whether braces in the text are plain characters.
@@ -62,9 +79,13 @@ fn is_literal(name: &str, text: &str, form: Form) -> bool {
 
 /// Whether the text has `opening`, then a word, and later a closing brace.
 fn has_placeholder(text: &str, opening: &str) -> bool {
-    text.split(opening).skip(1).any(|rest| rest.starts_with(char::is_alphabetic) && rest.contains('}'))
+    text.split(opening)
+        .skip(1)
+        .any(|rest| rest.starts_with(char::is_alphabetic) && rest.contains('}'))
 }
 
 fn has_decimal_comma(text: &str) -> bool {
-    text.as_bytes().windows(2).any(|pair| matches!(pair, [b'0'..=b'9', b',']))
+    text.as_bytes()
+        .windows(2)
+        .any(|pair| matches!(pair, [b'0'..=b'9', b',']))
 }

@@ -24,18 +24,31 @@ pub(super) fn validate(
     instance: Option<&str>,
     findings: &mut Findings,
 ) -> Settings {
-    let mut run = Run { file, places, findings };
+    let mut run = Run {
+        file,
+        places,
+        findings,
+    };
     run.section("nats", |checks| sections.nats.check_values(checks));
     run.section("consumer", |checks| sections.consumer.check_values(checks));
     run.section("delivery", |checks| sections.delivery.check_values(checks));
-    run.section("message_metadata", |checks| sections.message_metadata.check_values(checks));
-    run.section("size_policy", |checks| sections.size_policy.check_values(checks));
+    run.section("message_metadata", |checks| {
+        sections.message_metadata.check_values(checks)
+    });
+    run.section("size_policy", |checks| {
+        sections.size_policy.check_values(checks)
+    });
     run.section("admin", |checks| sections.admin.check_values(checks));
     run.section("logging", |checks| sections.logging.check_values(checks));
-    let security_labels = run.section("security_labels", |checks| sections.security_labels.read(checks));
-    let authenticity =
-        run.section("message_authenticity", |checks| sections.message_authenticity.read(checks));
-    let policy = run.section("pre_sink_policy", |checks| sections.pre_sink_policy.read(checks));
+    let security_labels = run.section("security_labels", |checks| {
+        sections.security_labels.read(checks)
+    });
+    let authenticity = run.section("message_authenticity", |checks| {
+        sections.message_authenticity.read(checks)
+    });
+    let policy = run.section("pre_sink_policy", |checks| {
+        sections.pre_sink_policy.read(checks)
+    });
     let dead_letter = dead_letter(&sections, &mut run);
     let sink = Box::new(sink(&sections, instance, &mut run));
     run.section("", |checks| {
@@ -47,18 +60,34 @@ pub(super) fn validate(
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
     });
-    let Sections { nats, consumer, mut delivery, message_metadata, size_policy, admin, logging, .. } =
-        sections;
+    let Sections {
+        nats,
+        consumer,
+        mut delivery,
+        message_metadata,
+        size_policy,
+        admin,
+        logging,
+        ..
+    } = sections;
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
-    let metadata = MetadataSettings { security_labels, ..message_metadata };
+    let metadata = MetadataSettings {
+        security_labels,
+        ..message_metadata
+    };
     Settings {
         context: nats.context.clone(),
         connection: nats,
         consumer,
         delivery,
         dead_letter,
-        gate: GateSettings { authenticity, size: size_policy, policy, metadata },
+        gate: GateSettings {
+            authenticity,
+            size: size_policy,
+            policy,
+            metadata,
+        },
         sink,
         admin,
         logging,
@@ -106,7 +135,8 @@ impl<'run> Run<'run> {
             }
             let written = keys.iter().find(|key| self.places.contains_key(*key));
             if let Some(key) = written.or_else(|| keys.first()) {
-                self.findings.note(place_of(self.places, self.file, key), key, wrong);
+                self.findings
+                    .note(place_of(self.places, self.file, key), key, wrong);
             }
         }
     }
@@ -122,9 +152,12 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
             format!("lower delivery.batch_size to {most}, or raise the limit"),
         );
     }
-    let pending = consumer.max_ack_pending.and_then(|limit| usize::try_from(limit).ok());
+    let pending = consumer
+        .max_ack_pending
+        .and_then(|limit| usize::try_from(limit).ok());
     // With the linger of a sink this is no mistake: jetsink uses smaller batches.
-    let is_written = checks.is_written("delivery.batch_size") && checks.is_written("delivery.linger");
+    let is_written =
+        checks.is_written("delivery.batch_size") && checks.is_written("delivery.linger");
     if let Some(pending) =
         pending.filter(|pending| is_written && !delivery.linger.is_zero() && size > *pending)
     {
@@ -141,7 +174,9 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
         );
     }
     let limit = delivery.crash_limit;
-    let deliveries = consumer.max_deliver.and_then(|deliveries| u64::try_from(deliveries).ok());
+    let deliveries = consumer
+        .max_deliver
+        .and_then(|deliveries| u64::try_from(deliveries).ok());
     if let Some(deliveries) = deliveries.filter(|deliveries| *deliveries <= limit) {
         checks.warn(format!(
             "consumer.max_deliver = {deliveries} is not above delivery.crash_limit = {limit}: the server may give up on a \
@@ -191,19 +226,40 @@ fn check_ownership(sections: &Sections, checks: &mut Checks<'_>) {
 
 /// Refuses two keys that name the same header.
 fn check_headers(sections: &Sections, checks: &mut Checks<'_>) {
-    let (metadata, signature) = (&sections.message_metadata.headers, &sections.message_authenticity.headers);
+    let (metadata, signature) = (
+        &sections.message_metadata.headers,
+        &sections.message_authenticity.headers,
+    );
     let headers = [
         ("message_metadata.priority_header", &metadata.priority),
-        ("message_metadata.classification_header", &metadata.classification),
+        (
+            "message_metadata.classification_header",
+            &metadata.classification,
+        ),
         ("message_metadata.labels_header", &metadata.labels),
-        ("message_metadata.mission_metadata_header", &metadata.mission_metadata),
-        ("security_labels.header", &sections.security_labels.settings.header),
-        ("message_authenticity.algorithm_header", &signature.algorithm),
+        (
+            "message_metadata.mission_metadata_header",
+            &metadata.mission_metadata,
+        ),
+        (
+            "security_labels.header",
+            &sections.security_labels.settings.header,
+        ),
+        (
+            "message_authenticity.algorithm_header",
+            &signature.algorithm,
+        ),
         ("message_authenticity.key_id_header", &signature.key_id),
-        ("message_authenticity.signature_header", &signature.signature),
+        (
+            "message_authenticity.signature_header",
+            &signature.signature,
+        ),
     ];
     for (index, (key, name)) in headers.iter().enumerate() {
-        let twin = headers.iter().take(index).find(|(_, other)| other.eq_ignore_ascii_case(name));
+        let twin = headers
+            .iter()
+            .take(index)
+            .find(|(_, other)| other.eq_ignore_ascii_case(name));
         if let Some((other, _)) = twin {
             checks.refuse_together(
                 &[key, other],
@@ -217,7 +273,10 @@ fn check_headers(sections: &Sections, checks: &mut Checks<'_>) {
 fn check_authenticity(sections: &Sections, authenticity: &Authenticity, checks: &mut Checks<'_>) {
     let rules = &sections.message_authenticity.rules;
     for (index, rule) in rules.iter().enumerate() {
-        let place = rule.signed_fields.iter().position(|field| *field == SignedField::SecurityLabels);
+        let place = rule
+            .signed_fields
+            .iter()
+            .position(|field| *field == SignedField::SecurityLabels);
         if let Some(place) = place.filter(|_| !sections.security_labels.enabled) {
             let key = format!("message_authenticity.rules[{index}].signed_fields[{place}]");
             checks.refuse_together(
@@ -227,7 +286,9 @@ fn check_authenticity(sections: &Sections, authenticity: &Authenticity, checks: 
             );
         }
     }
-    let Authenticity::Required(settings) = authenticity else { return };
+    let Authenticity::Required(settings) = authenticity else {
+        return;
+    };
     checks.require(
         sections.consumer.headers_only == HeadersOnly::Refused || !rules.iter().any(|rule| rule.enabled),
         &["message_authenticity.enabled", "consumer.headers_only"],
@@ -272,13 +333,22 @@ fn check_policy(sections: &Sections, policy: &Policy, checks: &mut Checks<'_>) {
 }
 
 /// Warns about filters of the durable that no rule covers, where messages without a rule are rejected.
-fn warn_of_rejected(section: &str, rules: &[&SubjectPattern], sections: &Sections, checks: &mut Checks<'_>) {
+fn warn_of_rejected(
+    section: &str,
+    rules: &[&SubjectPattern],
+    sections: &Sections,
+    checks: &mut Checks<'_>,
+) {
     let filters = sections.consumer.filter_subjects.iter();
     for filter in filters.filter_map(|filter| SubjectPattern::parse(filter).ok()) {
         if rules.iter().any(|rule| rule.covers(&filter)) {
             continue;
         }
-        let extent = if rules.iter().any(|rule| rule.overlaps(&filter)) { "all of " } else { "" };
+        let extent = if rules.iter().any(|rule| rule.overlaps(&filter)) {
+            "all of "
+        } else {
+            ""
+        };
         checks.warn(format!(
             "{section}: no rule covers {extent}{filter} of consumer.filter_subjects; with unmatched_subject_action = \
              \"reject\" every message that no rule covers goes to the dead letters"
@@ -310,9 +380,13 @@ fn dead_letter(sections: &Sections, run: &mut Run<'_>) -> Option<PublisherSettin
     }
     let consumer = &sections.consumer;
     let is_source = |stream: &Option<String>| stream.as_ref() == Some(&consumer.stream);
-    let filters = consumer.filter_subjects.iter().filter_map(|filter| SubjectPattern::parse(filter).ok());
+    let filters = consumer
+        .filter_subjects
+        .iter()
+        .filter_map(|filter| SubjectPattern::parse(filter).ok());
     let used = letters.pattern(&consumer.stream, &consumer.durable);
-    let comes_back = used.is_ok_and(|used| filters.into_iter().any(|filter| filter.overlaps(&used)));
+    let comes_back =
+        used.is_ok_and(|used| filters.into_iter().any(|filter| filter.overlaps(&used)));
     run.section("", |checks| {
         checks.require(
             !comes_back,
@@ -348,7 +422,9 @@ fn sink(sections: &Sections, instance: Option<&str>, run: &mut Run<'_>) -> SinkT
         for other in SinkTable::NAMES.iter().filter(|other| **other != name) {
             let table = format!("{other}.");
             if checks.written().iter().any(|key| key.starts_with(&table)) {
-                checks.warn(format!("sink.{other} is written and not used: sink.type chooses another sink"));
+                checks.warn(format!(
+                    "sink.{other} is written and not used: sink.type chooses another sink"
+                ));
             }
         }
     });

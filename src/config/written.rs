@@ -35,13 +35,19 @@ pub(super) struct Findings {
 impl Written {
     /// The name of the chosen sink, as it is written.
     pub(super) fn sink<'name>(&'name self, root: &'name Table) -> &'name str {
-        let written = self.tree.get("sink").and_then(|sink| sink.get("type")?.as_str());
+        let written = self
+            .tree
+            .get("sink")
+            .and_then(|sink| sink.get("type")?.as_str());
         written.unwrap_or_else(|| keys::default_sink(root))
     }
 
     /// Sets a value. An earlier value of the same path goes, with the places of its list members.
     pub(super) fn replace(&mut self, path: String, value: Value, place: Place) {
-        let is_member = |old: &String| old.strip_prefix(&path).is_some_and(|rest| rest.starts_with('['));
+        let is_member = |old: &String| {
+            old.strip_prefix(&path)
+                .is_some_and(|rest| rest.starts_with('['))
+        };
         self.places.retain(|old, _| !is_member(old));
         insert(&mut self.tree, &path, value);
         self.places.insert(path, place);
@@ -53,7 +59,10 @@ pub(crate) fn insert(tree: &mut Map<String, Value>, path: &str, value: Value) {
     match path.split_once('.') {
         None => drop(tree.insert(path.to_owned(), value)),
         Some((name, rest)) => {
-            if let Value::Object(inner) = tree.entry(name).or_insert_with(|| Value::Object(Map::new())) {
+            if let Value::Object(inner) = tree
+                .entry(name)
+                .or_insert_with(|| Value::Object(Map::new()))
+            {
                 insert(inner, rest, value);
             }
         }
@@ -69,12 +78,20 @@ impl Findings {
 
     /// Notes a mistake. Unlike with [`Self::refuse`], later checks still look at the key.
     pub(super) fn note(&mut self, place: Place, key: &str, Wrong { what, remedy }: Wrong) {
-        self.problems.push(Problem { place, key: Some(key.to_owned()), what, remedy });
+        self.problems.push(Problem {
+            place,
+            key: Some(key.to_owned()),
+            what,
+            remedy,
+        });
     }
 
     /// Whether the key, or a table around it or a key in it, is wrong already.
     pub(super) fn is_bad(&self, key: &str) -> bool {
-        let is_within = |bad: &String| bad.strip_prefix(key).is_some_and(|rest| rest.starts_with('.'));
+        let is_within = |bad: &String| {
+            bad.strip_prefix(key)
+                .is_some_and(|rest| rest.starts_with('.'))
+        };
         ancestors(key).any(|path| self.bad.contains(path)) || self.bad.iter().any(is_within)
     }
 }
@@ -83,12 +100,17 @@ impl Findings {
 pub(super) fn place_of(places: &Places, file: &Path, path: &str) -> Place {
     ancestors(path)
         .find_map(|path| places.get(path).cloned())
-        .unwrap_or_else(|| Place::File { path: file.to_path_buf(), line: None })
+        .unwrap_or_else(|| Place::File {
+            path: file.to_path_buf(),
+            line: None,
+        })
 }
 
 /// The path itself, then the tables around it, from the inside out.
 fn ancestors(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(path), |path| path.rfind(['.', '[']).and_then(|end| path.get(..end)))
+    std::iter::successors(Some(path), |path| {
+        path.rfind(['.', '[']).and_then(|end| path.get(..end))
+    })
 }
 
 #[cfg(test)]
@@ -98,10 +120,19 @@ mod tests {
     #[test]
     fn the_nearest_table_lends_its_place() {
         let file = Path::new("c.toml");
-        let at = |line| Place::File { path: file.to_path_buf(), line: Some(line) };
+        let at = |line| Place::File {
+            path: file.to_path_buf(),
+            line: Some(line),
+        };
         let places = Places::from([("nats".into(), at(1)), ("nats.servers".into(), at(2))]);
         assert_eq!(place_of(&places, file, "nats.servers[3]"), at(2));
         assert_eq!(place_of(&places, file, "nats.tls.ca_file"), at(1));
-        assert_eq!(place_of(&places, file, "sink"), Place::File { path: file.into(), line: None });
+        assert_eq!(
+            place_of(&places, file, "sink"),
+            Place::File {
+                path: file.into(),
+                line: None
+            }
+        );
     }
 }

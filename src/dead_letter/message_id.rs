@@ -74,10 +74,21 @@ mod tests {
 
     #[test]
     fn an_id_tells_stream_durable_message_and_part() {
-        let identity = Identity { sequence: 7, stored_at: Timestamp(9) };
-        assert_eq!(message_id(identity, "ORDERS", "sink", PartNumber::Whole), "jetsink.dlq.ORDERS.sink.7.9");
+        let identity = Identity {
+            sequence: 7,
+            stored_at: Timestamp(9),
+        };
         assert_eq!(
-            message_id(identity, "ORDERS", "sink", PartNumber::Half { number: 2, size: 5 }),
+            message_id(identity, "ORDERS", "sink", PartNumber::Whole),
+            "jetsink.dlq.ORDERS.sink.7.9"
+        );
+        assert_eq!(
+            message_id(
+                identity,
+                "ORDERS",
+                "sink",
+                PartNumber::Half { number: 2, size: 5 }
+            ),
             "jetsink.dlq.ORDERS.sink.7.9.2of2.5"
         );
     }
@@ -85,7 +96,15 @@ mod tests {
     #[test]
     fn everything_that_tells_messages_apart_tells_ids_apart() {
         let id = |sequence, stored_at, stream, durable, part| {
-            message_id(Identity { sequence, stored_at: Timestamp(stored_at) }, stream, durable, part)
+            message_id(
+                Identity {
+                    sequence,
+                    stored_at: Timestamp(stored_at),
+                },
+                stream,
+                durable,
+                part,
+            )
         };
         let ids = [
             id(1, 1, "A", "b", PartNumber::Whole),
@@ -98,7 +117,17 @@ mod tests {
             id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 3 }),
             id(1, 1, "A", "b", PartNumber::Half { number: 1, size: 4 }),
             id(1, 1, "A", "b", PartNumber::Half { number: 2, size: 3 }),
-            id(1, 1, "A", "b", PartNumber::Part { number: 2, of: 3, size: 3 }),
+            id(
+                1,
+                1,
+                "A",
+                "b",
+                PartNumber::Part {
+                    number: 2,
+                    of: 3,
+                    size: 3,
+                },
+            ),
         ];
         for (index, id) in ids.iter().enumerate() {
             assert!(id.bytes().all(|byte| byte.is_ascii_graphic()), "{id}");

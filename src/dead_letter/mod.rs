@@ -24,7 +24,9 @@ use bytes::Bytes;
 #[cfg(any(test, feature = "testing"))]
 pub use chain::chain;
 pub use message_id::{PartNumber, message_id};
-pub use read::{Form, ParseError, PartId, Recovered, Summary, carries_the_same, parse, part, summarise};
+pub use read::{
+    Form, ParseError, PartId, Recovered, Summary, carries_the_same, parse, part, summarise,
+};
 pub(crate) use read::{is_newer, part_number};
 pub use redact::REDACTED;
 pub use settings::{Format, RecordSettings, Redaction, SubjectToken};
@@ -108,7 +110,10 @@ pub fn render(
         MAX_DEPTH.. => Some(settings.flat()),
         // This dead letter is JSON, so that it has all fields. The flat letters that jetsink makes of it later have fewer
         // fields.
-        depth if depth + 1 == MAX_DEPTH => Some(RecordSettings { format: Format::Json, ..settings.clone() }),
+        depth if depth + 1 == MAX_DEPTH => Some(RecordSettings {
+            format: Format::Json,
+            ..settings.clone()
+        }),
         _ => None,
     };
     let settings = changed.as_ref().unwrap_or(settings);
@@ -119,7 +124,11 @@ pub fn render(
     if budget.source_keeps_body || settings.allow_body_loss {
         let without_body = record.without_body();
         let without_headers = without_body.clone().without_headers();
-        records.extend([without_body, without_headers.clone(), without_headers.without_objects()]);
+        records.extend([
+            without_body,
+            without_headers.clone(),
+            without_headers.without_objects(),
+        ]);
     }
     let forms: [fn(&Record<'_>) -> Vec<Part>; 3] = match settings.format {
         Format::Json => [record::json, original::whole, original::halves],
@@ -127,8 +136,12 @@ pub fn render(
         Format::Original => [original::whole, record::json, original::halves],
     };
     let mut needed = usize::MAX;
-    let few_parts = records.iter().flat_map(|record| forms.into_iter().map(move |form| form(record)));
-    let many_parts = PART_COUNTS.into_iter().map(|count| original::parts(&lean, count));
+    let few_parts = records
+        .iter()
+        .flat_map(|record| forms.into_iter().map(move |form| form(record)));
+    let many_parts = PART_COUNTS
+        .into_iter()
+        .map(|count| original::parts(&lean, count));
     for parts in few_parts.chain(many_parts) {
         let largest = parts.iter().map(Part::needs).max().unwrap_or(usize::MAX);
         if largest <= budget.max_payload {
@@ -136,7 +149,10 @@ pub fn render(
         }
         needed = needed.min(largest);
     }
-    Err(TooLarge { needed, max_payload: budget.max_payload })
+    Err(TooLarge {
+        needed,
+        max_payload: budget.max_payload,
+    })
 }
 
 /// Dead letters of dead letters are counted up to this depth. A letter this deep means that pipelines read one another's dead
@@ -159,11 +175,17 @@ pub fn depth(envelope: &Envelope) -> u32 {
 /// The stream and the durable of the pipeline that wrote the message, if it is a dead letter.
 #[must_use]
 pub fn author(envelope: &Envelope) -> Option<(&str, &str)> {
-    Some((header(envelope, "Jetsink-Stream")?, header(envelope, "Jetsink-Consumer")?))
+    Some((
+        header(envelope, "Jetsink-Stream")?,
+        header(envelope, "Jetsink-Consumer")?,
+    ))
 }
 
 fn header<'a>(envelope: &'a Envelope, name: &str) -> Option<&'a str> {
-    envelope.headers.get(name).and_then(|value| std::str::from_utf8(value).ok())
+    envelope
+        .headers
+        .get(name)
+        .and_then(|value| std::str::from_utf8(value).ok())
 }
 
 /// The headers of every dead letter, in each form and on each part.
@@ -173,20 +195,40 @@ fn common_headers(letter: &Letter<'_>, part: PartNumber) -> Vec<(Cow<'static, st
     let id = message_id(envelope.identity(), &source.stream, &source.consumer, part);
     let clean = |value: &str| text::header_value(value, text::MAX_NAME);
     let depth = depth(envelope);
-    let depth =
-        (depth > 0).then(|| ("Jetsink-Letter-Depth", depth.saturating_add(1).min(MAX_DEPTH).to_string()));
+    let depth = (depth > 0).then(|| {
+        (
+            "Jetsink-Letter-Depth",
+            depth.saturating_add(1).min(MAX_DEPTH).to_string(),
+        )
+    });
     // So that tools for traces find the dead letter.
-    let trace = TraceParent::of(&envelope.headers).map(|trace| (TRACEPARENT, trace.as_str().to_owned()));
+    let trace =
+        TraceParent::of(&envelope.headers).map(|trace| (TRACEPARENT, trace.as_str().to_owned()));
     [
         ("Nats-Msg-Id", id),
-        ("Nats-Sinks-Error-Type", letter.rejection.error_type.as_str().to_owned()),
-        ("Nats-Sinks-Original-Subject", text::header_value(&envelope.subject, text::MAX_SUBJECT)),
-        ("Jetsink-Reason", letter.rejection.reason.as_str().to_owned()),
+        (
+            "Nats-Sinks-Error-Type",
+            letter.rejection.error_type.as_str().to_owned(),
+        ),
+        (
+            "Nats-Sinks-Original-Subject",
+            text::header_value(&envelope.subject, text::MAX_SUBJECT),
+        ),
+        (
+            "Jetsink-Reason",
+            letter.rejection.reason.as_str().to_owned(),
+        ),
         ("Jetsink-Stage", letter.rejection.stage.as_str().to_owned()),
         ("Jetsink-Stream", clean(&source.stream)),
-        ("Jetsink-Stream-Sequence", envelope.stream_sequence.to_string()),
+        (
+            "Jetsink-Stream-Sequence",
+            envelope.stream_sequence.to_string(),
+        ),
         ("Jetsink-Consumer", clean(&source.consumer)),
-        ("Jetsink-Delivery-Count", envelope.delivery_count.to_string()),
+        (
+            "Jetsink-Delivery-Count",
+            envelope.delivery_count.to_string(),
+        ),
     ]
     .into_iter()
     .chain(depth)
@@ -199,9 +241,16 @@ impl Part {
     /// The smallest `max_payload` with which the server accepts this message, counted as the server counts. `usize::MAX` if the
     /// header block is too large for every server. The block is `NATS/1.0\r\n`, each `Name: value\r\n`, `\r\n`.
     fn needs(&self) -> usize {
-        let lines = self.headers.iter().map(|(name, value)| name.len() + value.len() + ": \r\n".len());
+        let lines = self
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + ": \r\n".len());
         let block = "NATS/1.0\r\n\r\n".len() + lines.sum::<usize>() + EXPECTED_STREAM_LINE;
-        if block > MAX_HEADER_BLOCK { usize::MAX } else { block.saturating_add(self.body.len()) }
+        if block > MAX_HEADER_BLOCK {
+            usize::MAX
+        } else {
+            block.saturating_add(self.body.len())
+        }
     }
 }
 

@@ -19,9 +19,15 @@ pub(super) fn whole(record: &Record<'_>) -> Vec<Part> {
     headers.extend(fact_headers(record));
     let block = header_block(record);
     if !block.is_empty() {
-        headers.push((Cow::Borrowed("Jetsink-Original-Headers"), STANDARD.encode(&block)));
+        headers.push((
+            Cow::Borrowed("Jetsink-Original-Headers"),
+            STANDARD.encode(&block),
+        ));
     }
-    vec![Part { headers, body: record.payload_base64.clone().unwrap_or_default() }]
+    vec![Part {
+        headers,
+        body: record.payload_base64.clone().unwrap_or_default(),
+    }]
 }
 
 /// The dead letter in two messages.
@@ -33,9 +39,20 @@ pub(super) fn halves(record: &Record<'_>) -> Vec<Part> {
 /// header block and body. A subject that a header cannot hold comes before them. Headers of the first message state how many bytes
 /// the subject and the block have.
 pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
-    let subject = if has_plain_subject(record) { &[][..] } else { record.subject.as_bytes() };
+    let subject = if has_plain_subject(record) {
+        &[][..]
+    } else {
+        record.subject.as_bytes()
+    };
     let block = header_block(record);
-    let data = Bytes::from([subject, &block, record.payload_base64.as_deref().unwrap_or_default()].concat());
+    let data = Bytes::from(
+        [
+            subject,
+            &block,
+            record.payload_base64.as_deref().unwrap_or_default(),
+        ]
+        .concat(),
+    );
     let size = data.len();
     if size < 2 {
         return Vec::new();
@@ -57,13 +74,24 @@ pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
             (Cow::Borrowed("Jetsink-Data-Bytes"), size.to_string()),
         ]);
         let sha256 = text::part_sha256(&body, next_sha256.as_deref());
-        headers.extend(next_sha256.replace(sha256).map(|next| (Cow::Borrowed(NEXT_SHA256), next)));
+        headers.extend(
+            next_sha256
+                .replace(sha256)
+                .map(|next| (Cow::Borrowed(NEXT_SHA256), next)),
+        );
         if number == 1 {
-            headers.push((Cow::Borrowed("Jetsink-Original-Headers-Bytes"), block.len().to_string()));
+            headers.push((
+                Cow::Borrowed("Jetsink-Original-Headers-Bytes"),
+                block.len().to_string(),
+            ));
             if !subject.is_empty() {
-                headers.push((Cow::Borrowed("Jetsink-Subject-Bytes"), subject.len().to_string()));
+                headers.push((
+                    Cow::Borrowed("Jetsink-Subject-Bytes"),
+                    subject.len().to_string(),
+                ));
             }
-            headers.extend(fact_headers(record).filter(|(name, _)| name != "Jetsink-Subject-Base64"));
+            headers
+                .extend(fact_headers(record).filter(|(name, _)| name != "Jetsink-Subject-Base64"));
         }
         parts.push(Part { headers, body });
     }
@@ -79,7 +107,9 @@ fn has_plain_subject(record: &Record<'_>) -> bool {
 /// The header block of the original.
 fn header_block(record: &Record<'_>) -> Vec<u8> {
     let unread = record.headers_base64.as_ref().map(|block| block.to_vec());
-    unread.or_else(|| record.headers.as_ref().map(Headers::block)).unwrap_or_default()
+    unread
+        .or_else(|| record.headers.as_ref().map(Headers::block))
+        .unwrap_or_default()
 }
 
 /// The headers that only this format has. A missing field has no header.
@@ -89,7 +119,10 @@ fn fact_headers(record: &Record<'_>) -> impl Iterator<Item = (Cow<'static, str>,
         (!values.is_empty()).then(|| text::header_value(&values.join(separator), limit))
     };
     let object = |object: Option<&RawValue>| {
-        object.map(RawValue::get).filter(|text| is_header_value(text, text::MAX_OBJECT)).map(str::to_owned)
+        object
+            .map(RawValue::get)
+            .filter(|text| is_header_value(text, text::MAX_OBJECT))
+            .map(str::to_owned)
     };
     let number = |number: Option<u64>| number.map(|number| number.to_string());
     let flag = |flag: bool| flag.then(|| "true".to_owned());
@@ -100,32 +133,71 @@ fn fact_headers(record: &Record<'_>) -> impl Iterator<Item = (Cow<'static, str>,
     [
         ("Jetsink-Schema", Some(SCHEMA.to_owned())),
         ("Jetsink-Subject-Base64", subject),
-        ("Jetsink-Consumer-Sequence", number(record.consumer_sequence)),
+        (
+            "Jetsink-Consumer-Sequence",
+            number(record.consumer_sequence),
+        ),
         ("Jetsink-Pending", Some(record.pending.to_string())),
         ("Jetsink-Redelivered", Some(record.redelivered.to_string())),
         ("Jetsink-Timestamp", record.timestamp.clone()),
         ("Jetsink-Failed-At", Some(record.failed_at.clone())),
-        ("Jetsink-Error", record.error.as_deref().map(|error| error.trim().to_owned())),
+        (
+            "Jetsink-Error",
+            record.error.as_deref().map(|error| error.trim().to_owned()),
+        ),
         ("Jetsink-Sink", name(record.sink)),
         ("Jetsink-Message-Id", name(record.message_id)),
-        ("Jetsink-Idempotency-Key", name(Some(&record.idempotency_key))),
+        (
+            "Jetsink-Idempotency-Key",
+            name(Some(&record.idempotency_key)),
+        ),
         ("Jetsink-Mqtt-Qos", mqtt.map(|mqtt| mqtt.qos.to_string())),
-        ("Jetsink-Mqtt-Topic", topic.filter(|topic| is_header_value(topic, text::MAX_SUBJECT))),
+        (
+            "Jetsink-Mqtt-Topic",
+            topic.filter(|topic| is_header_value(topic, text::MAX_SUBJECT)),
+        ),
         ("Jetsink-Priority", name(record.priority)),
         ("Jetsink-Classification", name(record.classification)),
         ("Jetsink-Labels", list(labels, ";", text::MAX_LABELS)),
         ("Jetsink-Mission-Metadata", object(record.mission_metadata)),
         ("Jetsink-Security-Labels", object(record.security_labels)),
         ("Jetsink-Payload-Sha256", payload.sha256.clone()),
-        ("Jetsink-Payload-Original-Bytes", number(payload.original_size_bytes)),
-        ("Jetsink-Payload-Delivered-Bytes", Some(payload.delivered_size_bytes.to_string())),
-        ("Jetsink-Payload-Omitted-Reason", name(payload.omitted_reason)),
-        ("Jetsink-Payload-Size-Header", name(payload.nats_msg_size_header)),
-        ("Jetsink-Payload-Size-Header-Malformed", flag(payload.nats_msg_size_header_malformed)),
-        ("Jetsink-Payload-Unavailable-Reason", name(record.payload_unavailable_reason)),
-        ("Jetsink-Headers-Redacted", list(record.headers_redacted.clone(), ", ", text::MAX_REDACTED)),
-        ("Jetsink-Headers-Unread", flag(record.headers_base64.is_some())),
-        ("Jetsink-Headers-Unavailable-Reason", name(record.headers_unavailable_reason)),
+        (
+            "Jetsink-Payload-Original-Bytes",
+            number(payload.original_size_bytes),
+        ),
+        (
+            "Jetsink-Payload-Delivered-Bytes",
+            Some(payload.delivered_size_bytes.to_string()),
+        ),
+        (
+            "Jetsink-Payload-Omitted-Reason",
+            name(payload.omitted_reason),
+        ),
+        (
+            "Jetsink-Payload-Size-Header",
+            name(payload.nats_msg_size_header),
+        ),
+        (
+            "Jetsink-Payload-Size-Header-Malformed",
+            flag(payload.nats_msg_size_header_malformed),
+        ),
+        (
+            "Jetsink-Payload-Unavailable-Reason",
+            name(record.payload_unavailable_reason),
+        ),
+        (
+            "Jetsink-Headers-Redacted",
+            list(record.headers_redacted.clone(), ", ", text::MAX_REDACTED),
+        ),
+        (
+            "Jetsink-Headers-Unread",
+            flag(record.headers_base64.is_some()),
+        ),
+        (
+            "Jetsink-Headers-Unavailable-Reason",
+            name(record.headers_unavailable_reason),
+        ),
     ]
     .into_iter()
     .filter_map(|(name, value)| value.map(|value| (Cow::Borrowed(name), value)))

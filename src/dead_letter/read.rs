@@ -72,7 +72,12 @@ pub struct Summary {
     #[serde(default, deserialize_with = "time", serialize_with = "rfc3339")]
     pub failed_at: Option<Timestamp>,
     /// When the source stream stored the original.
-    #[serde(rename = "timestamp", default, deserialize_with = "time", serialize_with = "rfc3339")]
+    #[serde(
+        rename = "timestamp",
+        default,
+        deserialize_with = "time",
+        serialize_with = "rfc3339"
+    )]
     pub stored_at: Option<Timestamp>,
     /// The message id of the original.
     pub message_id: Option<String>,
@@ -89,13 +94,23 @@ pub struct Summary {
     )]
     pub body_bytes: Option<u64>,
     /// The dead letter has the body.
-    #[serde(rename = "payload_base64", default, deserialize_with = "is_there", skip_serializing)]
+    #[serde(
+        rename = "payload_base64",
+        default,
+        deserialize_with = "is_there",
+        skip_serializing
+    )]
     pub has_body: bool,
     /// Why the dead letter does not have the body.
     #[serde(rename = "payload_unavailable_reason")]
     pub body_unavailable: Option<String>,
     /// The original's headers are bytes that no client can read, so they cannot be published again.
-    #[serde(rename = "headers_base64", default, deserialize_with = "is_there", skip_serializing)]
+    #[serde(
+        rename = "headers_base64",
+        default,
+        deserialize_with = "is_there",
+        skip_serializing
+    )]
     pub headers_unread: bool,
 }
 
@@ -172,7 +187,9 @@ pub(crate) fn is_newer(headers: &Headers, body: &[u8]) -> bool {
         schema: String,
     }
     let schema = if is_json(headers) {
-        serde_json::from_slice(body).ok().map(|record: Versioned| Cow::Owned(record.schema))
+        serde_json::from_slice(body)
+            .ok()
+            .map(|record: Versioned| Cow::Owned(record.schema))
     } else {
         text(headers, "Jetsink-Schema")
     };
@@ -196,9 +213,13 @@ pub(crate) fn part_number(headers: &Headers) -> Option<usize> {
 #[must_use]
 pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
     if is_json(headers) {
-        let mut summary: Summary = body.starts_with(b"{").then(|| serde_json::from_slice(body).ok())??;
+        let mut summary: Summary = body
+            .starts_with(b"{")
+            .then(|| serde_json::from_slice(body).ok())??;
         if !summary.has_body {
-            summary.body_unavailable.get_or_insert_with(|| NOT_INCLUDED.to_owned());
+            summary
+                .body_unavailable
+                .get_or_insert_with(|| NOT_INCLUDED.to_owned());
         }
         let error_type = || text(headers, "Nats-Sinks-Error-Type").map(Cow::into_owned);
         summary.error_type = summary.error_type.or_else(error_type);
@@ -214,13 +235,17 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
     };
     let own = |name: &str| text(headers, name).map(Cow::into_owned);
     let time = |name: &str| text(headers, name).and_then(|text| Timestamp::from_rfc3339(&text));
-    let exact = text(headers, "Jetsink-Subject-Base64").and_then(|text| STANDARD.decode(&*text).ok());
+    let exact =
+        text(headers, "Jetsink-Subject-Base64").and_then(|text| STANDARD.decode(&*text).ok());
     // Where no header can hold the subject, it is at the beginning of the first part.
     let long = || {
-        let bytes = number(headers, "Jetsink-Subject-Bytes").filter(|bytes| *bytes <= LONGEST_SUBJECT)?;
+        let bytes =
+            number(headers, "Jetsink-Subject-Bytes").filter(|bytes| *bytes <= LONGEST_SUBJECT)?;
         Some(body.get(..bytes)?.to_vec())
     };
-    let subject = exact.or_else(long).and_then(|bytes| String::from_utf8(bytes).ok());
+    let subject = exact
+        .or_else(long)
+        .and_then(|bytes| String::from_utf8(bytes).ok());
     let body_unavailable = own("Jetsink-Payload-Unavailable-Reason");
     Some(Summary {
         form,
@@ -250,13 +275,22 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
 /// # Errors
 /// See [`ParseError`].
 pub fn parse(parts: &[Part]) -> Result<Recovered, ParseError> {
-    let parts: Vec<_> = parts.iter().map(|part| (headers_of(part), &part.body)).collect();
+    let parts: Vec<_> = parts
+        .iter()
+        .map(|part| (headers_of(part), &part.body))
+        .collect();
     let summaries = parts.iter().map(|(headers, body)| summarise(headers, body));
     let summaries = summaries.collect::<Option<Vec<_>>>().ok_or_else(|| {
         let is_newer = parts.iter().any(|(headers, body)| is_newer(headers, body));
-        if is_newer { ParseError::Newer } else { ParseError::Malformed("the record") }
+        if is_newer {
+            ParseError::Newer
+        } else {
+            ParseError::Malformed("the record")
+        }
     })?;
-    let mut firsts = (0..).zip(summaries).filter(|(_, summary)| summary.form != Form::LaterPart);
+    let mut firsts = (0..)
+        .zip(summaries)
+        .filter(|(_, summary)| summary.form != Form::LaterPart);
     let (Some((place, mut summary)), None) = (firsts.next(), firsts.next()) else {
         return Err(ParseError::NotOneLetter);
     };
@@ -265,7 +299,12 @@ pub fn parse(parts: &[Part]) -> Result<Recovered, ParseError> {
         Form::Json | Form::NatsSinks if parts.len() == 1 => of_json(summary, body),
         Form::Original if parts.len() == 1 => {
             let block = text(headers, "Jetsink-Original-Headers").unwrap_or_default();
-            of_headers(summary, headers, &decoded(&block, "Jetsink-Original-Headers")?, (*body).clone())
+            of_headers(
+                summary,
+                headers,
+                &decoded(&block, "Jetsink-Original-Headers")?,
+                (*body).clone(),
+            )
         }
         Form::FirstPart => {
             let mut data = joined(&parts, (headers, *body))?;
@@ -280,7 +319,9 @@ pub fn parse(parts: &[Part]) -> Result<Recovered, ParseError> {
             let block = take("Jetsink-Original-Headers-Bytes")?;
             of_headers(summary, headers, &block, data.freeze())
         }
-        Form::Json | Form::NatsSinks | Form::Original | Form::LaterPart => Err(ParseError::NotOneLetter),
+        Form::Json | Form::NatsSinks | Form::Original | Form::LaterPart => {
+            Err(ParseError::NotOneLetter)
+        }
     }
 }
 
@@ -289,15 +330,21 @@ fn joined(parts: &[(Headers, &Bytes)], first: (&Headers, &Bytes)) -> Result<Byte
     let mut data = BytesMut::from(&first.1[..]);
     let mut next = PartId::after(first.0, first.1);
     let mut count = 1;
-    let by_id: HashMap<_, _> =
-        parts.iter().filter_map(|part| Some((PartId::of(&part.0, part.1)?, part))).collect();
+    let by_id: HashMap<_, _> = parts
+        .iter()
+        .filter_map(|part| Some((PartId::of(&part.0, part.1)?, part)))
+        .collect();
     while let Some(id) = next {
         let (headers, body) = by_id.get(&id).ok_or(ParseError::NotOneLetter)?;
         data.extend_from_slice(body);
         next = PartId::after(headers, body);
         count += 1;
     }
-    if count > 1 && count == parts.len() { Ok(data) } else { Err(ParseError::NotOneLetter) }
+    if count > 1 && count == parts.len() {
+        Ok(data)
+    } else {
+        Err(ParseError::NotOneLetter)
+    }
 }
 
 /// The pieces of the original in a JSON record.
@@ -311,12 +358,17 @@ struct Pieces {
 }
 
 fn of_json(summary: Summary, body: &[u8]) -> Result<Recovered, ParseError> {
-    let pieces: Pieces = serde_json::from_slice(body).map_err(|_| ParseError::Malformed("the record"))?;
+    let pieces: Pieces =
+        serde_json::from_slice(body).map_err(|_| ParseError::Malformed("the record"))?;
     let mut headers = None;
     if let Some(names) = pieces.headers {
         let headers = headers.insert(Headers::new());
         for (name, values) in names {
-            let values = if let Value::Array(values) = values { values } else { vec![values] };
+            let values = if let Value::Array(values) = values {
+                values
+            } else {
+                vec![values]
+            };
             for value in values {
                 let bytes = match (value.as_str(), value.get("base64").and_then(Value::as_str)) {
                     (Some(text), _) => Bytes::copy_from_slice(text.as_bytes()),
@@ -330,8 +382,16 @@ fn of_json(summary: Summary, body: &[u8]) -> Result<Recovered, ParseError> {
     if let Some(block) = pieces.headers_base64 {
         headers = Some(Headers::unread(decoded(&block, "headers_base64")?));
     }
-    let body = pieces.payload_base64.map(|text| decoded(&text, "payload_base64")).transpose()?;
-    Ok(Recovered { summary, headers, redacted: pieces.headers_redacted, body })
+    let body = pieces
+        .payload_base64
+        .map(|text| decoded(&text, "payload_base64"))
+        .transpose()?;
+    Ok(Recovered {
+        summary,
+        headers,
+        redacted: pieces.headers_redacted,
+        body,
+    })
 }
 
 fn of_headers(
@@ -344,14 +404,23 @@ fn of_headers(
     // Where the settings exclude the body, the dead letter has an empty body and states the size of the original.
     let delivered: usize = number(headers, DELIVERED).ok_or(ParseError::Malformed(DELIVERED))?;
     let redacted = text(headers, "Jetsink-Headers-Redacted");
-    let own = match (headers.get("Jetsink-Headers-Unavailable-Reason"), summary.headers_unread) {
+    let own = match (
+        headers.get("Jetsink-Headers-Unavailable-Reason"),
+        summary.headers_unread,
+    ) {
         (Some(_), _) => None,
         (None, true) => Some(Headers::unread(Bytes::copy_from_slice(block))),
-        (None, false) => Some(wire_headers(block).ok_or(ParseError::Malformed("the header block"))?),
+        (None, false) => {
+            Some(wire_headers(block).ok_or(ParseError::Malformed("the header block"))?)
+        }
     };
     Ok(Recovered {
         headers: own,
-        redacted: redacted.iter().flat_map(|names| names.split(", ")).map(str::to_owned).collect(),
+        redacted: redacted
+            .iter()
+            .flat_map(|names| names.split(", "))
+            .map(str::to_owned)
+            .collect(),
         body: Some(body).filter(|body| summary.has_body && body.len() == delivered),
         summary,
     })
@@ -368,7 +437,10 @@ fn wire_headers(block: &[u8]) -> Option<Headers> {
     for line in lines.split_inclusive(|byte| *byte == b'\n') {
         let line = line.strip_suffix(b"\r\n")?;
         let (name, value) = line.split_at(line.windows(2).position(|pair| pair == b": ")?);
-        headers.append(std::str::from_utf8(name).ok()?, Bytes::copy_from_slice(value.strip_prefix(b": ")?));
+        headers.append(
+            std::str::from_utf8(name).ok()?,
+            Bytes::copy_from_slice(value.strip_prefix(b": ")?),
+        );
     }
     Some(headers)
 }
@@ -387,12 +459,35 @@ pub fn carries_the_same(parts: &[Part], number: usize, stored: Part) -> bool {
         return id(&stored).is_some_and(|found| parts.get(number).and_then(id) == Some(found));
     }
     let mut others = parts.to_vec();
-    let Some(first) = others.first_mut() else { return false };
+    let Some(first) = others.first_mut() else {
+        return false;
+    };
     *first = stored;
     let original = |parts: &[Part]| {
-        let Recovered { summary, headers, redacted, body } = parse(parts).ok()?;
-        let Summary { subject, stream, stream_sequence, consumer, stored_at, .. } = summary;
-        Some((subject, stream, stream_sequence, consumer, stored_at, headers, redacted, body))
+        let Recovered {
+            summary,
+            headers,
+            redacted,
+            body,
+        } = parse(parts).ok()?;
+        let Summary {
+            subject,
+            stream,
+            stream_sequence,
+            consumer,
+            stored_at,
+            ..
+        } = summary;
+        Some((
+            subject,
+            stream,
+            stream_sequence,
+            consumer,
+            stored_at,
+            headers,
+            redacted,
+            body,
+        ))
     };
     original(&others).is_some_and(|found| original(parts) == Some(found))
 }
@@ -400,10 +495,16 @@ pub fn carries_the_same(parts: &[Part], number: usize, stored: Part) -> bool {
 /// A stored message as a part of a dead letter, for [`parse`].
 #[must_use]
 pub fn part(headers: &Headers, body: &Bytes) -> Part {
-    let lines = headers
-        .iter()
-        .map(|(name, value)| (Cow::Owned(name.to_owned()), String::from_utf8_lossy(value).into_owned()));
-    Part { headers: lines.collect(), body: body.clone() }
+    let lines = headers.iter().map(|(name, value)| {
+        (
+            Cow::Owned(name.to_owned()),
+            String::from_utf8_lossy(value).into_owned(),
+        )
+    });
+    Part {
+        headers: lines.collect(),
+        body: body.clone(),
+    }
 }
 
 fn headers_of(part: &Part) -> Headers {
@@ -415,7 +516,9 @@ fn headers_of(part: &Part) -> Headers {
 }
 
 fn text<'a>(headers: &'a Headers, name: &str) -> Option<Cow<'a, str>> {
-    headers.get(name).map(|value| String::from_utf8_lossy(value))
+    headers
+        .get(name)
+        .map(|value| String::from_utf8_lossy(value))
 }
 
 fn number<N: FromStr>(headers: &Headers, name: &str) -> Option<N> {
@@ -423,7 +526,10 @@ fn number<N: FromStr>(headers: &Headers, name: &str) -> Option<N> {
 }
 
 fn decoded(text: &str, name: &'static str) -> Result<Bytes, ParseError> {
-    STANDARD.decode(text).map(Bytes::from).map_err(|_| ParseError::Malformed(name))
+    STANDARD
+        .decode(text)
+        .map(Bytes::from)
+        .map_err(|_| ParseError::Malformed(name))
 }
 
 /// A time that cannot be read counts as missing.
@@ -463,6 +569,9 @@ impl std::fmt::Debug for Summary {
 /// Shows only what [`Summary`] shows.
 impl std::fmt::Debug for Recovered {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Recovered").field("summary", &self.summary).finish_non_exhaustive()
+        formatter
+            .debug_struct("Recovered")
+            .field("summary", &self.summary)
+            .finish_non_exhaustive()
     }
 }

@@ -99,7 +99,8 @@ impl<'a> Record<'a> {
         let (metadata, is_lost) = (&envelope.metadata, envelope.body == Body::Lost);
         // The JSON keeps the spelling of the metadata, since signatures cover it.
         let object = |text: Option<&'a str>| {
-            text.filter(|_| !is_lost).and_then(|text| serde_json::from_str::<&RawValue>(text).ok())
+            text.filter(|_| !is_lost)
+                .and_then(|text| serde_json::from_str::<&RawValue>(text).ok())
         };
         let (headers, headers_redacted, headers_unavailable_reason) = if is_lost {
             (None, Vec::new(), Some(LOST))
@@ -120,10 +121,15 @@ impl<'a> Record<'a> {
             letter,
             classification: metadata.classification.as_deref(),
             consumer: &envelope.source.consumer,
-            consumer_sequence: (envelope.consumer_sequence > 0).then_some(envelope.consumer_sequence),
+            consumer_sequence: (envelope.consumer_sequence > 0)
+                .then_some(envelope.consumer_sequence),
             delivery_count: envelope.delivery_count,
-            error: settings.include_error.then(|| error(rejection, payload_base64.is_some())),
-            error_type: settings.include_error.then_some(rejection.error_type.as_str()),
+            error: settings
+                .include_error
+                .then(|| error(rejection, payload_base64.is_some())),
+            error_type: settings
+                .include_error
+                .then_some(rejection.error_type.as_str()),
             failed_at: letter.failed_at.rfc3339(),
             headers: headers.filter(|_| headers_base64.is_none()),
             headers_base64,
@@ -136,7 +142,9 @@ impl<'a> Record<'a> {
             mission_metadata: object(metadata.mission_metadata.as_deref()),
             mqtt: envelope.mqtt().map(|mqtt| MqttFacts {
                 qos: mqtt.qos.number(),
-                topic: mqtt.topic().filter(|topic| topic.len() <= text::MAX_SUBJECT),
+                topic: mqtt
+                    .topic()
+                    .filter(|topic| topic.len() <= text::MAX_SUBJECT),
             }),
             payload: Payload::of(letter),
             payload_base64,
@@ -158,7 +166,11 @@ impl<'a> Record<'a> {
 
     /// The record without the JSON objects of the metadata.
     pub(super) fn without_objects(self) -> Self {
-        Self { mission_metadata: None, security_labels: None, ..self }
+        Self {
+            mission_metadata: None,
+            security_labels: None,
+            ..self
+        }
     }
 
     /// The record without the body.
@@ -185,7 +197,10 @@ impl<'a> Record<'a> {
 /// The reason in words. The words of the destination can quote the body, so they go only where the body goes.
 fn error(rejection: &Rejection, has_body: bool) -> String {
     match rejection.quote.as_ref().filter(|_| has_body) {
-        Some(quote) => text::clean(&format!("{}: {}", rejection.detail, quote.expose()), text::MAX_ERROR),
+        Some(quote) => text::clean(
+            &format!("{}: {}", rejection.detail, quote.expose()),
+            text::MAX_ERROR,
+        ),
         None => text::clean(&rejection.detail, text::MAX_ERROR),
     }
 }
@@ -194,7 +209,9 @@ fn error(rejection: &Rejection, has_body: bool) -> String {
 pub(super) fn json(record: &Record<'_>) -> Vec<Part> {
     let headers = common_headers(record.letter, PartNumber::Whole);
     let body = serde_json::to_vec(record).map(Bytes::from);
-    body.map(|body| Part { headers, body }).into_iter().collect()
+    body.map(|body| Part { headers, body })
+        .into_iter()
+        .collect()
 }
 
 impl<'a> Payload<'a> {
@@ -203,10 +220,18 @@ impl<'a> Payload<'a> {
         let delivered = envelope.payload.len();
         let (omitted, original_size_bytes, malformed) = match envelope.body {
             Body::Present => (false, u64::try_from(delivered).ok(), false),
-            Body::Omitted { original_size, malformed } => (true, original_size, malformed),
+            Body::Omitted {
+                original_size,
+                malformed,
+            } => (true, original_size, malformed),
             Body::Lost => (false, None, false),
         };
-        let stated = || envelope.headers.get("Nats-Msg-Size").and_then(|size| std::str::from_utf8(size).ok());
+        let stated = || {
+            envelope
+                .headers
+                .get("Nats-Msg-Size")
+                .and_then(|size| std::str::from_utf8(size).ok())
+        };
         let present = envelope.body == Body::Present;
         Self {
             delivered_size_bytes: delivered,
@@ -227,7 +252,10 @@ fn is_no_news(reason: &Option<&'static str>) -> bool {
 }
 
 fn in_base64<S: Serializer>(bytes: &Option<Bytes>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&Base64Display::new(bytes.as_deref().unwrap_or_default(), &STANDARD))
+    serializer.collect_str(&Base64Display::new(
+        bytes.as_deref().unwrap_or_default(),
+        &STANDARD,
+    ))
 }
 
 /// Each name with its value, or with the list of its values. Bytes that are not UTF-8 become `{"base64": …}`, so that nothing is

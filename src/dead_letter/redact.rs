@@ -27,10 +27,24 @@ impl Redaction {
         let mut redacted = Headers::new();
         for (name, value) in headers.iter() {
             let mark = || Bytes::from_static(REDACTED.as_bytes());
-            redacted.append(name, if self.covers(name) { mark() } else { value.clone() });
+            redacted.append(
+                name,
+                if self.covers(name) {
+                    mark()
+                } else {
+                    value.clone()
+                },
+            );
         }
         let occurs = |own: &&str| headers.all_ignoring_case(own).next().is_some();
-        (redacted, self.names.iter().map(String::as_str).filter(occurs).collect())
+        (
+            redacted,
+            self.names
+                .iter()
+                .map(String::as_str)
+                .filter(occurs)
+                .collect(),
+        )
     }
 
     /// Redacts a malformed header block, and returns the names that were found.
@@ -44,7 +58,11 @@ impl Redaction {
         let mut found: Vec<&str> = Vec::new();
         let mut in_value = false;
         for line in block.split_inclusive(|byte| *byte == b'\n') {
-            if in_value && line.first().is_some_and(|first| matches!(first, b' ' | b'\t')) {
+            if in_value
+                && line
+                    .first()
+                    .is_some_and(|first| matches!(first, b' ' | b'\t'))
+            {
                 continue;
             }
             in_value = false;
@@ -69,8 +87,14 @@ impl Redaction {
         let colon = line.iter().position(|byte| *byte == b':')?;
         let (head, value) = line.split_at_checked(colon.saturating_add(1))?;
         let name = head.strip_suffix(b":")?.trim_ascii();
-        let own = self.names.iter().find(|own| own.as_bytes().eq_ignore_ascii_case(name))?;
-        let space = value.len().saturating_sub(value.trim_ascii_start().len()).min(1);
+        let own = self
+            .names
+            .iter()
+            .find(|own| own.as_bytes().eq_ignore_ascii_case(name))?;
+        let space = value
+            .len()
+            .saturating_sub(value.trim_ascii_start().len())
+            .min(1);
         let head = line.get(..head.len().saturating_add(space)).unwrap_or(head);
         Some((without_end(head), own))
     }
@@ -93,29 +117,52 @@ mod tests {
     fn of_block(block: &[u8]) -> (String, Vec<String>) {
         let redaction = Redaction::default();
         let (kept, found) = redaction.of_block(block);
-        (String::from_utf8_lossy(&kept).into_owned(), found.into_iter().map(str::to_owned).collect())
+        (
+            String::from_utf8_lossy(&kept).into_owned(),
+            found.into_iter().map(str::to_owned).collect(),
+        )
     }
 
     #[test]
     fn a_block_that_cannot_be_read_keeps_everything_but_the_secrets() {
         let mark = REDACTED;
         let table: [(&[u8], String, &[&str]); 9] = [
-            (b"NATS/1.0\r\nA: 1\r\n\r\n", "NATS/1.0\r\nA: 1\r\n\r\n".into(), &[]),
+            (
+                b"NATS/1.0\r\nA: 1\r\n\r\n",
+                "NATS/1.0\r\nA: 1\r\n\r\n".into(),
+                &[],
+            ),
             (
                 b"NATS/1.0\r\ncOOkie: s=1\r\nA: \x01\r\n\r\n",
                 format!("NATS/1.0\r\ncOOkie: {mark}\r\nA: \x01\r\n\r\n"),
                 &["Cookie"],
             ),
-            (b"X-Api-Key:abc\r\n", format!("X-Api-Key:{mark}\r\n"), &["X-Api-Key"]),
+            (
+                b"X-Api-Key:abc\r\n",
+                format!("X-Api-Key:{mark}\r\n"),
+                &["X-Api-Key"],
+            ),
             (b"Cookie:", format!("Cookie:{mark}"), &["Cookie"]),
-            (b"Cookie: a\rb\r\nA: 1\r\n", format!("Cookie: {mark}\r\nA: 1\r\n"), &["Cookie"]),
-            (b"A: a\rCookie: b\nB: 1\n", format!("A: a\rCookie: {mark}\nB: 1\n"), &["Cookie"]),
+            (
+                b"Cookie: a\rb\r\nA: 1\r\n",
+                format!("Cookie: {mark}\r\nA: 1\r\n"),
+                &["Cookie"],
+            ),
+            (
+                b"A: a\rCookie: b\nB: 1\n",
+                format!("A: a\rCookie: {mark}\nB: 1\n"),
+                &["Cookie"],
+            ),
             (
                 b"Authorization: Basic\r\n abc\r\n\tdef\r\nB: 1\r\n def\r\n",
                 format!("Authorization: {mark}\r\nB: 1\r\n def\r\n"),
                 &["Authorization"],
             ),
-            (b"Cookie : s\r\nnone\r\n", format!("Cookie : {mark}\r\nnone\r\n"), &["Cookie"]),
+            (
+                b"Cookie : s\r\nnone\r\n",
+                format!("Cookie : {mark}\r\nnone\r\n"),
+                &["Cookie"],
+            ),
             (
                 b"Cookie: 1\r\nSet-Cookie: 2\r\nCookie: 3\r\n",
                 format!("Cookie: {mark}\r\nSet-Cookie: {mark}\r\nCookie: {mark}\r\n"),
@@ -124,7 +171,12 @@ mod tests {
         ];
         for (block, kept, found) in table {
             let found = found.iter().map(|name| (*name).to_owned()).collect();
-            assert_eq!(of_block(block), (kept, found), "{:?}", String::from_utf8_lossy(block));
+            assert_eq!(
+                of_block(block),
+                (kept, found),
+                "{:?}",
+                String::from_utf8_lossy(block)
+            );
         }
     }
 

@@ -58,7 +58,8 @@ impl RecordSettings {
         let names = self.redact_headers.names();
         for (index, name) in names.iter().enumerate() {
             checks.require(
-                name.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b':' | b',')),
+                name.bytes()
+                    .all(|byte| byte.is_ascii_graphic() && !matches!(byte, b':' | b',')),
                 &[&format!("redact_headers[{index}]")],
                 "is not the name of a header",
                 "write visible ASCII characters without a colon, a comma or a space",
@@ -77,7 +78,11 @@ impl RecordSettings {
     pub(super) fn flat(&self) -> Self {
         let own = ["Jetsink-Original-Headers".to_owned()];
         let names = self.redact_headers.names.iter().cloned().chain(own);
-        Self { format: Format::Original, redact_headers: Redaction::new(names), ..self.clone() }
+        Self {
+            format: Format::Original,
+            redact_headers: Redaction::new(names),
+            ..self.clone()
+        }
     }
 }
 
@@ -91,13 +96,21 @@ pub struct Redaction {
 impl Redaction {
     /// Redacts the values of the headers with these names.
     pub fn new(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { names: names.into_iter().map(Into::into).collect() }
+        Self {
+            names: names.into_iter().map(Into::into).collect(),
+        }
     }
 
     /// The usual headers that give access, and the header of signatures.
     #[must_use]
     pub fn usual(signature_header: &str) -> Self {
-        let usual = ["Authorization", "Proxy-Authorization", "Cookie", "Set-Cookie", "X-Api-Key"];
+        let usual = [
+            "Authorization",
+            "Proxy-Authorization",
+            "Cookie",
+            "Set-Cookie",
+            "X-Api-Key",
+        ];
         Self::new(usual.into_iter().chain([signature_header]))
     }
 

@@ -44,9 +44,11 @@ impl LetterSubject {
     /// Every subject that a dead letter can get. There is more than one only if stage or reason are tokens.
     #[must_use]
     pub fn all(&self) -> Vec<String> {
-        let every = Stage::ALL
-            .iter()
-            .flat_map(|stage| ReasonCode::ALL.iter().map(|reason| self.with(Some((*stage, *reason)))));
+        let every = Stage::ALL.iter().flat_map(|stage| {
+            ReasonCode::ALL
+                .iter()
+                .map(|reason| self.with(Some((*stage, *reason))))
+        });
         let mut every: Vec<_> = every.collect();
         every.sort_unstable();
         every.dedup();
@@ -58,7 +60,9 @@ impl LetterSubject {
         for token in &self.tokens {
             subject.push('.');
             match token {
-                SubjectToken::Stage => subject.push_str(rejection.map_or("*", |(stage, _)| stage.as_str())),
+                SubjectToken::Stage => {
+                    subject.push_str(rejection.map_or("*", |(stage, _)| stage.as_str()))
+                }
                 SubjectToken::Reason => {
                     subject.push_str(rejection.map_or("*", |(_, reason)| reason.as_str()))
                 }
@@ -77,8 +81,12 @@ mod tests {
 
     #[test]
     fn facts_become_tokens_in_the_order_of_the_setting() {
-        let tokens =
-            [SubjectToken::Reason, SubjectToken::Consumer, SubjectToken::Stage, SubjectToken::Stream];
+        let tokens = [
+            SubjectToken::Reason,
+            SubjectToken::Consumer,
+            SubjectToken::Stage,
+            SubjectToken::Stream,
+        ];
         let subject = LetterSubject::new("dlq", &tokens, "OR.D*", "a>ü%");
         let rejection = Rejection {
             stage: Stage::Size,
@@ -87,14 +95,20 @@ mod tests {
             detail: String::new(),
             quote: None,
         };
-        assert_eq!(subject.of(&rejection), "dlq.payload_too_large.a%3E%C3%BC%25.size.OR%2ED%2A");
+        assert_eq!(
+            subject.of(&rejection),
+            "dlq.payload_too_large.a%3E%C3%BC%25.size.OR%2ED%2A"
+        );
         let pattern = subject.pattern().unwrap();
         assert_eq!(pattern.as_str(), "dlq.*.a%3E%C3%BC%25.*.OR%2ED%2A");
         let all = subject.all();
         assert_eq!(all.len(), Stage::ALL.len() * ReasonCode::ALL.len());
         assert!(all.contains(&subject.of(&rejection)));
         for one in &all {
-            assert!(pattern.matches(one) && SubjectPattern::parse(one).unwrap().is_literal(), "{one}");
+            assert!(
+                pattern.matches(one) && SubjectPattern::parse(one).unwrap().is_literal(),
+                "{one}"
+            );
         }
     }
 

@@ -71,7 +71,13 @@ pub(super) fn sha256_hex(bytes: &[u8]) -> String {
 /// A dead letter that is too large for one message has several parts, and each part names the digest of the next one. This digest
 /// covers the body of the next part and the digest that it names. So the first part proves all others.
 pub(super) fn part_sha256(body: &[u8], next_sha256: Option<&str>) -> String {
-    format!("{:x}", Sha256::new().chain_update(body).chain_update(next_sha256.unwrap_or_default()).finalize())
+    format!(
+        "{:x}",
+        Sha256::new()
+            .chain_update(body)
+            .chain_update(next_sha256.unwrap_or_default())
+            .finalize()
+    )
 }
 
 #[cfg(test)]
@@ -99,7 +105,13 @@ mod tests {
 
     #[test]
     fn a_digest_is_lower_hex() {
-        assert_eq!(sha256_hex(b""), "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
-        assert_eq!(sha256_hex(b"abc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+        assert_eq!(
+            sha256_hex(b""),
+            "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+        );
+        assert_eq!(
+            sha256_hex(b"abc"),
+            "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+        );
     }
 }

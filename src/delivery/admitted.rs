@@ -32,7 +32,12 @@ impl Admitted {
         handle: Handle,
         warning: Option<Box<Rejection>>,
     ) -> Self {
-        Self { envelope, handle, warning, last_failure: None }
+        Self {
+            envelope,
+            handle,
+            warning,
+            last_failure: None,
+        }
     }
 
     /// The reason why the policy would reject the message, if it did not only warn.
@@ -55,12 +60,17 @@ impl Admitted {
 
     /// Where the last failed write sent the record.
     pub(crate) fn destination(&self) -> Destination {
-        self.last_failure.as_ref().map(|failure| failure.0).unwrap_or_default()
+        self.last_failure
+            .as_ref()
+            .map(|failure| failure.0)
+            .unwrap_or_default()
     }
 
     /// Whether no other record had a part in the last failure.
     pub(crate) fn failed_individually(&self) -> bool {
-        self.last_failure.as_ref().is_some_and(|failure| failure.1.is_individual)
+        self.last_failure
+            .as_ref()
+            .is_some_and(|failure| failure.1.is_individual)
     }
 
     /// Asks the sink whether it has the record although its writes failed: the response to one of them can have been lost.
@@ -74,7 +84,9 @@ impl Admitted {
 
     /// Rejects the record: the sink refused it, or its attempts are used up.
     pub fn reject(self, mut rejection: Rejection) -> Rejected {
-        rejection.quote = rejection.quote.or_else(|| self.last_failure.and_then(|failure| failure.1.quote));
+        rejection.quote = rejection
+            .quote
+            .or_else(|| self.last_failure.and_then(|failure| failure.1.quote));
         Rejected::new(self.envelope, self.handle, rejection)
     }
 
@@ -110,7 +122,10 @@ pub struct Committed {
 impl Committed {
     /// Only the two `recall` methods call this, right after the sink has answered that it has the record.
     pub(super) const fn remembered(handle: Handle) -> Self {
-        Self { handle, stored_anew_at: None }
+        Self {
+            handle,
+            stored_anew_at: None,
+        }
     }
 
     /// Where the write stored the record, unless the message was delivered before.
@@ -132,7 +147,9 @@ impl Committed {
     /// A proof that the message is stored. Later deliveries of the same message can use it.
     #[must_use]
     pub const fn proof(&self) -> CommitProof {
-        CommitProof { identity: self.handle.identity }
+        CommitProof {
+            identity: self.handle.identity,
+        }
     }
 }
 
@@ -149,7 +166,10 @@ impl CommitProof {
     /// Returns `other`, if it is a delivery of another message.
     pub fn share(&self, other: Received) -> Result<Committed, Box<Received>> {
         if other.identity() == self.identity {
-            Ok(Committed { handle: other.into_handle(), stored_anew_at: None })
+            Ok(Committed {
+                handle: other.into_handle(),
+                stored_anew_at: None,
+            })
         } else {
             Err(Box::new(other))
         }
@@ -208,7 +228,15 @@ pub async fn write_until(
     order: BatchOrder,
 ) -> WriteOutcome {
     const A_YEAR: Duration = Duration::from_secs(365 * 86_400);
-    write_paced(records, sink, turn, end, order, Arc::new(Pacing::standalone(A_YEAR))).await
+    write_paced(
+        records,
+        sink,
+        turn,
+        end,
+        order,
+        Arc::new(Pacing::standalone(A_YEAR)),
+    )
+    .await
 }
 
 /// Writes the records under the limits of `pacing`, until the future `end` gives a reason to stop.
@@ -227,12 +255,18 @@ pub(crate) async fn write_paced(
         why = end => WriteReport::all(&batch, &Fault::transient(format!("{why}; its outcome is unknown"))),
     };
     let slots = report.into_slots(batch.len());
-    let mut outcome = WriteOutcome { committed: Vec::with_capacity(batch.len()), failed: Vec::new() };
+    let mut outcome = WriteOutcome {
+        committed: Vec::with_capacity(batch.len()),
+        failed: Vec::new(),
+    };
     for (mut record, (slot, destination)) in batch.into_records().into_iter().zip(slots) {
         match slot {
             Slot::Committed => {
                 let stored_anew_at = (record.envelope.delivery_count <= 1).then_some(destination);
-                outcome.committed.push(Committed { handle: record.handle, stored_anew_at });
+                outcome.committed.push(Committed {
+                    handle: record.handle,
+                    stored_anew_at,
+                });
             }
             Slot::Failed(failure) => {
                 let (fault, circumstances) = *failure;

@@ -27,8 +27,16 @@ pub enum BatchOrder {
 }
 
 impl WriteBatch {
-    pub(super) const fn new(records: Vec<Admitted>, order: BatchOrder, pacing: Arc<Pacing>) -> Self {
-        Self { records, order, pacing }
+    pub(super) const fn new(
+        records: Vec<Admitted>,
+        order: BatchOrder,
+        pacing: Arc<Pacing>,
+    ) -> Self {
+        Self {
+            records,
+            order,
+            pacing,
+        }
     }
 
     /// The conditions for the requests of this write.
@@ -112,13 +120,19 @@ pub struct WriteReport {
 impl WriteReport {
     /// A report in which no record is stored yet.
     pub fn new(batch: &WriteBatch) -> Self {
-        Self { slots: vec![None; batch.len()], destinations: Vec::new() }
+        Self {
+            slots: vec![None; batch.len()],
+            destinations: Vec::new(),
+        }
     }
 
     /// All records failed with the same fault.
     pub fn all(batch: &WriteBatch, fault: &Fault) -> Self {
         let slot = Slot::failed(fault.clone(), Circumstances::default());
-        Self { slots: vec![Some(slot); batch.len()], destinations: Vec::new() }
+        Self {
+            slots: vec![Some(slot); batch.len()],
+            destinations: Vec::new(),
+        }
     }
 
     /// Reports record `index` as stored: a power cut now would not lose it.
@@ -139,13 +153,23 @@ impl WriteReport {
     /// Record `index` failed, and the other records of the batch had no part in that: it had its own request or its own
     /// result. `quote`: how the destination explains it.
     pub fn fail_individually(&mut self, index: usize, fault: Fault, quote: Option<Quote>) {
-        self.set(index, Slot::failed(fault, Circumstances { is_individual: true, quote }));
+        self.set(
+            index,
+            Slot::failed(
+                fault,
+                Circumstances {
+                    is_individual: true,
+                    quote,
+                },
+            ),
+        );
     }
 
     /// Says where record `index` goes, if the sink has several destinations that can fail separately.
     pub fn set_destination(&mut self, index: usize, destination: Destination) {
         if destination != Destination::default() {
-            self.destinations.resize(self.slots.len(), Destination::default());
+            self.destinations
+                .resize(self.slots.len(), Destination::default());
         }
         if let Some(entry) = self.destinations.get_mut(index) {
             *entry = destination;
@@ -166,8 +190,17 @@ impl WriteReport {
                 Circumstances::default(),
             )
         };
-        let slots = self.slots.into_iter().chain(std::iter::repeat(None)).take(length);
-        let destinations = self.destinations.into_iter().chain(std::iter::repeat(Destination::default()));
-        slots.map(move |slot| slot.unwrap_or_else(missing)).zip(destinations)
+        let slots = self
+            .slots
+            .into_iter()
+            .chain(std::iter::repeat(None))
+            .take(length);
+        let destinations = self
+            .destinations
+            .into_iter()
+            .chain(std::iter::repeat(Destination::default()));
+        slots
+            .map(move |slot| slot.unwrap_or_else(missing))
+            .zip(destinations)
     }
 }

@@ -29,9 +29,9 @@ pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_
 pub(crate) use admitted::{Recollection, write_paced, write_with};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub use ports::{
-    Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError, DeadLetterPublisher,
-    Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled, Sink, SinkLimits, Source, SourceError,
-    StreamAge, StreamEnd, Verdict,
+    Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
+    DeadLetterPublisher, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled, Sink,
+    SinkLimits, Source, SourceError, StreamAge, StreamEnd, Verdict,
 };
 pub use received::{Marker, Recalled, Received};
 pub use rejected::{DeadLetterProof, DeadLettered, Rejected, Rejection};

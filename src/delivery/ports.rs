@@ -175,7 +175,10 @@ pub enum Verdict {
 impl From<Verdict> for Judgement {
     /// The result for a message without metadata.
     fn from(verdict: Verdict) -> Self {
-        Self { verdict, metadata: SharedMetadata::NONE }
+        Self {
+            verdict,
+            metadata: SharedMetadata::NONE,
+        }
     }
 }
 

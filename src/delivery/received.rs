@@ -25,7 +25,15 @@ impl Received {
     /// Only a source makes deliveries: `nats/pulls/arrivals.rs`, `nats/streams/replay.rs` and the test model (`tests/tidy.rs` lists the callers).
     pub(crate) fn new(envelope: Envelope, reply: Bytes, incarnation: Incarnation) -> Self {
         let identity = envelope.identity();
-        Self { envelope: Box::new(envelope), handle: Handle { reply, identity, incarnation }, verdict: None }
+        Self {
+            envelope: Box::new(envelope),
+            handle: Handle {
+                reply,
+                identity,
+                incarnation,
+            },
+            verdict: None,
+        }
     }
 
     /// A message that can only be dead-lettered: no client can receive it, the server has given up on it, or it is
@@ -37,7 +45,10 @@ impl Received {
         incarnation: Incarnation,
         verdict: Rejection,
     ) -> Self {
-        Self { verdict: Some(Box::new(verdict)), ..Self::new(envelope, reply, incarnation) }
+        Self {
+            verdict: Some(Box::new(verdict)),
+            ..Self::new(envelope, reply, incarnation)
+        }
     }
 
     /// What is known about the message.
@@ -81,15 +92,25 @@ impl Received {
     /// The rejected delivery, if a check rejects it or it can only be dead-lettered.
     pub fn admit(self, gate: &dyn Gate) -> Result<Admitted, Box<Rejected>> {
         if self.verdict.is_some() {
-            return self.into_rejected().map_or_else(|own| own.admit(gate), |own| Err(Box::new(own)));
+            return self
+                .into_rejected()
+                .map_or_else(|own| own.admit(gate), |own| Err(Box::new(own)));
         }
-        let Self { mut envelope, handle, .. } = self;
+        let Self {
+            mut envelope,
+            handle,
+            ..
+        } = self;
         let judgement = gate.judge(&envelope);
         envelope.metadata = judgement.metadata;
         match judgement.verdict {
             Verdict::Permitted => Ok(Admitted::new(envelope, handle, None)),
-            Verdict::PermittedWithWarning(warning) => Ok(Admitted::new(envelope, handle, Some(warning))),
-            Verdict::Rejected(rejection) => Err(Box::new(Rejected::new(envelope, handle, rejection))),
+            Verdict::PermittedWithWarning(warning) => {
+                Ok(Admitted::new(envelope, handle, Some(warning)))
+            }
+            Verdict::Rejected(rejection) => {
+                Err(Box::new(Rejected::new(envelope, handle, rejection)))
+            }
         }
     }
 
@@ -115,7 +136,9 @@ impl Received {
     /// The delivery itself, when it is data.
     pub fn into_marker(self, stream_makes_markers: bool) -> Result<Marker, Box<Self>> {
         if stream_makes_markers && self.envelope.looks_like_a_marker() {
-            Ok(Marker { handle: self.handle })
+            Ok(Marker {
+                handle: self.handle,
+            })
         } else {
             Err(Box::new(self))
         }

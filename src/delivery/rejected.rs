@@ -31,7 +31,13 @@ impl From<Refusal> for Rejection {
         } else {
             ErrorType::PermanentSink
         };
-        Self { stage: Stage::Sink, reason, error_type, detail, quote: None }
+        Self {
+            stage: Stage::Sink,
+            reason,
+            error_type,
+            detail,
+            quote: None,
+        }
     }
 }
 
@@ -46,7 +52,11 @@ pub struct Rejected {
 
 impl Rejected {
     pub(super) const fn new(envelope: Box<Envelope>, handle: Handle, rejection: Rejection) -> Self {
-        Self { envelope, handle, rejection }
+        Self {
+            envelope,
+            handle,
+            rejection,
+        }
     }
 
     /// What is known about the message.
@@ -82,8 +92,15 @@ impl Rejected {
         publisher: &dyn DeadLetterPublisher,
         failed_at: Timestamp,
     ) -> Result<DeadLettered, (Box<Self>, DeadLetterError)> {
-        match publisher.publish(&self.envelope, &self.rejection, failed_at).await {
-            Ok(receipt) => Ok(DeadLettered { handle: self.handle, reason: self.rejection.reason, receipt }),
+        match publisher
+            .publish(&self.envelope, &self.rejection, failed_at)
+            .await
+        {
+            Ok(receipt) => Ok(DeadLettered {
+                handle: self.handle,
+                reason: self.rejection.reason,
+                receipt,
+            }),
             Err(error) => Err((Box::new(self), error)),
         }
     }
@@ -106,7 +123,9 @@ impl DeadLettered {
 
     /// Terminates the original, with the reason code.
     pub fn terminate(self) -> Settlement {
-        self.handle.settle(SettlementKind::Term { reason: self.reason })
+        self.handle.settle(SettlementKind::Term {
+            reason: self.reason,
+        })
     }
 
     /// The identity of the message.
@@ -124,7 +143,11 @@ impl DeadLettered {
     /// A proof that the dead letter is stored. Later deliveries of the same message can use it.
     #[must_use]
     pub fn proof(&self) -> DeadLetterProof {
-        DeadLetterProof { identity: self.handle.identity, reason: self.reason, receipt: self.receipt.clone() }
+        DeadLetterProof {
+            identity: self.handle.identity,
+            reason: self.reason,
+            receipt: self.receipt.clone(),
+        }
     }
 }
 

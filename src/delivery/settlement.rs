@@ -22,7 +22,10 @@ impl Handle {
     }
 
     pub(super) fn lease(&self) -> Lease {
-        Lease { reply: self.reply.clone(), incarnation: self.incarnation }
+        Lease {
+            reply: self.reply.clone(),
+            incarnation: self.incarnation,
+        }
     }
 }
 

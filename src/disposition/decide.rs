@@ -33,7 +33,13 @@ pub struct Failure {
 
 impl Failure {
     pub(crate) const fn new(fault: Fault, attempts: u32, witness: Witness) -> Self {
-        Self { fault, attempts, witness, uncounted_failures: 0, false_alarms: 0 }
+        Self {
+            fault,
+            attempts,
+            witness,
+            uncounted_failures: 0,
+            false_alarms: 0,
+        }
     }
 }
 
@@ -60,22 +66,41 @@ pub enum Disposition {
 pub fn decide(failure: &Failure, max_attempts: u32) -> Disposition {
     let has_witness = failure.witness == Witness::AnotherCommitted;
     match &failure.fault {
-        Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => Disposition::Refuse(refusal.clone()),
+        Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => {
+            Disposition::Refuse(refusal.clone())
+        }
         Fault::SinkDown { .. } if failure.witness == Witness::None => Disposition::Hold,
         // The destination can be reached, so it perhaps answers like this only to some messages.
-        Fault::SinkDown { .. } => Disposition::Retry { counted: false, alone: true },
-        Fault::Transient { retry_after: None, .. } | Fault::MissingReference { .. } => {
+        Fault::SinkDown { .. } => Disposition::Retry {
+            counted: false,
+            alone: true,
+        },
+        Fault::Transient {
+            retry_after: None, ..
+        }
+        | Fault::MissingReference { .. } => {
             if has_witness && failure.attempts.saturating_add(1) >= max_attempts {
                 Disposition::Exhausted
             } else {
-                Disposition::Retry { counted: has_witness, alone: true }
+                Disposition::Retry {
+                    counted: has_witness,
+                    alone: true,
+                }
             }
         }
         // Smaller batches mean more requests, which a busy destination needs least.
-        Fault::Transient { retry_after: Some(_), .. } | Fault::Throttled { .. } => {
-            Disposition::Retry { counted: false, alone: has_witness }
+        Fault::Transient {
+            retry_after: Some(_),
+            ..
         }
-        Fault::PlaceDown { .. } | Fault::Deferred => Disposition::Retry { counted: false, alone: false },
+        | Fault::Throttled { .. } => Disposition::Retry {
+            counted: false,
+            alone: has_witness,
+        },
+        Fault::PlaceDown { .. } | Fault::Deferred => Disposition::Retry {
+            counted: false,
+            alone: false,
+        },
     }
 }
 
@@ -86,12 +111,22 @@ mod tests {
     use super::*;
     use crate::reason::ReasonCode;
 
-    const WITNESSES: [Witness; 3] = [Witness::AnotherCommitted, Witness::ProbePassed, Witness::None];
+    const WITNESSES: [Witness; 3] = [
+        Witness::AnotherCommitted,
+        Witness::ProbePassed,
+        Witness::None,
+    ];
 
     #[test]
     fn a_refused_record_is_dead_lettered_at_once() {
-        let refusal = Refusal { reason: ReasonCode::SinkRefused, detail: "22003".into() };
-        let decision = decide(&Failure::new(Fault::Refused(refusal.clone()), 0, Witness::None), 5);
+        let refusal = Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail: "22003".into(),
+        };
+        let decision = decide(
+            &Failure::new(Fault::Refused(refusal.clone()), 0, Witness::None),
+            5,
+        );
         assert_eq!(decision, Disposition::Refuse(refusal));
     }
 
@@ -99,7 +134,13 @@ mod tests {
     fn a_probe_is_no_evidence_against_a_record() {
         for witness in [Witness::ProbePassed, Witness::None] {
             let failure = Failure::new(Fault::transient("timeout"), 1_000, witness);
-            assert_eq!(decide(&failure, 5), Disposition::Retry { counted: false, alone: true });
+            assert_eq!(
+                decide(&failure, 5),
+                Disposition::Retry {
+                    counted: false,
+                    alone: true
+                }
+            );
         }
     }
 
@@ -107,14 +148,26 @@ mod tests {
     fn a_destination_that_is_down_or_busy_never_counts() {
         let faults = [
             Fault::sink_down("disk full"),
-            Fault::PlaceDown { place: "a".into(), detail: "read-only".into() },
+            Fault::PlaceDown {
+                place: "a".into(),
+                detail: "read-only".into(),
+            },
             Fault::throttled("429"),
-            Fault::Transient { detail: "500".into(), retry_after: Some(Duration::from_secs(1)) },
+            Fault::Transient {
+                detail: "500".into(),
+                retry_after: Some(Duration::from_secs(1)),
+            },
         ];
-        for (fault, witness) in faults.iter().flat_map(|fault| WITNESSES.map(|witness| (fault, witness))) {
+        for (fault, witness) in faults
+            .iter()
+            .flat_map(|fault| WITNESSES.map(|witness| (fault, witness)))
+        {
             let decision = decide(&Failure::new(fault.clone(), 1_000, witness), 1);
             assert!(
-                matches!(decision, Disposition::Hold | Disposition::Retry { counted: false, .. }),
+                matches!(
+                    decision,
+                    Disposition::Hold | Disposition::Retry { counted: false, .. }
+                ),
                 "{fault:?}"
             );
         }
@@ -122,13 +175,21 @@ mod tests {
 
     #[test]
     fn with_a_witness_attempts_run_out() {
-        for (attempts, max_attempts, exhausted) in [(0, 5, false), (3, 5, false), (4, 5, true), (0, 1, true)]
+        for (attempts, max_attempts, exhausted) in
+            [(0, 5, false), (3, 5, false), (4, 5, true), (0, 1, true)]
         {
-            let failure = Failure::new(Fault::transient("timeout"), attempts, Witness::AnotherCommitted);
+            let failure = Failure::new(
+                Fault::transient("timeout"),
+                attempts,
+                Witness::AnotherCommitted,
+            );
             let expected = if exhausted {
                 Disposition::Exhausted
             } else {
-                Disposition::Retry { counted: true, alone: true }
+                Disposition::Retry {
+                    counted: true,
+                    alone: true,
+                }
             };
             assert_eq!(decide(&failure, max_attempts), expected);
         }

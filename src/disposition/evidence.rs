@@ -107,7 +107,8 @@ impl Evidence {
 
     /// Whether the next failure of the message would count.
     pub(crate) fn has_witness(&self, case: &Case, destination: Destination) -> bool {
-        self.since_baseline(case, destination).is_some_and(|interval| interval.stored > 0.0)
+        self.since_baseline(case, destination)
+            .is_some_and(|interval| interval.stored > 0.0)
     }
 
     /// Notes that the message has failed alone with an unclear error. Returns whether this counts against it.
@@ -117,9 +118,15 @@ impl Evidence {
             return false;
         }
         case.baseline = Some((self.watch(destination, case.baseline.is_none()), self.whole));
-        let Some(interval) = interval else { return false };
+        let Some(interval) = interval else {
+            return false;
+        };
         let weight = interval.stored.clamp(1.0, MOST_WEIGHT);
-        case.weight = if case.counted == 0 { weight } else { case.weight.min(weight) };
+        case.weight = if case.counted == 0 {
+            weight
+        } else {
+            case.weight.min(weight)
+        };
         case.odds += interval.failed / interval.stored;
         case.counted = case.counted.saturating_add(1);
         true
@@ -136,7 +143,10 @@ impl Evidence {
             }
         }
         let (before, now) = range;
-        let interval = Tally { stored: now.stored - before.stored, failed: now.failed - before.failed };
+        let interval = Tally {
+            stored: now.stored - before.stored,
+            failed: now.failed - before.failed,
+        };
         (interval.stored >= 0.0 && interval.failed >= 0.0).then_some(interval)
     }
 
@@ -155,7 +165,11 @@ impl Evidence {
         }
         let watched = self.watched.entry(destination).or_insert_with(|| Watched {
             tally: Tally::default(),
-            messages: self.recent.iter().filter(|recent| **recent == destination).count(),
+            messages: self
+                .recent
+                .iter()
+                .filter(|recent| **recent == destination)
+                .count(),
         });
         watched.messages += usize::from(is_new_message);
         watched.tally
@@ -192,7 +206,11 @@ mod tests {
     const ANYWHERE: &str = "";
 
     fn destination(name: &str) -> Destination {
-        if name == ANYWHERE { Destination::default() } else { Destination::named(name) }
+        if name == ANYWHERE {
+            Destination::default()
+        } else {
+            Destination::named(name)
+        }
     }
 
     /// Notes a write with one message.
@@ -216,7 +234,9 @@ mod tests {
     }
 
     fn tries(stored: usize, failed: usize) -> impl FnMut(&mut Evidence) {
-        move |evidence| (0..stored + failed).for_each(|number| write(evidence, ANYWHERE, number < stored))
+        move |evidence| {
+            (0..stored + failed).for_each(|number| write(evidence, ANYWHERE, number < stored))
+        }
     }
 
     #[test]
@@ -239,13 +259,19 @@ mod tests {
             (0..1000).for_each(|_| tries.add(Destination::default(), true));
             evidence.observe(&tries);
         };
-        assert_eq!(verdict_after(ANYWHERE, batch), verdict_after(ANYWHERE, tries(1, 0)));
+        assert_eq!(
+            verdict_after(ANYWHERE, batch),
+            verdict_after(ANYWHERE, tries(1, 0))
+        );
     }
 
     #[test]
     fn only_the_same_destination_is_a_witness_unless_each_message_has_its_own() {
-        let others =
-            |evidence: &mut Evidence| ["b", "c"].into_iter().for_each(|name| write(evidence, name, true));
+        let others = |evidence: &mut Evidence| {
+            ["b", "c"]
+                .into_iter()
+                .for_each(|name| write(evidence, name, true))
+        };
         assert_eq!(verdict_after("a", others), None);
         assert!(verdict_after("b", others).is_some());
         let mut number = 0;
@@ -283,14 +309,22 @@ mod tests {
                 for (failed, probability) in (0..).zip(&mut undecided) {
                     carried = carried * rate + *probability;
                     *probability = carried * (1.0 - rate) * rate;
-                    let case = Case { baseline: None, counted, weight: 1.0, odds: f64::from(failed) };
+                    let case = Case {
+                        baseline: None,
+                        counted,
+                        weight: 1.0,
+                        odds: f64::from(failed),
+                    };
                     may_be_conclusive = may_be_conclusive && case.is_conclusive();
                     if may_be_conclusive {
                         blamed += std::mem::take(probability);
                     }
                 }
             }
-            assert!(blamed > 0.0 && blamed < 1e-9, "{blamed:e} at a failure rate of {rate}");
+            assert!(
+                blamed > 0.0 && blamed < 1e-9,
+                "{blamed:e} at a failure rate of {rate}"
+            );
         }
     }
 }

@@ -56,19 +56,27 @@ impl Fault {
     /// A transient fault for which the destination asked for no delay.
     #[must_use]
     pub fn transient(detail: impl Into<String>) -> Self {
-        Self::Transient { detail: detail.into(), retry_after: None }
+        Self::Transient {
+            detail: detail.into(),
+            retry_after: None,
+        }
     }
 
     /// A busy destination that asked for no particular pause.
     #[must_use]
     pub fn throttled(detail: impl Into<String>) -> Self {
-        Self::Throttled { detail: detail.into(), retry_after: None }
+        Self::Throttled {
+            detail: detail.into(),
+            retry_after: None,
+        }
     }
 
     /// A sink that fails for all records.
     #[must_use]
     pub fn sink_down(detail: impl Into<String>) -> Self {
-        Self::SinkDown { detail: detail.into() }
+        Self::SinkDown {
+            detail: detail.into(),
+        }
     }
 
     /// The text for logs.
@@ -96,12 +104,25 @@ impl Fault {
 
     /// Whether the destination asks jetsink to slow down.
     pub(crate) const fn is_throttling(&self) -> bool {
-        matches!(self, Self::Throttled { .. } | Self::Transient { retry_after: Some(_), .. })
+        matches!(
+            self,
+            Self::Throttled { .. }
+                | Self::Transient {
+                    retry_after: Some(_),
+                    ..
+                }
+        )
     }
 
     /// Whether only an experiment can show who is to blame.
     pub(crate) const fn is_unclear(&self) -> bool {
-        matches!(self, Self::Transient { retry_after: None, .. } | Self::MissingReference { .. })
+        matches!(
+            self,
+            Self::Transient {
+                retry_after: None,
+                ..
+            } | Self::MissingReference { .. }
+        )
     }
 }
 

@@ -42,8 +42,10 @@ impl Backoff {
     #[must_use]
     pub fn delay(&self, failures: u32, rng: &mut Rng) -> Duration {
         let exponent = i32::try_from(failures.saturating_sub(1)).unwrap_or(i32::MAX);
-        let nominal = (self.initial.as_secs_f64() * self.multiplier.max(1.0).powi(exponent))
-            .clamp(self.initial.as_secs_f64(), self.max.max(self.initial).as_secs_f64());
+        let nominal = (self.initial.as_secs_f64() * self.multiplier.max(1.0).powi(exponent)).clamp(
+            self.initial.as_secs_f64(),
+            self.max.max(self.initial).as_secs_f64(),
+        );
         let jitter = self.jitter.clamp(0.0, 0.5);
         Duration::from_secs_f64(nominal * (1.0 - jitter * rng.fraction()))
     }
@@ -111,9 +113,14 @@ mod tests {
 
     #[test]
     fn delays_grow_by_the_multiplier() {
-        let backoff = Backoff { jitter: 0.0, ..Backoff::default() };
+        let backoff = Backoff {
+            jitter: 0.0,
+            ..Backoff::default()
+        };
         let mut rng = Rng::seeded(1);
-        let delays: Vec<_> = (1..=4).map(|failures| backoff.delay(failures, &mut rng).as_millis()).collect();
+        let delays: Vec<_> = (1..=4)
+            .map(|failures| backoff.delay(failures, &mut rng).as_millis())
+            .collect();
         assert_eq!(delays, [250, 500, 1000, 2000]);
     }
 }

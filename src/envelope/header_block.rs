@@ -42,22 +42,29 @@ impl Headers {
     /// # Errors
     /// The client cannot read the block.
     pub fn parse_block(block: &[u8]) -> Result<Self, HeaderBlockError> {
-        let text = std::str::from_utf8(block)
-            .map_err(|error| HeaderBlockError::NotUtf8 { offset: error.valid_up_to() })?;
+        let text = std::str::from_utf8(block).map_err(|error| HeaderBlockError::NotUtf8 {
+            offset: error.valid_up_to(),
+        })?;
         let mut lines = text.lines().zip(1usize..).peekable();
-        let version = lines.next().and_then(|(line, _)| line.strip_prefix("NATS/1.0"));
+        let version = lines
+            .next()
+            .and_then(|(line, _)| line.strip_prefix("NATS/1.0"));
         check_status(version.ok_or(HeaderBlockError::NoVersionLine)?)?;
         let mut headers = Self::new();
         while let Some((text, line)) = lines.next() {
             if text.is_empty() {
                 continue;
             }
-            let (name, value) = text.split_once(':').ok_or(HeaderBlockError::NoColon { line })?;
+            let (name, value) = text
+                .split_once(':')
+                .ok_or(HeaderBlockError::NoColon { line })?;
             if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
                 return Err(HeaderBlockError::IllegalName { line });
             }
             let mut value = value.trim_start().to_owned();
-            while let Some((folded, _)) = lines.next_if(|(line, _)| line.starts_with(char::is_whitespace)) {
+            while let Some((folded, _)) =
+                lines.next_if(|(line, _)| line.starts_with(char::is_whitespace))
+            {
                 value.push_str(folded);
             }
             headers.append(name, value.trim_end().replace('\r', " "));
@@ -77,7 +84,13 @@ impl Headers {
         }
         let mut block = b"NATS/1.0\r\n".to_vec();
         // A header block from the server has no line break within a line. Headers from elsewhere must not forge lines.
-        let plain = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
+        let plain = |byte: &u8| {
+            if matches!(byte, b'\r' | b'\n') {
+                b' '
+            } else {
+                *byte
+            }
+        };
         for (name, value) in self.iter() {
             block.extend(name.as_bytes().iter().chain(b": ").chain(value).map(plain));
             block.extend_from_slice(b"\r\n");
@@ -90,10 +103,17 @@ impl Headers {
 /// Accepts an empty text, or three digits that do not begin with 0, with any description.
 fn check_status(after_version: &str) -> Result<(), HeaderBlockError> {
     let rest = after_version.trim();
-    let status = rest.split_once(' ').map_or(rest, |(status, _)| status.trim());
-    let is_status =
-        status.len() == 3 && status.bytes().all(|byte| byte.is_ascii_digit()) && !status.starts_with('0');
-    if status.is_empty() || is_status { Ok(()) } else { Err(HeaderBlockError::IllegalStatus) }
+    let status = rest
+        .split_once(' ')
+        .map_or(rest, |(status, _)| status.trim());
+    let is_status = status.len() == 3
+        && status.bytes().all(|byte| byte.is_ascii_digit())
+        && !status.starts_with('0');
+    if status.is_empty() || is_status {
+        Ok(())
+    } else {
+        Err(HeaderBlockError::IllegalStatus)
+    }
 }
 
 #[cfg(test)]
@@ -103,8 +123,12 @@ mod tests {
     use super::*;
 
     fn read(block: &[u8]) -> Result<Vec<(String, Vec<u8>)>, HeaderBlockError> {
-        Headers::parse_block(block)
-            .map(|headers| headers.iter().map(|(name, value)| (name.to_owned(), value.to_vec())).collect())
+        Headers::parse_block(block).map(|headers| {
+            headers
+                .iter()
+                .map(|(name, value)| (name.to_owned(), value.to_vec()))
+                .collect()
+        })
     }
 
     #[test]
@@ -122,11 +146,20 @@ mod tests {
                 &[("B", "1"), ("A", "2"), ("B", "3"), ("b", "4")],
             ),
             (b"NATS/1.0\r\nA: a:b: c\r\n\r\n", &[("A", "a:b: c")]),
-            (b"NATS/1.0\r\nA: one\r\n two\r\n\tthree\r\n\r\n", &[("A", "one two\tthree")]),
-            (b"NATS/1.0 409 Consumer Deleted\r\nA: 1\r\n\r\n", &[("A", "1")]),
+            (
+                b"NATS/1.0\r\nA: one\r\n two\r\n\tthree\r\n\r\n",
+                &[("A", "one two\tthree")],
+            ),
+            (
+                b"NATS/1.0 409 Consumer Deleted\r\nA: 1\r\n\r\n",
+                &[("A", "1")],
+            ),
             (b"NATS/1.0 100\r\n\r\n", &[]),
             (b"NATS/1.0\nA: 1\n\n", &[("A", "1")]),
-            (b"NATS/1.0\r\nA: 1\r\r\nB: \r2\r\n\r\n", &[("A", "1"), ("B", "2")]),
+            (
+                b"NATS/1.0\r\nA: 1\r\r\nB: \r2\r\n\r\n",
+                &[("A", "1"), ("B", "2")],
+            ),
             (b"NATS/1.0\r\nA: a\rb\r\n\r\n", &[("A", "a b")]),
             (b"NATS/1.0\r\nA: a\r\n \rb\r\n\r\n", &[("A", "a  b")]),
             (b"NATS/1.0\r\nA: \x01\x7f\r\n\r\n", &[("A", "\x01\x7f")]),
@@ -134,9 +167,16 @@ mod tests {
             (b"NATS/1.0\r\n\r\nA: 1\r\n", &[("A", "1")]),
         ];
         for (block, lines) in table {
-            let lines: Vec<_> =
-                lines.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())).collect();
-            assert_eq!(read(block), Ok(lines), "{:?}", String::from_utf8_lossy(block));
+            let lines: Vec<_> = lines
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec()))
+                .collect();
+            assert_eq!(
+                read(block),
+                Ok(lines),
+                "{:?}",
+                String::from_utf8_lossy(block)
+            );
         }
     }
 
@@ -149,18 +189,47 @@ mod tests {
             (b"NATS/1.0x\r\n\r\n", HeaderBlockError::IllegalStatus),
             (b"NATS/1.0 1000\r\n\r\n", HeaderBlockError::IllegalStatus),
             (b"NATS/1.0 099 x\r\n\r\n", HeaderBlockError::IllegalStatus),
-            (b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n", HeaderBlockError::NotUtf8 { offset: 13 }),
-            (b"NATS/1.0\r\nX\xff: 1\r\n\r\n", HeaderBlockError::NotUtf8 { offset: 11 }),
-            (b"NATS/1.0\r\nA: 1\r\nno colon\r\n\r\n", HeaderBlockError::NoColon { line: 3 }),
-            (b"NATS/1.0\r\n folded\r\n\r\n", HeaderBlockError::NoColon { line: 2 }),
-            (b"NATS/1.0\r\nA: 1\nb\r\n\r\n", HeaderBlockError::NoColon { line: 3 }),
-            (b"NATS/1.0\r\nA B: 1\r\n\r\n", HeaderBlockError::IllegalName { line: 2 }),
-            (b"NATS/1.0\r\nA\x01: 1\r\n\r\n", HeaderBlockError::IllegalName { line: 2 }),
-            ("NATS/1.0\r\nÜ: 1\r\n\r\n".as_bytes(), HeaderBlockError::IllegalName { line: 2 }),
+            (
+                b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n",
+                HeaderBlockError::NotUtf8 { offset: 13 },
+            ),
+            (
+                b"NATS/1.0\r\nX\xff: 1\r\n\r\n",
+                HeaderBlockError::NotUtf8 { offset: 11 },
+            ),
+            (
+                b"NATS/1.0\r\nA: 1\r\nno colon\r\n\r\n",
+                HeaderBlockError::NoColon { line: 3 },
+            ),
+            (
+                b"NATS/1.0\r\n folded\r\n\r\n",
+                HeaderBlockError::NoColon { line: 2 },
+            ),
+            (
+                b"NATS/1.0\r\nA: 1\nb\r\n\r\n",
+                HeaderBlockError::NoColon { line: 3 },
+            ),
+            (
+                b"NATS/1.0\r\nA B: 1\r\n\r\n",
+                HeaderBlockError::IllegalName { line: 2 },
+            ),
+            (
+                b"NATS/1.0\r\nA\x01: 1\r\n\r\n",
+                HeaderBlockError::IllegalName { line: 2 },
+            ),
+            (
+                "NATS/1.0\r\nÜ: 1\r\n\r\n".as_bytes(),
+                HeaderBlockError::IllegalName { line: 2 },
+            ),
             (b"NATS/1.0\r\n\r", HeaderBlockError::NoColon { line: 2 }),
         ];
         for (block, error) in table {
-            assert_eq!(read(block), Err(error), "{:?}", String::from_utf8_lossy(block));
+            assert_eq!(
+                read(block),
+                Err(error),
+                "{:?}",
+                String::from_utf8_lossy(block)
+            );
         }
     }
 

@@ -13,13 +13,19 @@ impl Headers {
     /// No headers.
     #[must_use]
     pub const fn new() -> Self {
-        Self { lines: Vec::new(), raw_block: None }
+        Self {
+            lines: Vec::new(),
+            raw_block: None,
+        }
     }
 
     /// The headers of a message that no client can receive. The block is kept as it is, so there are no single lines.
     #[must_use]
     pub fn unread(block: Bytes) -> Self {
-        Self { lines: Vec::new(), raw_block: Some(Box::new(block)) }
+        Self {
+            lines: Vec::new(),
+            raw_block: Some(Box::new(block)),
+        }
     }
 
     /// The block of [`unread`](Self::unread) headers.
@@ -58,24 +64,36 @@ impl Headers {
 
     /// The lines in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Bytes)> {
-        self.lines.iter().map(|(name, value)| (name.as_str(), value))
+        self.lines
+            .iter()
+            .map(|(name, value)| (name.as_str(), value))
     }
 
     /// The first value of the header with exactly this name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Bytes> {
-        self.lines.iter().find(|(own, _)| own == name).map(|(_, value)| value)
+        self.lines
+            .iter()
+            .find(|(own, _)| own == name)
+            .map(|(_, value)| value)
     }
 
     /// Every value of headers with this name in any case, in order.
     pub fn all_ignoring_case<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Bytes> {
-        self.lines.iter().filter(move |(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        self.lines
+            .iter()
+            .filter(move |(own, _)| own.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
     }
 
     /// Bytes of all names and values together (`size_policy.max_headers_bytes`), or of the unread block.
     #[must_use]
     pub fn total_bytes(&self) -> usize {
-        let lines: usize = self.lines.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let lines: usize = self
+            .lines
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum();
         lines + self.raw_block().map_or(0, Bytes::len)
     }
 }
@@ -94,7 +112,10 @@ impl std::fmt::Debug for Headers {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.raw_block {
             Some(block) => write!(formatter, "{} unread bytes", block.len()),
-            None => formatter.debug_list().entries(self.lines.iter().map(|(name, _)| name)).finish(),
+            None => formatter
+                .debug_list()
+                .entries(self.lines.iter().map(|(name, _)| name))
+                .finish(),
         }
     }
 }

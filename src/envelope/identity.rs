@@ -18,7 +18,10 @@ impl SourceNames {
     /// Both names, ready to be shared by every envelope.
     #[must_use]
     pub fn shared(stream: impl Into<String>, consumer: impl Into<String>) -> Arc<Self> {
-        Arc::new(Self { stream: stream.into(), consumer: consumer.into() })
+        Arc::new(Self {
+            stream: stream.into(),
+            consumer: consumer.into(),
+        })
     }
 }
 

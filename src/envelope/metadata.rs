@@ -39,7 +39,11 @@ impl SharedMetadata {
     /// Wraps metadata, so that copies are cheap.
     #[must_use]
     pub fn new(metadata: Metadata) -> Self {
-        if metadata == NOTHING { Self::NONE } else { Self(Some(Arc::new(metadata))) }
+        if metadata == NOTHING {
+            Self::NONE
+        } else {
+            Self(Some(Arc::new(metadata)))
+        }
     }
 }
 
@@ -54,6 +58,9 @@ impl std::ops::Deref for SharedMetadata {
 /// Shows no value.
 impl fmt::Debug for Metadata {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Metadata").field("labels", &self.labels.len()).finish_non_exhaustive()
+        formatter
+            .debug_struct("Metadata")
+            .field("labels", &self.labels.len())
+            .finish_non_exhaustive()
     }
 }

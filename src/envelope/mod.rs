@@ -95,7 +95,10 @@ impl Envelope {
     /// Identifies this message (docs/internals/guarantees.md#what-a-message-is).
     #[must_use]
     pub const fn identity(&self) -> Identity {
-        Identity { sequence: self.stream_sequence, stored_at: self.stored_at }
+        Identity {
+            sequence: self.stream_sequence,
+            stored_at: self.stored_at,
+        }
     }
 
     /// The bytes this delivery holds in memory, as the byte budgets count them: body, headers and subject.
@@ -112,8 +115,14 @@ impl Envelope {
         let is_reason = |why: &Bytes| [&b"MaxAge"[..], b"Remove", b"Purge"].contains(&&**why);
         self.body == Body::Present
             && self.payload.is_empty()
-            && self.headers.get("Nats-Marker-Reason").is_some_and(is_reason)
-            && self.headers.iter().all(|(name, _)| name.starts_with("Nats-"))
+            && self
+                .headers
+                .get("Nats-Marker-Reason")
+                .is_some_and(is_reason)
+            && self
+                .headers
+                .iter()
+                .all(|(name, _)| name.starts_with("Nats-"))
     }
 
     /// The message id from the publisher: the first value of three headers, in any case, that is not blank. A
@@ -131,14 +140,19 @@ impl Envelope {
     /// The first value of a header, in any case, that is text and not blank.
     fn first_text(&self, name: &'static str) -> Option<&str> {
         let values = self.headers.all_ignoring_case(name);
-        let mut texts = values.filter_map(|value| std::str::from_utf8(value).ok()).map(str::trim);
+        let mut texts = values
+            .filter_map(|value| std::str::from_utf8(value).ok())
+            .map(str::trim);
         texts.find(|text| !text.is_empty())
     }
 
     /// The idempotency key (docs/reference/records.md#idempotency-key).
     #[must_use]
     pub fn idempotency_key(&self) -> String {
-        format!("stream-sequence:{}:{}", self.source.stream, self.stream_sequence)
+        format!(
+            "stream-sequence:{}:{}",
+            self.source.stream, self.stream_sequence
+        )
     }
 }
 
@@ -165,18 +179,43 @@ mod tests {
         type Lines<'a> = &'a [(&'a str, &'a str)];
         let table: [(Lines<'_>, Option<&str>); 8] = [
             (&[("Nats-Msg-Id", "a"), ("Nats-Message-Id", "b")], Some("a")),
-            (&[("nats-msg-id", " "), ("Nats-Message-Id", " b ")], Some("b")),
-            (&[("Nats-Msg-Id", "jetsink.redrive.D.1.2.1"), ("Jetsink-Original-nats-msg-id", "a")], Some("a")),
-            (&[("Jetsink-Original-Nats-Msg-Id", "a"), ("Nats-Msg-Id", "jetsink.redrive.D.1.2.1")], Some("a")),
-            (&[("Nats-Msg-Id", "jetsink.redrive.D.1.2.1"), ("message-id", "b")], Some("b")),
+            (
+                &[("nats-msg-id", " "), ("Nats-Message-Id", " b ")],
+                Some("b"),
+            ),
+            (
+                &[
+                    ("Nats-Msg-Id", "jetsink.redrive.D.1.2.1"),
+                    ("Jetsink-Original-nats-msg-id", "a"),
+                ],
+                Some("a"),
+            ),
+            (
+                &[
+                    ("Jetsink-Original-Nats-Msg-Id", "a"),
+                    ("Nats-Msg-Id", "jetsink.redrive.D.1.2.1"),
+                ],
+                Some("a"),
+            ),
+            (
+                &[
+                    ("Nats-Msg-Id", "jetsink.redrive.D.1.2.1"),
+                    ("message-id", "b"),
+                ],
+                Some("b"),
+            ),
             (&[("Nats-Msg-Id", "jetsink.redrive.D.1.2.1")], None),
             // This message was not redriven. Its publisher wrote the header, so the header does not count.
-            (&[("Nats-Msg-Id", "a"), ("Jetsink-Original-nats-msg-id", "b")], Some("a")),
+            (
+                &[("Nats-Msg-Id", "a"), ("Jetsink-Original-nats-msg-id", "b")],
+                Some("a"),
+            ),
             (&[("Jetsink-Original-nats-msg-id", "b")], None),
         ];
         for (lines, id) in table {
-            let own =
-                lines.iter().fold(envelope(1), |own, (name, value)| own.header(*name, value.to_string()));
+            let own = lines.iter().fold(envelope(1), |own, (name, value)| {
+                own.header(*name, value.to_string())
+            });
             assert_eq!(own.build().message_id(), id, "{lines:?}");
         }
     }

@@ -57,9 +57,17 @@ impl Envelope {
     /// is there twice, was not written by the gateway.
     #[must_use]
     pub fn mqtt(&self) -> Option<Mqtt<'_>> {
-        let mut own = self.headers.iter().filter(|(name, _)| *name == GATEWAY_HEADER);
-        let (Some((_, value)), None) = (own.next(), own.next()) else { return None };
-        Some(Mqtt { qos: Qos::of_header(value)?, subject: &self.subject })
+        let mut own = self
+            .headers
+            .iter()
+            .filter(|(name, _)| *name == GATEWAY_HEADER);
+        let (Some((_, value)), None) = (own.next(), own.next()) else {
+            return None;
+        };
+        Some(Mqtt {
+            qos: Qos::of_header(value)?,
+            subject: &self.subject,
+        })
     }
 }
 
@@ -68,7 +76,11 @@ impl Mqtt<'_> {
     /// stored the message for itself (`$MQTT.…`).
     #[must_use]
     pub fn topic(&self) -> Option<String> {
-        if self.subject.starts_with(GATEWAY_SUBJECTS) { None } else { subject_to_topic(self.subject) }
+        if self.subject.starts_with(GATEWAY_SUBJECTS) {
+            None
+        } else {
+            subject_to_topic(self.subject)
+        }
     }
 }
 
@@ -101,7 +113,9 @@ impl Qos {
             [flag] => flag.is_ascii_hexdigit(),
             _ => false,
         };
-        known_flags.then_some(digit.wrapping_sub(b'0')).and_then(Self::from_number)
+        known_flags
+            .then_some(digit.wrapping_sub(b'0'))
+            .and_then(Self::from_number)
     }
 }
 
@@ -125,7 +139,10 @@ fn is_topic(topic: &str) -> bool {
 /// Does not show the subject, since the publisher chose it.
 impl fmt::Debug for Mqtt<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Mqtt").field("qos", &self.qos).finish_non_exhaustive()
+        formatter
+            .debug_struct("Mqtt")
+            .field("qos", &self.qos)
+            .finish_non_exhaustive()
     }
 }
 
@@ -159,7 +176,13 @@ mod tests {
 
     /// The subject that the gateway publishes a topic to.
     fn topic_to_subject(topic: &str) -> String {
-        let token = |level: &str| if level.is_empty() { "/".to_owned() } else { level.replace('.', "//") };
+        let token = |level: &str| {
+            if level.is_empty() {
+                "/".to_owned()
+            } else {
+                level.replace('.', "//")
+            }
+        };
         topic.split('/').map(token).collect::<Vec<_>>().join(".")
     }
 
@@ -187,7 +210,11 @@ mod tests {
     fn topics_and_subjects_are_pairs() {
         for (topic, subject) in PAIRS {
             assert_eq!(topic_to_subject(topic), subject);
-            assert_eq!(subject_to_topic(subject).as_deref(), Some(topic), "{subject}");
+            assert_eq!(
+                subject_to_topic(subject).as_deref(),
+                Some(topic),
+                "{subject}"
+            );
         }
     }
 
@@ -201,12 +228,19 @@ mod tests {
 
     #[test]
     fn a_subject_that_no_topic_has_cannot_be_decoded() {
-        for subject in
-            ["", "/", "nats.a/b", "a/", "/a", "a.///", "a..b", ".a", "a.", "a.+", "a.#", "a b", "a.\0"]
-        {
+        for subject in [
+            "", "/", "nats.a/b", "a/", "/a", "a.///", "a..b", ".a", "a.", "a.+", "a.#", "a b",
+            "a.\0",
+        ] {
             assert_eq!(subject_to_topic(subject), None, "{subject:?}");
         }
-        assert_eq!(envelope("nats.a/b", &[("Nmqtt-Pub", "1")]).mqtt().unwrap().topic(), None);
+        assert_eq!(
+            envelope("nats.a/b", &[("Nmqtt-Pub", "1")])
+                .mqtt()
+                .unwrap()
+                .topic(),
+            None
+        );
     }
 
     #[test]
@@ -229,10 +263,17 @@ mod tests {
             assert_eq!(message.mqtt().map(|mqtt| mqtt.qos), qos, "{value:?}");
         }
         let message = envelope("sens.CANARY", &[("Nmqtt-Pub", "1")]);
-        assert_eq!(message.mqtt().unwrap().topic().as_deref(), Some("sens/CANARY"));
+        assert_eq!(
+            message.mqtt().unwrap().topic().as_deref(),
+            Some("sens/CANARY")
+        );
         assert!(!format!("{:?}", message.mqtt()).contains("CANARY"));
         let message = envelope("$MQTT.msgs.sens.a", &[("Nmqtt-Pub", "1")]);
-        assert_eq!(message.mqtt().unwrap().topic(), None, "the gateway stored this message for itself");
+        assert_eq!(
+            message.mqtt().unwrap().topic(),
+            None,
+            "the gateway stored this message for itself"
+        );
         assert!(Qos::ExactlyOnce > Qos::AtLeastOnce && Qos::AtLeastOnce > Qos::AtMostOnce);
     }
 
@@ -242,7 +283,10 @@ mod tests {
         for name in ["nmqtt-pub", "NMQTT-PUB", "Nmqtt-Pub "] {
             assert_eq!(envelope("sens.a", &[(name, "1")]).mqtt(), None, "{name}");
         }
-        assert_eq!(envelope("sens.a", &[("Nmqtt-Pub", "1"), ("Nmqtt-Pub", "1")]).mqtt(), None);
+        assert_eq!(
+            envelope("sens.a", &[("Nmqtt-Pub", "1"), ("Nmqtt-Pub", "1")]).mqtt(),
+            None
+        );
     }
 
     proptest! {

@@ -4,8 +4,11 @@ use super::{COPY_ID, Headers, REDRIVE_ID};
 use crate::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
-pub const ORIGIN_HEADERS: [&str; 3] =
-    ["Jetsink-Original-Stream", "Jetsink-Original-Stream-Sequence", "Jetsink-Original-Timestamp"];
+pub const ORIGIN_HEADERS: [&str; 3] = [
+    "Jetsink-Original-Stream",
+    "Jetsink-Original-Stream-Sequence",
+    "Jetsink-Original-Timestamp",
+];
 
 /// Stream, sequence and time of the original of a redriven or copied message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +25,15 @@ impl<'a> Origin<'a> {
     /// Reads the headers of a message. A copy that the NATS sink has made names its original in its message id.
     #[must_use]
     pub fn of(headers: &'a Headers) -> Option<Self> {
-        let text = |name| headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
+        let text = |name| {
+            headers
+                .get(name)
+                .and_then(|value| std::str::from_utf8(value).ok())
+        };
         let [stream, sequence, stored_at] = ORIGIN_HEADERS;
-        let Some(stream) = text(stream) else { return Self::of_copy(text("Nats-Msg-Id")?) };
+        let Some(stream) = text(stream) else {
+            return Self::of_copy(text("Nats-Msg-Id")?);
+        };
         Some(Self {
             stream,
             sequence: text(sequence)?.parse().ok()?,
@@ -36,21 +45,32 @@ impl<'a> Origin<'a> {
     /// message of its own.
     #[must_use]
     pub fn of_redriven(headers: &'a Headers, stream: &str) -> Option<Self> {
-        headers.get("Nats-Msg-Id").filter(|id| id.starts_with(REDRIVE_ID.as_bytes()))?;
+        headers
+            .get("Nats-Msg-Id")
+            .filter(|id| id.starts_with(REDRIVE_ID.as_bytes()))?;
         Self::of(headers).filter(|origin| origin.stream == stream)
     }
 
     fn of_copy(id: &'a str) -> Option<Self> {
         // No name of a stream or a durable has a dot.
         let parts: Vec<_> = id.strip_prefix(COPY_ID)?.split('.').collect();
-        let [stream, _durable, sequence, stored_at] = *parts else { return None };
-        Some(Self { stream, sequence: sequence.parse().ok()?, stored_at: Timestamp(stored_at.parse().ok()?) })
+        let [stream, _durable, sequence, stored_at] = *parts else {
+            return None;
+        };
+        Some(Self {
+            stream,
+            sequence: sequence.parse().ok()?,
+            stored_at: Timestamp(stored_at.parse().ok()?),
+        })
     }
 
     /// The message id of a copy. Two durables may copy one message to the same stream, with different subjects.
     #[must_use]
     pub fn copy_id(&self, durable: &str) -> String {
-        format!("{COPY_ID}{}.{durable}.{}.{}", self.stream, self.sequence, self.stored_at.0)
+        format!(
+            "{COPY_ID}{}.{durable}.{}.{}",
+            self.stream, self.sequence, self.stored_at.0
+        )
     }
 
     /// The headers for this origin.

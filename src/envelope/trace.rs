@@ -24,9 +24,14 @@ impl<'a> TraceParent<'a> {
     pub fn of(headers: &'a Headers) -> Option<Self> {
         let text = std::str::from_utf8(headers.all_ignoring_case(TRACEPARENT).next()?).ok()?;
         let parts: Vec<_> = text.split('-').collect();
-        let [version, trace, step, flags] = parts[..] else { return None };
+        let [version, trace, step, flags] = parts[..] else {
+            return None;
+        };
         let is_hex = |part: &str, length| {
-            part.len() == length && part.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+            part.len() == length
+                && part
+                    .bytes()
+                    .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
         };
         let is_named = |part: &str| part.bytes().any(|digit| digit != b'0');
         let is_valid = version == "00"
@@ -69,7 +74,14 @@ mod tests {
             let mut headers = Headers::new();
             headers.append("traceparent", format!("00-{:032x}-{:016x}-{flags}", 10, 11));
             let ids = TraceParent::of(&headers).and_then(TraceParent::sampled);
-            assert_eq!(ids, is_sampled.then_some(SpanIds { trace: 10, step: 11 }), "{flags}");
+            assert_eq!(
+                ids,
+                is_sampled.then_some(SpanIds {
+                    trace: 10,
+                    step: 11
+                }),
+                "{flags}"
+            );
         }
     }
 
@@ -80,13 +92,20 @@ mod tests {
             (valid.to_owned(), Some("0af7651916cd43dd8448eb211c80319c")),
             (valid.to_uppercase(), None),
             (format!("{valid}-00"), None),
-            (valid.replace("0af7651916cd43dd8448eb211c80319c", &"0".repeat(32)), None),
+            (
+                valid.replace("0af7651916cd43dd8448eb211c80319c", &"0".repeat(32)),
+                None,
+            ),
             (valid.replace("b7ad", "CANA"), None),
             (String::new(), None),
         ] {
             let mut headers = Headers::new();
             headers.append("Traceparent", value.clone());
-            assert_eq!(TraceParent::of(&headers).map(TraceParent::trace_id), trace, "{value}");
+            assert_eq!(
+                TraceParent::of(&headers).map(TraceParent::trace_id),
+                trace,
+                "{value}"
+            );
         }
         assert_eq!(TraceParent::of(&Headers::new()), None);
     }

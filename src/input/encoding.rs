@@ -43,7 +43,11 @@ impl Encoding {
     }
 
     /// Decodes bytes that begin at the line `first_line` of their file.
-    pub(super) fn decode(self, bytes: &[u8], first_line: u64) -> Result<Zeroizing<String>, InputError> {
+    pub(super) fn decode(
+        self,
+        bytes: &[u8],
+        first_line: u64,
+    ) -> Result<Zeroizing<String>, InputError> {
         let mut text = Zeroizing::new(String::new());
         let is_whole = match self {
             Self::Utf8 => {
@@ -57,7 +61,9 @@ impl Encoding {
             return Ok(text);
         }
         let line_feeds = u64::try_from(text.matches('\n').count()).unwrap_or(0);
-        Err(InputError::NotText { line: first_line + line_feeds })
+        Err(InputError::NotText {
+            line: first_line + line_feeds,
+        })
     }
 }
 

@@ -23,11 +23,22 @@ impl Lines {
         limit: u64,
     ) -> Result<Self, InputError> {
         let mut prefix = Vec::new();
-        reader.by_ref().take(Encoding::PREFIX).read_to_end(&mut prefix)?;
+        reader
+            .by_ref()
+            .take(Encoding::PREFIX)
+            .read_to_end(&mut prefix)?;
         let (encoding, rest) = Encoding::detect(&prefix);
         let bytes_read = u64::try_from(prefix.len() - rest.len()).unwrap_or(0);
         let reader: Box<dyn Read + Send> = Box::new(Cursor::new(rest.to_vec()).chain(reader));
-        Ok(Self { reader: BufReader::new(reader), encoding, limit, size, bytes_read, line: 0, failed: false })
+        Ok(Self {
+            reader: BufReader::new(reader),
+            encoding,
+            limit,
+            size,
+            bytes_read,
+            line: 0,
+            failed: false,
+        })
     }
 
     /// The size of the input in bytes, if it is a regular file.
@@ -48,7 +59,10 @@ impl Lines {
             return Ok(None);
         }
         if length > self.limit {
-            return Err(InputError::LineTooLong { line: self.line, limit: self.limit });
+            return Err(InputError::LineTooLong {
+                line: self.line,
+                limit: self.limit,
+            });
         }
         self.bytes_read += length;
         let mut text = std::mem::take(&mut *self.encoding.decode(&bytes, self.line)?);

@@ -49,7 +49,11 @@ impl From<InputError> for io::Error {
 }
 
 fn in_words(bytes: u64) -> String {
-    if bytes.is_multiple_of(1 << 20) { format!("{} MiB", bytes >> 20) } else { format!("{bytes} bytes") }
+    if bytes.is_multiple_of(1 << 20) {
+        format!("{} MiB", bytes >> 20)
+    } else {
+        format!("{bytes} bytes")
+    }
 }
 
 /// Where an input comes from. `Display` gives the path, or "standard input".
@@ -63,7 +67,11 @@ pub(crate) enum Input<'path> {
 impl<'path> Input<'path> {
     /// The input that a command-line argument names: `-` is standard input.
     pub(crate) fn argument(path: &'path Path) -> Self {
-        if path.as_os_str() == "-" { Self::Stdin } else { Self::File(path) }
+        if path.as_os_str() == "-" {
+            Self::Stdin
+        } else {
+            Self::File(path)
+        }
     }
 
     /// What messages call the input.
@@ -116,7 +124,9 @@ impl<'path> Input<'path> {
 
     /// The reader, and the size if it is known: pipes and devices have none.
     fn open(self) -> io::Result<(Box<dyn Read + Send>, Option<u64>)> {
-        let Self::File(path) = self else { return Ok((Box::new(io::stdin()), None)) };
+        let Self::File(path) = self else {
+            return Ok((Box::new(io::stdin()), None));
+        };
         let file = File::open(expand_home(path))?;
         let metadata = file.metadata()?;
         Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
@@ -132,7 +142,11 @@ impl<'path> Input<'path> {
         bytes.reserve_exact(usize::try_from(expected + 1).unwrap_or(0));
         let mut bounded = reader.take(limit + 1);
         bounded.read_to_end(bytes)?;
-        if bounded.limit() == 0 { Err(InputError::TooLarge { limit }) } else { Ok(()) }
+        if bounded.limit() == 0 {
+            Err(InputError::TooLarge { limit })
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -144,12 +158,17 @@ impl fmt::Display for Input<'_> {
 
 /// Replaces a leading `~` by the home directory, as a shell does. Without a home directory the path stays as it is.
 pub(crate) fn expand_home(path: &Path) -> Cow<'_, Path> {
-    let expanded = path.strip_prefix("~").ok().and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+    let expanded = path
+        .strip_prefix("~")
+        .ok()
+        .and_then(|rest| Some(std::env::home_dir()?.join(rest)));
     expanded.map_or(Cow::Borrowed(path), Cow::Owned)
 }
 
 fn without_line_break(text: &str) -> &str {
-    text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n')).unwrap_or(text)
+    text.strip_suffix("\r\n")
+        .or_else(|| text.strip_suffix('\n'))
+        .unwrap_or(text)
 }
 
 #[cfg(test)]

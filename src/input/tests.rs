@@ -44,16 +44,29 @@ fn blank_lines_after_a_secret_of_one_line_are_dropped() {
             assert_eq!(*Input::File(file(&form).path()).secret().unwrap(), "p w ");
         }
     }
-    assert_eq!(*Input::File(file(b"a\r\nb\n\n").path()).secret().unwrap(), "a\r\nb\n");
+    assert_eq!(
+        *Input::File(file(b"a\r\nb\n\n").path()).secret().unwrap(),
+        "a\r\nb\n"
+    );
 }
 
 #[test]
 fn the_limit_holds_for_files_and_for_endless_devices() {
     assert_eq!(Input::File(file(b"1234").path()).text(4).unwrap(), "1234");
-    assert!(matches!(Input::File(file(b"12345").path()).text(4), Err(InputError::TooLarge { limit: 4 })));
+    assert!(matches!(
+        Input::File(file(b"12345").path()).text(4),
+        Err(InputError::TooLarge { limit: 4 })
+    ));
     let endless = Input::File(Path::new("/dev/zero"));
-    assert_eq!(endless.secret().unwrap_err().to_string(), "it is larger than the limit of 1 MiB");
-    let errors: Vec<_> = endless.lines(10).unwrap().map(|line| line.unwrap_err().to_string()).collect();
+    assert_eq!(
+        endless.secret().unwrap_err().to_string(),
+        "it is larger than the limit of 1 MiB"
+    );
+    let errors: Vec<_> = endless
+        .lines(10)
+        .unwrap()
+        .map(|line| line.unwrap_err().to_string())
+        .collect();
     assert_eq!(errors, ["line 1 is longer than the limit of 10 bytes"]);
 }
 
@@ -65,7 +78,10 @@ fn other_encodings_are_refused_with_their_line() {
         let input = Input::File(file.path());
         let of_lines = input.lines(100).unwrap().find_map(Result::err).unwrap();
         for error in [input.text(100).unwrap_err(), of_lines] {
-            assert!(matches!(error, InputError::NotText { line } if line == expected), "{error}");
+            assert!(
+                matches!(error, InputError::NotText { line } if line == expected),
+                "{error}"
+            );
         }
     }
 }

@@ -37,13 +37,31 @@ impl AccountInfo {
     pub fn fills(&self, tier: &str) -> [(&'static str, Option<u64>, u64, &'static str); 4] {
         let (limits, refused) = (&self.limits, "publishes are refused, dead letters included");
         // In tier R3 each message counts three times as used, and once against the limit.
-        let copies = tier.strip_prefix('R').and_then(|copies| copies.parse().ok()).unwrap_or(1);
+        let copies = tier
+            .strip_prefix('R')
+            .and_then(|copies| copies.parse().ok())
+            .unwrap_or(1);
         let bytes = |value| limit(value).map(|limit| limit.saturating_mul(copies));
         [
-            ("max_storage", bytes(limits.max_storage), self.storage, refused),
+            (
+                "max_storage",
+                bytes(limits.max_storage),
+                self.storage,
+                refused,
+            ),
             ("max_memory", bytes(limits.max_memory), self.memory, refused),
-            ("max_streams", limit(limits.max_streams), self.streams, "no stream can be created"),
-            ("max_consumers", limit(limits.max_consumers), self.consumers, "no consumer can be created"),
+            (
+                "max_streams",
+                limit(limits.max_streams),
+                self.streams,
+                "no stream can be created",
+            ),
+            (
+                "max_consumers",
+                limit(limits.max_consumers),
+                self.consumers,
+                "no consumer can be created",
+            ),
         ]
     }
 
@@ -51,9 +69,15 @@ impl AccountInfo {
     #[must_use]
     pub fn fill_for(&self, stream: &StreamConfig) -> (&'static str, Option<u64>, u64) {
         let tier = format!("R{}", stream.num_replicas.max(1));
-        let [storage, memory, ..] =
-            self.tiers.get(&tier).map_or_else(|| self.fills(""), |account| account.fills(&tier));
-        let (name, limit, used, _) = if stream.storage == "memory" { memory } else { storage };
+        let [storage, memory, ..] = self
+            .tiers
+            .get(&tier)
+            .map_or_else(|| self.fills(""), |account| account.fills(&tier));
+        let (name, limit, used, _) = if stream.storage == "memory" {
+            memory
+        } else {
+            storage
+        };
         (name, limit, used)
     }
 }

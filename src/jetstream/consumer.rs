@@ -94,7 +94,10 @@ fn not_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Er
 
 fn none_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>, D::Error> {
     let numbers = Vec::<Number>::deserialize(deserializer)?;
-    Ok(numbers.iter().map(|number| number.as_u64().unwrap_or(0)).collect())
+    Ok(numbers
+        .iter()
+        .map(|number| number.as_u64().unwrap_or(0))
+        .collect())
 }
 
 /// The answer to `CONSUMER.INFO` with the whole configuration. An update sends it back, so it must keep the fields that jetsink
@@ -111,7 +114,11 @@ impl<'de> Deserialize<'de> for WholeConsumer {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let answer = Value::deserialize(deserializer)?;
         let facts = ConsumerInfo::deserialize(&answer).map_err(D::Error::custom)?;
-        let config = answer.get("config").and_then(Value::as_object).cloned().unwrap_or_default();
+        let config = answer
+            .get("config")
+            .and_then(Value::as_object)
+            .cloned()
+            .unwrap_or_default();
         Ok(Self { facts, config })
     }
 }
@@ -126,7 +133,11 @@ impl ConsumerInfo {
     /// The consumer is done with everything up to this stream sequence.
     #[must_use]
     pub const fn done_up_to(&self) -> u64 {
-        if self.num_ack_pending == 0 { self.delivered.stream_seq } else { self.ack_floor.stream_seq }
+        if self.num_ack_pending == 0 {
+            self.delivered.stream_seq
+        } else {
+            self.ack_floor.stream_seq
+        }
     }
 }
 
@@ -171,20 +182,31 @@ impl ConsumerConfig {
     #[must_use]
     pub fn delivers(&self, subject: &str) -> bool {
         let filters = self.filters();
-        let fits =
-            |filter: &String| SubjectPattern::parse(filter).is_ok_and(|filter| filter.matches(subject));
+        let fits = |filter: &String| {
+            SubjectPattern::parse(filter).is_ok_and(|filter| filter.matches(subject))
+        };
         filters.is_empty() || filters.iter().any(fits)
     }
 
     /// The shortest ack wait of a delivery. The steps of a back-off list replace `ack_wait`.
     #[must_use]
     pub fn shortest_wait(&self) -> u64 {
-        self.backoff.iter().copied().chain([self.ack_wait]).min().unwrap_or(self.ack_wait)
+        self.backoff
+            .iter()
+            .copied()
+            .chain([self.ack_wait])
+            .min()
+            .unwrap_or(self.ack_wait)
     }
 
     /// The longest ack wait of a delivery.
     #[must_use]
     pub fn longest_wait(&self) -> u64 {
-        self.backoff.iter().copied().chain([self.ack_wait]).max().unwrap_or(self.ack_wait)
+        self.backoff
+            .iter()
+            .copied()
+            .chain([self.ack_wait])
+            .max()
+            .unwrap_or(self.ack_wait)
     }
 }

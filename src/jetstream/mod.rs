@@ -21,7 +21,10 @@ pub const OWN_API: &str = "$JS.API";
 /// Nanoseconds since 1970 of a time that the server wrote; 0 when the text is not a time.
 #[must_use]
 pub fn nanoseconds(time: &str) -> i64 {
-    time.parse::<jiff::Timestamp>().ok().and_then(|at| i64::try_from(at.as_nanosecond()).ok()).unwrap_or(0)
+    time.parse::<jiff::Timestamp>()
+        .ok()
+        .and_then(|at| i64::try_from(at.as_nanosecond()).ok())
+        .unwrap_or(0)
 }
 
 /// Major, minor and patch number of a server.
@@ -31,7 +34,9 @@ pub type Version = (u32, u32, u32);
 #[must_use]
 pub fn version(text: &str) -> Option<Version> {
     let text = text.trim_start_matches('v');
-    let mut parts = text.split(['.', '-', '+']).map(|part| part.parse::<u32>().ok());
+    let mut parts = text
+        .split(['.', '-', '+'])
+        .map(|part| part.parse::<u32>().ok());
     Some((parts.next()??, parts.next()??, parts.next()??))
 }
 

@@ -134,7 +134,8 @@ impl StreamInfo {
 
     /// When the stream received its first message. The messages of a mirror have the times of their origin.
     pub(crate) fn first_received_at(&self) -> Option<i64> {
-        (self.state.messages > 0 && self.config.mirror.is_none()).then(|| nanoseconds(&self.state.first_ts))
+        (self.state.messages > 0 && self.config.mirror.is_none())
+            .then(|| nanoseconds(&self.state.first_ts))
     }
 
     /// The earliest time at which it is known to have existed. After a restart, an edit and another restart some servers state a
@@ -168,11 +169,21 @@ impl StreamInfo {
             return None;
         }
         let state = &self.state;
-        let needed = [1, state.bytes.checked_div(state.messages).unwrap_or(0).max(least)];
-        self.fills().into_iter().zip(needed).find_map(|((name, limit, stored), needed)| {
-            let limit = limit.filter(|limit| stored.saturating_add(needed) > *limit)?;
-            Some(format!("{stored} of {name} {limit}"))
-        })
+        let needed = [
+            1,
+            state
+                .bytes
+                .checked_div(state.messages)
+                .unwrap_or(0)
+                .max(least),
+        ];
+        self.fills()
+            .into_iter()
+            .zip(needed)
+            .find_map(|((name, limit, stored), needed)| {
+                let limit = limit.filter(|limit| stored.saturating_add(needed) > *limit)?;
+                Some(format!("{stored} of {name} {limit}"))
+            })
     }
 }
 
@@ -200,7 +211,8 @@ impl StreamConfig {
     pub fn removes_unsettled(&self) -> bool {
         let discards_old = self.discard != "new";
         let by_size = discards_old && (self.max_msgs > 0 || self.max_bytes > 0);
-        let by_subject = self.max_msgs_per_subject > 0 && (discards_old || !self.discard_new_per_subject);
+        let by_subject =
+            self.max_msgs_per_subject > 0 && (discards_old || !self.discard_new_per_subject);
         by_size || by_subject || self.max_age > 0 || self.allow_msg_ttl
     }
 
@@ -213,7 +225,13 @@ impl StreamConfig {
     /// The streams of the same account that it takes messages from, each with the subject filter (empty for everything).
     #[must_use]
     pub fn fed_by(&self) -> Vec<(String, String)> {
-        let feeds = self.mirror.iter().chain(&self.sources).filter(|feed| feed.external.is_none());
-        feeds.map(|feed| (feed.name.clone(), feed.filter_subject.clone())).collect()
+        let feeds = self
+            .mirror
+            .iter()
+            .chain(&self.sources)
+            .filter(|feed| feed.external.is_none());
+        feeds
+            .map(|feed| (feed.name.clone(), feed.filter_subject.clone()))
+            .collect()
     }
 }

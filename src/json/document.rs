@@ -77,7 +77,11 @@ impl Object {
         let text = std::str::from_utf8(document).map_err(|_| JsonError::NotText)?;
         check(text)?;
         let text = text.trim_ascii();
-        if text.starts_with('{') { Self::read(text, 1) } else { Err(JsonError::NotAnObject) }
+        if text.starts_with('{') {
+            Self::read(text, 1)
+        } else {
+            Err(JsonError::NotAnObject)
+        }
     }
 
     /// Reads an object that is known to be strict JSON.
@@ -86,19 +90,28 @@ impl Object {
         if fields.len() > FIELDS {
             return Err(JsonError::TooManyFields);
         }
-        let fields = fields.into_iter().map(|(key, value)| Ok((key, canonical(value.get(), level + 1)?)));
-        Ok(Self { fields: fields.collect::<Result<_, JsonError>>()? })
+        let fields = fields
+            .into_iter()
+            .map(|(key, value)| Ok((key, canonical(value.get(), level + 1)?)));
+        Ok(Self {
+            fields: fields.collect::<Result<_, JsonError>>()?,
+        })
     }
 
     /// The fields in order of their keys, with their values in canonical spelling.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+        self.fields
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
     /// The object in its canonical spelling.
     #[must_use]
     pub fn canonical(&self) -> String {
-        let fields = self.fields.iter().map(|(key, value)| format!("{}:{value}", string(key)));
+        let fields = self
+            .fields
+            .iter()
+            .map(|(key, value)| format!("{}:{value}", string(key)));
         format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
     }
 }
@@ -106,14 +119,19 @@ impl Object {
 /// The fields with their values in canonical spelling.
 impl FromIterator<(String, String)> for Object {
     fn from_iter<T: IntoIterator<Item = (String, String)>>(fields: T) -> Self {
-        Self { fields: fields.into_iter().collect() }
+        Self {
+            fields: fields.into_iter().collect(),
+        }
     }
 }
 
 /// Shows the number of fields, never what they say.
 impl fmt::Debug for Object {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Object").field("fields", &self.fields.len()).finish_non_exhaustive()
+        formatter
+            .debug_struct("Object")
+            .field("fields", &self.fields.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -129,8 +147,13 @@ fn canonical(json: &str, level: usize) -> Result<String, JsonError> {
             if items.len() > ITEMS {
                 return Err(JsonError::TooManyItems);
             }
-            let items = items.into_iter().map(|item| canonical(item.get(), level + 1));
-            Ok(format!("[{}]", items.collect::<Result<Vec<_>, _>>()?.join(",")))
+            let items = items
+                .into_iter()
+                .map(|item| canonical(item.get(), level + 1));
+            Ok(format!(
+                "[{}]",
+                items.collect::<Result<Vec<_>, _>>()?.join(",")
+            ))
         }
         Some(b'"') => Ok(string(&serde_json::from_str::<String>(json)?)),
         Some(b'-' | b'0'..=b'9') => number(json),
@@ -149,8 +172,15 @@ fn string(text: &str) -> String {
 fn number(json: &str) -> Result<String, JsonError> {
     if json.contains(['.', 'e', 'E']) {
         let float = json.parse().ok().filter(|float: &f64| float.is_finite());
-        return float.map(canonical_float).ok_or_else(|| JsonError::NotStrict("number out of range".into()));
+        return float
+            .map(canonical_float)
+            .ok_or_else(|| JsonError::NotStrict("number out of range".into()));
     }
-    let integer = json.parse().ok().filter(|integer| (-MAX_INTEGER..=MAX_INTEGER).contains(integer));
-    integer.map(|integer: i64| integer.to_string()).ok_or(JsonError::IntegerOutOfRange)
+    let integer = json
+        .parse()
+        .ok()
+        .filter(|integer| (-MAX_INTEGER..=MAX_INTEGER).contains(integer));
+    integer
+        .map(|integer: i64| integer.to_string())
+        .ok_or(JsonError::IntegerOutOfRange)
 }

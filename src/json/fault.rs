@@ -13,13 +13,19 @@ const SIGNATURES: [(&[u8], &str); 5] = [
 
 /// Why [`strict`](super::strict) has refused these bytes. It parses them again, so that accepted payloads pay nothing for it.
 pub(crate) fn why_not_strict(bytes: &[u8]) -> String {
-    if let Some((_, cause)) = SIGNATURES.iter().find(|(signature, _)| bytes.starts_with(signature)) {
+    if let Some((_, cause)) = SIGNATURES
+        .iter()
+        .find(|(signature, _)| bytes.starts_with(signature))
+    {
         return (*cause).to_owned();
     }
     match std::str::from_utf8(bytes) {
         Err(error) => format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1),
         Ok(text) if text.trim_ascii().is_empty() => "it is empty".to_owned(),
-        Ok(text) => check(text).err().map(|error| error.to_string()).unwrap_or_default(),
+        Ok(text) => check(text)
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default(),
     }
 }
 
@@ -27,10 +33,15 @@ pub(crate) fn why_not_strict(bytes: &[u8]) -> String {
 pub(crate) fn describe(error: &serde_json::Error) -> String {
     let text = error.to_string();
     // These quote only names that jetsink has declared.
-    if !error.is_data() || text.starts_with("missing field") || text.starts_with("duplicate field") {
+    if !error.is_data() || text.starts_with("missing field") || text.starts_with("duplicate field")
+    {
         return text;
     }
-    let cause = if text.starts_with("unknown field") { "unknown field" } else { "unexpected type or value" };
+    let cause = if text.starts_with("unknown field") {
+        "unknown field"
+    } else {
+        "unexpected type or value"
+    };
     format!("{cause} at line {} column {}", error.line(), error.column())
 }
 
@@ -47,14 +58,23 @@ mod tests {
             (b"\x1f\x8b\x08", "it is compressed with gzip"),
             (b"\"CANARY\xff\"", "invalid UTF-8 at byte 8"),
             (b"{}\n{}", "trailing characters at line 2 column 1"),
-            (b"{\n\"CANARY\": CANARY}", "expected value at line 2 column 11"),
-            (br#"{"CANARY":1,"CANARY":2}"#, "an object has a key twice at line 1 column 23"),
+            (
+                b"{\n\"CANARY\": CANARY}",
+                "expected value at line 2 column 11",
+            ),
+            (
+                br#"{"CANARY":1,"CANARY":2}"#,
+                "an object has a key twice at line 1 column 23",
+            ),
             (b"[1e400]", "number out of range at line 1 column 6"),
         ] {
             assert_eq!(why_not_strict(bytes), expected);
         }
         let cause = why_not_strict(deep.as_bytes());
-        assert!(cause.starts_with("more than 126 levels of nesting at line 1 column 12"), "{cause}");
+        assert!(
+            cause.starts_with("more than 126 levels of nesting at line 1 column 12"),
+            "{cause}"
+        );
     }
 
     #[test]
@@ -66,12 +86,18 @@ mod tests {
             _count: u8,
         }
         for (text, expected) in [
-            (r#"{"count":"CANARY"}"#, "unexpected type or value at line 1 column 17"),
+            (
+                r#"{"count":"CANARY"}"#,
+                "unexpected type or value at line 1 column 17",
+            ),
             (r#"{"CANARY":1}"#, "unknown field at line 1 column 9"),
             ("{}", "missing field `count` at line 1 column 2"),
             (r#"{"count":1,}"#, "trailing comma at line 1 column 12"),
         ] {
-            assert_eq!(describe(&serde_json::from_str::<Typed>(text).unwrap_err()), expected);
+            assert_eq!(
+                describe(&serde_json::from_str::<Typed>(text).unwrap_err()),
+                expected
+            );
         }
     }
 }

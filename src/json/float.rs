@@ -16,7 +16,9 @@ pub(super) fn canonical_float(number: f64) -> String {
         0..=15 => {
             let whole = usize::try_from(exponent + 1).unwrap_or(1);
             match digits.split_at_checked(whole) {
-                Some((whole, fraction)) if !fraction.is_empty() => format!("{sign}{whole}.{fraction}"),
+                Some((whole, fraction)) if !fraction.is_empty() => {
+                    format!("{sign}{whole}.{fraction}")
+                }
                 _ => format!("{sign}{digits:0<whole$}.0"),
             }
         }
@@ -30,10 +32,18 @@ pub(super) fn canonical_float(number: f64) -> String {
 /// The shortest digits that read back as the number, as `d.ddde-7`. Of two equally near texts the one with an even last digit.
 fn shortest(number: f64) -> String {
     let shortest = format!("{number:e}");
-    let digits = shortest.bytes().take_while(|byte| *byte != b'e').filter(u8::is_ascii_digit).count();
+    let digits = shortest
+        .bytes()
+        .take_while(|byte| *byte != b'e')
+        .filter(u8::is_ascii_digit)
+        .count();
     // Of two equally near texts Rust chooses the larger one. Rounding to the same number of digits prefers an even last digit.
     let rounded = format!("{number:.*e}", digits.saturating_sub(1));
-    if rounded.parse() == Ok(number) { rounded } else { shortest }
+    if rounded.parse() == Ok(number) {
+        rounded
+    } else {
+        shortest
+    }
 }
 
 #[cfg(test)]

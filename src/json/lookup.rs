@@ -10,13 +10,19 @@ use super::strict::Key;
 /// The value of a field, as it is written. `None` if the text is no object or has no such field.
 #[must_use]
 pub fn field<'json>(json: &'json str, name: &str) -> Option<&'json str> {
-    serde_json::Deserializer::from_str(json).deserialize_map(Field(name)).ok()?.map(RawValue::get)
+    serde_json::Deserializer::from_str(json)
+        .deserialize_map(Field(name))
+        .ok()?
+        .map(RawValue::get)
 }
 
 /// One item of an array, counted from 0, as it is written. `None` if the text is no array or has no such item.
 #[must_use]
 pub fn item(json: &str, index: usize) -> Option<&str> {
-    serde_json::from_str::<Vec<&RawValue>>(json).ok()?.get(index).map(|found| found.get())
+    serde_json::from_str::<Vec<&RawValue>>(json)
+        .ok()?
+        .get(index)
+        .map(|found| found.get())
 }
 
 struct Field<'name>(&'name str);
@@ -48,10 +54,19 @@ mod tests {
     #[test]
     fn values_keep_their_spelling() {
         let json = r#" {"a": {"b c": [1.10, "x"]}, "\u0064": null} "#;
-        assert_eq!(field(json, "a").and_then(|inner| field(inner, "b c")), Some(r#"[1.10, "x"]"#));
+        assert_eq!(
+            field(json, "a").and_then(|inner| field(inner, "b c")),
+            Some(r#"[1.10, "x"]"#)
+        );
         assert_eq!(field(json, "d"), Some("null"));
         assert_eq!(item(r#"[1.10, "x"]"#, 0), Some("1.10"));
-        for nothing in [field(json, "b"), field("[1]", "0"), item("[1]", 1), item(json, 0), field("1", "a")] {
+        for nothing in [
+            field(json, "b"),
+            field("[1]", "0"),
+            item("[1]", 1),
+            item(json, 0),
+            field("1", "a"),
+        ] {
             assert_eq!(nothing, None);
         }
     }

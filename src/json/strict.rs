@@ -28,7 +28,11 @@ pub fn strict(payload: &[u8]) -> Option<&str> {
 pub(super) fn check(text: &str) -> serde_json::Result<()> {
     let mut keys = Vec::with_capacity(USUAL_KEYS);
     let mut json = serde_json::Deserializer::from_str(text);
-    Strict { keys: &mut keys, depth: 0 }.deserialize(&mut json)?;
+    Strict {
+        keys: &mut keys,
+        depth: 0,
+    }
+    .deserialize(&mut json)?;
     json.end()
 }
 
@@ -49,13 +53,18 @@ impl<'json> Strict<'_, 'json> {
     fn open<E: Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(E::custom(format_args!("more than {MAX_DEPTH} levels of nesting")));
+            return Err(E::custom(format_args!(
+                "more than {MAX_DEPTH} levels of nesting"
+            )));
         }
         Ok(())
     }
 
     fn inner(&mut self) -> Strict<'_, 'json> {
-        Strict { keys: self.keys, depth: self.depth }
+        Strict {
+            keys: self.keys,
+            depth: self.depth,
+        }
     }
 }
 
@@ -148,11 +157,20 @@ mod tests {
 
     #[test]
     fn numbers_keep_their_spelling() {
-        for text in ["18446744073709551615", "1e300", "-0", "1.10", "1E+2", &"9".repeat(50)] {
+        for text in [
+            "18446744073709551615",
+            "1e300",
+            "-0",
+            "1.10",
+            "1E+2",
+            &"9".repeat(50),
+        ] {
             let payload = format!("{{\"n\":{text}}}");
             assert_eq!(one_line(payload.as_bytes()), Some(payload));
         }
-        for text in ["01", "+1", "1.", ".5", "1e", "NaN", "Infinity", "-", "0x1", "1_0", "1e400"] {
+        for text in [
+            "01", "+1", "1.", ".5", "1e", "NaN", "Infinity", "-", "0x1", "1_0", "1e400",
+        ] {
             assert_eq!(one_line(text.as_bytes()), None, "{text}");
         }
     }

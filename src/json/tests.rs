@@ -27,7 +27,10 @@ fn keys_are_sorted_by_code_point_at_every_level() {
         ),
         "{\"B\":true,\"a\":null,\"b\":[{\"a\":2,\"z\":1},[],{}],\"\u{ff61}\":4,\"\u{1f600}\":3}"
     );
-    assert_eq!(canonical("{\"\\u00e9\\/\\ud83d\\ude00\":\"\\u0007\"}"), "{\"é/😀\":\"\\u0007\"}");
+    assert_eq!(
+        canonical("{\"\\u00e9\\/\\ud83d\\ude00\":\"\\u0007\"}"),
+        "{\"é/😀\":\"\\u0007\"}"
+    );
 }
 
 #[test]
@@ -69,8 +72,14 @@ fn what_is_not_json_is_refused_with_its_place() {
         ("{\"a\":Infinity}", 6),
     ] {
         let error = refused(text);
-        assert!(error.starts_with("it is not strict JSON: "), "{text}: {error}");
-        assert!(error.ends_with(&format!(" at line 1 column {column}")), "{text}: {error}");
+        assert!(
+            error.starts_with("it is not strict JSON: "),
+            "{text}: {error}"
+        );
+        assert!(
+            error.ends_with(&format!(" at line 1 column {column}")),
+            "{text}: {error}"
+        );
     }
 }
 
@@ -93,7 +102,10 @@ fn what_json_allows_and_a_limit_forbids_is_refused_by_name() {
         let refused = refused(text);
         assert!(refused.contains(error), "{text}: {refused}");
     }
-    assert_eq!(Object::parse(b"{\"a\":\"\xff\"}", MAX_BYTES), Err(JsonError::NotText));
+    assert_eq!(
+        Object::parse(b"{\"a\":\"\xff\"}", MAX_BYTES),
+        Err(JsonError::NotText)
+    );
 }
 
 #[test]
@@ -124,9 +136,16 @@ fn limits_are_the_last_that_pass() {
 fn fields_have_canonical_values_and_are_never_shown() {
     let object = parse("{\"key\":\"CANARY\",\"CANARY\":[ 1 ],\"n\":null}").unwrap();
     let fields: Vec<_> = object.iter().collect();
-    assert_eq!(fields, [("CANARY", "[1]"), ("key", "\"CANARY\""), ("n", "null")]);
+    assert_eq!(
+        fields,
+        [("CANARY", "[1]"), ("key", "\"CANARY\""), ("n", "null")]
+    );
     assert!(!format!("{object:?}").contains("CANARY"));
-    for text in ["{\"CANARY\":CANARY}", "{\"CANARY\":1,\"CANARY\":2}", "\"CANARY\""] {
+    for text in [
+        "{\"CANARY\":CANARY}",
+        "{\"CANARY\":1,\"CANARY\":2}",
+        "\"CANARY\"",
+    ] {
         let error = parse(text).unwrap_err();
         assert!(!format!("{error} {error:?}").contains("CANARY"), "{text}");
     }

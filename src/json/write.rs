@@ -4,7 +4,11 @@
 /// escaped.
 pub fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
-    escape(text, |byte| matches!(byte, b'"' | b'\\' | 0..=0x1F | 0xC2 | 0xE2), out);
+    escape(
+        text,
+        |byte| matches!(byte, b'"' | b'\\' | 0..=0x1F | 0xC2 | 0xE2),
+        out,
+    );
     out.push(b'"');
 }
 
@@ -33,7 +37,8 @@ pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
 
 /// Whether the text has such a byte. The compiler turns this loop, which never ends early, into vector instructions.
 fn has_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> bool {
-    text.bytes().fold(false, |found, byte| found | is_wanted(byte))
+    text.bytes()
+        .fold(false, |found, byte| found | is_wanted(byte))
 }
 
 /// Appends the text with an escape for each character that begins with a `special` byte, if it has one.
@@ -72,8 +77,18 @@ fn escape(text: &str, special: impl Fn(u8) -> bool, out: &mut Vec<u8>) {
 
 /// Appends lower-case hexadecimal digits.
 pub fn write_hex(bytes: &[u8], out: &mut Vec<u8>) {
-    let digit = |half: u8| if half < 10 { b'0' + half } else { b'a' + half - 10 };
-    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+    let digit = |half: u8| {
+        if half < 10 {
+            b'0' + half
+        } else {
+            b'a' + half - 10
+        }
+    };
+    out.extend(
+        bytes
+            .iter()
+            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]),
+    );
 }
 
 /// Appends a decimal number.
@@ -96,7 +111,10 @@ mod tests {
 
     #[test]
     fn canonical_strings_have_the_escapes_of_formats_2_and_no_other() {
-        assert_eq!(canonical("a\u{8}\u{c}\n\r\t\"\\b"), "\"a\\b\\f\\n\\r\\t\\\"\\\\b\"");
+        assert_eq!(
+            canonical("a\u{8}\u{c}\n\r\t\"\\b"),
+            "\"a\\b\\f\\n\\r\\t\\\"\\\\b\""
+        );
         assert_eq!(canonical("\0\u{1f}\u{b}"), "\"\\u0000\\u001f\\u000b\"");
         assert_eq!(
             canonical("/\u{7f}\u{85}\u{2028}\u{e9}\u{1f600}"),

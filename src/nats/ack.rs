@@ -70,7 +70,10 @@ impl NatsAcker {
             Err(Lost::Gone | Lost::SetBack) => return Settled::Gone(settlements),
             Err(Lost::Unknown) => return Settled::Unconfirmed(settlements),
         }
-        if settlements.iter().any(|settlement| settlement.incarnation() != self.bound.guard.incarnation()) {
+        if settlements
+            .iter()
+            .any(|settlement| settlement.incarnation() != self.bound.guard.incarnation())
+        {
             return Settled::Gone(settlements);
         }
         let malformed = self.bound.quarantine.ends(&settlements);
@@ -82,8 +85,10 @@ impl NatsAcker {
             self.settle_advisory(settlement).await;
         }
         // Without a reply subject the message is gone, or jetsink must not settle it. Its dead letter is enough.
-        let settlements: Vec<_> =
-            settlements.into_iter().filter(|own| reply::has_message(own.reply())).collect();
+        let settlements: Vec<_> = settlements
+            .into_iter()
+            .filter(|own| reply::has_message(own.reply()))
+            .collect();
         let settled = match confirm {
             Confirm::Every => self.request_every(settlements).await,
             Confirm::Last => self.request_last(settlements).await,
@@ -97,7 +102,11 @@ impl NatsAcker {
     }
 
     /// Waits until everything before these messages is settled too, and one acknowledgement for all of them is confirmed.
-    async fn settle_together(&self, cumulative: &Cumulative, settlements: Vec<Settlement>) -> Settled {
+    async fn settle_together(
+        &self,
+        cumulative: &Cumulative,
+        settlements: Vec<Settlement>,
+    ) -> Settled {
         let wanted = cumulative.settled(&settlements);
         loop {
             let mut changes = cumulative.changes();
@@ -110,19 +119,27 @@ impl NatsAcker {
                     // The sender lives as long as `cumulative`.
                     let _changed = changes.changed().await;
                 }
-                Next::Acknowledge(position) => match self.acknowledge_up_to(cumulative, position).await {
-                    Answer::Confirmed => cumulative.acknowledged(position),
-                    Answer::NobodyListens => return Settled::Gone(settlements),
-                    Answer::Silent => return Settled::Unconfirmed(settlements),
-                },
+                Next::Acknowledge(position) => {
+                    match self.acknowledge_up_to(cumulative, position).await {
+                        Answer::Confirmed => cumulative.acknowledged(position),
+                        Answer::NobodyListens => return Settled::Gone(settlements),
+                        Answer::Silent => return Settled::Unconfirmed(settlements),
+                    }
+                }
             }
         }
     }
 
     /// `NobodyListens`: the binding has ended.
     async fn acknowledge_up_to(&self, cumulative: &Cumulative, position: Position) -> Answer {
-        let info = self.bound.connection.link.timeout(VERIFICATION, self.bound.guard.ask());
-        let Some(Ok(info)) = info.await else { return Answer::Silent };
+        let info = self
+            .bound
+            .connection
+            .link
+            .timeout(VERIFICATION, self.bound.guard.ask());
+        let Some(Ok(info)) = info.await else {
+            return Answer::Silent;
+        };
         if !self.bound.guard.is_same(&info) || !cumulative.take_floor(&info.ack_floor) {
             cumulative.end();
             return Answer::NobodyListens;
@@ -142,19 +159,30 @@ impl NatsAcker {
     /// the message once more with a confirmation, which changes nothing. If the acknowledgement of the advisory is lost, the
     /// server delivers the advisory again, and jetsink judges it again.
     async fn settle_advisory(&self, settlement: &Settlement) {
-        let Some(advisory) = reply::of_advisory(settlement.reply()) else { return };
-        let (message, payload) = (reply::of_message(settlement.reply()), self.payload(settlement));
+        let Some(advisory) = reply::of_advisory(settlement.reply()) else {
+            return;
+        };
+        let (message, payload) = (
+            reply::of_message(settlement.reply()),
+            self.payload(settlement),
+        );
         let is_done = !matches!(settlement.kind(), SettlementKind::Nak { .. });
         if is_done && !message.is_empty() {
             self.bound.connection.settle(message, payload.clone()).await;
         }
-        self.bound.connection.settle(advisory, if is_done { ACK } else { payload }).await;
+        self.bound
+            .connection
+            .settle(advisory, if is_done { ACK } else { payload })
+            .await;
     }
 
     /// Sends all settlements in order. Returns false if the client did not take them.
     async fn send_each(&self, settlements: &[Settlement]) -> bool {
         for chunk in settlements.chunks(CHUNK) {
-            let chunk = chunk.iter().map(|own| (reply::of_message(own.reply()), self.payload(own))).collect();
+            let chunk = chunk
+                .iter()
+                .map(|own| (reply::of_message(own.reply()), self.payload(own)))
+                .collect();
             if !self.bound.connection.settle_each(chunk).await {
                 return false;
             }
@@ -163,7 +191,9 @@ impl NatsAcker {
     }
 
     async fn request_last(&self, settlements: Vec<Settlement>) -> Settled {
-        let Some((last, others)) = settlements.split_last() else { return Settled::Done };
+        let Some((last, others)) = settlements.split_last() else {
+            return Settled::Done;
+        };
         // 0 when the durable must be verified again. No connection has the number 0.
         let connection = self.bound.guard.verified_connection();
         if !self.send_each(others).await {
@@ -183,17 +213,30 @@ impl NatsAcker {
 
     async fn request_every(&self, settlements: Vec<Settlement>) -> Settled {
         // A request needs much memory, so jetsink makes it only when it can send it.
-        let bodies: Vec<_> = settlements.iter().map(|own| (own.reply().clone(), self.payload(own))).collect();
-        let requests =
-            stream::iter(bodies).map(|(reply, payload)| async move { self.request(&reply, payload).await });
+        let bodies: Vec<_> = settlements
+            .iter()
+            .map(|own| (own.reply().clone(), self.payload(own)))
+            .collect();
+        let requests = stream::iter(bodies)
+            .map(|(reply, payload)| async move { self.request(&reply, payload).await });
         let answers: Vec<Answer> = requests.buffered(PIPELINE).collect().await;
-        if answers.iter().any(|answer| matches!(answer, Answer::NobodyListens)) && self.is_over().await {
+        if answers
+            .iter()
+            .any(|answer| matches!(answer, Answer::NobodyListens))
+            && self.is_over().await
+        {
             return Settled::Gone(settlements);
         }
-        let silent =
-            settlements.into_iter().zip(answers).filter(|(_, answer)| !matches!(answer, Answer::Confirmed));
+        let silent = settlements
+            .into_iter()
+            .zip(answers)
+            .filter(|(_, answer)| !matches!(answer, Answer::Confirmed));
         let silent: Vec<Settlement> = silent.map(|(settlement, _)| settlement).collect();
-        if silent.is_empty() { Settled::Done } else { Settled::Unconfirmed(silent) }
+        if silent.is_empty() {
+            Settled::Done
+        } else {
+            Settled::Unconfirmed(silent)
+        }
     }
 
     async fn request(&self, reply: &Bytes, payload: Bytes) -> Answer {
@@ -202,9 +245,20 @@ impl NatsAcker {
         };
         let request = Request::new().payload(payload).timeout(None);
         let connection = &self.bound.connection;
-        match connection.link.timeout(CONFIRMATION, connection.client.send_request(subject, request)).await {
-            Some(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => Answer::Confirmed,
-            Some(Err(error)) if error.kind() == RequestErrorKind::NoResponders => Answer::NobodyListens,
+        match connection
+            .link
+            .timeout(
+                CONFIRMATION,
+                connection.client.send_request(subject, request),
+            )
+            .await
+        {
+            Some(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => {
+                Answer::Confirmed
+            }
+            Some(Err(error)) if error.kind() == RequestErrorKind::NoResponders => {
+                Answer::NobodyListens
+            }
             Some(Ok(_) | Err(_)) | None => Answer::Silent,
         }
     }
@@ -219,9 +273,11 @@ impl NatsAcker {
         match settlement.kind() {
             SettlementKind::Ack => ACK,
             SettlementKind::Nak { delay: None } => Bytes::from_static(b"-NAK"),
-            SettlementKind::Nak { delay: Some(delay) } => {
-                nak(around_backoff(delay, &self.bound.info.config.backoff, settlement.reply()))
-            }
+            SettlementKind::Nak { delay: Some(delay) } => nak(around_backoff(
+                delay,
+                &self.bound.info.config.backoff,
+                settlement.reply(),
+            )),
             SettlementKind::Term { reason } if self.knows_term_reasons => {
                 Bytes::from(format!("+TERM {}", own_reason(reason)))
             }
@@ -234,12 +290,18 @@ impl NatsAcker {
 /// and subtracts the first step. A shorter wait than this difference is not possible: then one nanosecond is sent, since 0 means
 /// a redelivery at once.
 fn around_backoff(delay: Duration, backoff: &[u64], reply: &Bytes) -> Duration {
-    let Some((first, last)) = backoff.first().zip(backoff.last()) else { return delay };
-    let delivered = std::str::from_utf8(reply).ok().and_then(reply::parse).map_or(1, |facts| facts.delivered);
+    let Some((first, last)) = backoff.first().zip(backoff.last()) else {
+        return delay;
+    };
+    let delivered = std::str::from_utf8(reply)
+        .ok()
+        .and_then(reply::parse)
+        .map_or(1, |facts| facts.delivered);
     let index = usize::try_from(delivered.saturating_sub(1)).unwrap_or(usize::MAX);
     let step = backoff.get(index).unwrap_or(last);
-    let delay =
-        delay.saturating_add(Duration::from_nanos(*first)).saturating_sub(Duration::from_nanos(*step));
+    let delay = delay
+        .saturating_add(Duration::from_nanos(*first))
+        .saturating_sub(Duration::from_nanos(*step));
     delay.max(Duration::from_nanos(1))
 }
 
@@ -259,18 +321,28 @@ impl Acker for NatsAcker {
                 return false;
             }
             let connection = self.bound.guard.verified_connection();
-            let own = leases.iter().filter(|lease| lease.incarnation() == self.bound.guard.incarnation());
+            let own = leases
+                .iter()
+                .filter(|lease| lease.incarnation() == self.bound.guard.incarnation());
             let mut last = None;
             for lease in own {
-                let (message, advisory) =
-                    (reply::of_message(lease.reply()), reply::of_advisory(lease.reply()));
-                for subject in advisory.into_iter().chain([message]).filter(|subject| !subject.is_empty()) {
+                let (message, advisory) = (
+                    reply::of_message(lease.reply()),
+                    reply::of_advisory(lease.reply()),
+                );
+                for subject in advisory
+                    .into_iter()
+                    .chain([message])
+                    .filter(|subject| !subject.is_empty())
+                {
                     if !self.bound.connection.settle(subject, IN_PROGRESS).await {
                         debug!("jetsink could not send in-progress: the client accepts no data");
                         return false;
                     }
                 }
-                last = Some(lease.reply()).filter(|reply| reply::has_message(reply)).or(last);
+                last = Some(lease.reply())
+                    .filter(|reply| reply::has_message(reply))
+                    .or(last);
             }
             // The server handles them in order, so this confirmation covers all of them if the connection is still the same.
             match last.filter(|_| confirm != Confirm::Nothing) {
@@ -304,9 +376,18 @@ mod tests {
         let reply = |delivered: u32| Bytes::from(format!("$JS.ACK.S.C.{delivered}.1.1.1.0"));
         let half = Duration::from_millis(500);
         assert_eq!(around_backoff(half, &backoff, &reply(1)), half);
-        assert_eq!(around_backoff(Duration::from_secs(4), &backoff, &reply(2)), Duration::from_secs(2));
-        assert_eq!(around_backoff(half, &backoff, &reply(3)), Duration::from_nanos(1));
-        assert_eq!(around_backoff(Duration::from_secs(9), &backoff, &reply(7)), Duration::from_secs(4));
+        assert_eq!(
+            around_backoff(Duration::from_secs(4), &backoff, &reply(2)),
+            Duration::from_secs(2)
+        );
+        assert_eq!(
+            around_backoff(half, &backoff, &reply(3)),
+            Duration::from_nanos(1)
+        );
+        assert_eq!(
+            around_backoff(Duration::from_secs(9), &backoff, &reply(7)),
+            Duration::from_secs(4)
+        );
         assert_eq!(around_backoff(half, &[], &reply(3)), half);
     }
 }

@@ -59,7 +59,9 @@ impl NatsError {
     /// The error for a stream that does not exist.
     #[must_use]
     pub fn no_stream(name: &str) -> Self {
-        Self::Missing(format!("stream {name} does not exist; create it, or correct the name"))
+        Self::Missing(format!(
+            "stream {name} does not exist; create it, or correct the name"
+        ))
     }
 
     /// Whether somebody has to change the configuration, here or at the server.

@@ -30,7 +30,9 @@ mod stream_age;
 mod streams;
 
 pub use ack::NatsAcker;
-pub use advisories::names::{advisory_durable, advisory_filter, advisory_stream, advisory_subjects};
+pub use advisories::names::{
+    advisory_durable, advisory_filter, advisory_stream, advisory_subjects,
+};
 pub use advisories::reader::{AdvisoryMemory, AdvisoryReader};
 pub use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
 pub use client::connect::{Connection, LastTrouble, Observer};

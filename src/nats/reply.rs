@@ -40,21 +40,35 @@ pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
     let (delivered, stream_sequence, consumer_sequence) = (number()?, number()?, number()?);
     let stored_at = Timestamp(i64::try_from(number()?).ok()?);
     let pending = number()?;
-    Some(DeliveryFacts { delivered, stream_sequence, consumer_sequence, stored_at, pending })
+    Some(DeliveryFacts {
+        delivered,
+        stream_sequence,
+        consumer_sequence,
+        stored_at,
+        pending,
+    })
 }
 
 /// Reads a decimal number. `str::parse` would need a check for UTF-8 first.
 fn decimal(digits: &[u8]) -> Option<u64> {
     let append = |number: u64, digit: &u8| {
-        number.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
+        number
+            .checked_mul(10)?
+            .checked_add(char::from(*digit).to_digit(10)?.into())
     };
-    digits.iter().try_fold(0, append).filter(|_| !digits.is_empty())
+    digits
+        .iter()
+        .try_fold(0, append)
+        .filter(|_| !digits.is_empty())
 }
 
 /// The reply subject of a message, from its stream sequence and the consumer sequence of its delivery. Every server knows this form.
 /// With explicit acknowledgements the server ignores the consumer sequence.
 pub(super) fn rebuilt(source: &SourceNames, sequence: u64, delivery: u64) -> Bytes {
-    Bytes::from(format!("$JS.ACK.{}.{}.1.{sequence}.{delivery}.1.0", source.stream, source.consumer))
+    Bytes::from(format!(
+        "$JS.ACK.{}.{}.1.{sequence}.{delivery}.1.0",
+        source.stream, source.consumer
+    ))
 }
 
 /// Joins the reply subject of a message and that of the advisory that named it, so that both are settled together. The first one is
@@ -80,7 +94,10 @@ pub(super) fn of_advisory(reply: &Bytes) -> Option<Bytes> {
 
 fn space(reply: &[u8]) -> Option<usize> {
     // Almost no reply has a space, and `contains` sees this much sooner than `position`.
-    reply.contains(&b' ').then(|| reply.iter().position(|byte| *byte == b' ')).flatten()
+    reply
+        .contains(&b' ')
+        .then(|| reply.iter().position(|byte| *byte == b' '))
+        .flatten()
 }
 
 #[cfg(test)]
@@ -99,16 +116,29 @@ mod tests {
 
     #[test]
     fn both_forms_are_read() {
-        assert_eq!(parse("$JS.ACK.S.C.1.2.3.1796078187322511484.4"), Some(FACTS));
-        assert_eq!(parse("$JS.ACK._.NUmM6cRx.S.C.1.2.3.1796078187322511484.4"), Some(FACTS));
-        assert_eq!(parse("$JS.ACK.hub.NUmM6cRx.S.C.1.2.3.1796078187322511484.4.token"), Some(FACTS));
+        assert_eq!(
+            parse("$JS.ACK.S.C.1.2.3.1796078187322511484.4"),
+            Some(FACTS)
+        );
+        assert_eq!(
+            parse("$JS.ACK._.NUmM6cRx.S.C.1.2.3.1796078187322511484.4"),
+            Some(FACTS)
+        );
+        assert_eq!(
+            parse("$JS.ACK.hub.NUmM6cRx.S.C.1.2.3.1796078187322511484.4.token"),
+            Some(FACTS)
+        );
     }
 
     #[test]
     fn anything_else_is_not() {
-        for text in
-            ["", "_INBOX.x", "$JS.ACK.S.C.1.2.3.4", "$JS.ACK.a.S.C.1.2.3.4.5", "$JS.ACK.S.C.1.x.3.4.5"]
-        {
+        for text in [
+            "",
+            "_INBOX.x",
+            "$JS.ACK.S.C.1.2.3.4",
+            "$JS.ACK.a.S.C.1.2.3.4.5",
+            "$JS.ACK.S.C.1.x.3.4.5",
+        ] {
             assert_eq!(parse(text), None, "{text}");
         }
     }
@@ -117,9 +147,15 @@ mod tests {
     fn an_advisory_goes_with_the_message_that_it_names() {
         let split = |reply: Bytes| (of_message(&reply), of_advisory(&reply));
         let both = with_advisory(b"$JS.ACK.S.C.1.2.1.1.0", b"$JS.ACK.A.D.1.1.1.1.0");
-        let expected = (Bytes::from("$JS.ACK.S.C.1.2.1.1.0"), Some(Bytes::from("$JS.ACK.A.D.1.1.1.1.0")));
+        let expected = (
+            Bytes::from("$JS.ACK.S.C.1.2.1.1.0"),
+            Some(Bytes::from("$JS.ACK.A.D.1.1.1.1.0")),
+        );
         assert_eq!(split(both), expected);
-        assert_eq!(split(with_advisory(b"", b"a")), (Bytes::new(), Some(Bytes::from("a"))));
+        assert_eq!(
+            split(with_advisory(b"", b"a")),
+            (Bytes::new(), Some(Bytes::from("a")))
+        );
         assert_eq!(split(Bytes::from("a")), (Bytes::from("a"), None));
     }
 

@@ -74,7 +74,10 @@ pub struct ConsumerSettings {
     /// Where a created durable keeps its position: `file` = as its stream, `memory` = it is lost with the server.
     pub storage: Option<ConsumerStorage>,
     /// Metadata of the durable, texts by key; keys that it does not name are left as they are. Server 2.10 or later.
-    #[serde(deserialize_with = "JsonTexts::deserialize", skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(
+        deserialize_with = "JsonTexts::deserialize",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     #[schemars(with = "JsonTexts")]
     pub metadata: BTreeMap<String, String>,
     /// Whether a durable that leaves bodies out is refused or expected.
@@ -212,7 +215,10 @@ impl ConsumerSettings {
     /// The daemon may create the durable.
     #[must_use]
     pub fn may_create(&self) -> bool {
-        matches!(self.mode, BindMode::CreateIfMissing | BindMode::CreateForFirstRun) || self.may_change()
+        matches!(
+            self.mode,
+            BindMode::CreateIfMissing | BindMode::CreateForFirstRun
+        ) || self.may_change()
     }
 
     /// The daemon may change the durable, at its start.
@@ -225,7 +231,10 @@ impl ConsumerSettings {
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         for (key, name) in [("stream", &self.stream), ("durable", &self.durable)] {
             if name.is_empty() {
-                checks.missing(key, "write the name as `nats stream ls` or `nats consumer ls` shows it");
+                checks.missing(
+                    key,
+                    "write the name as `nats stream ls` or `nats consumer ls` shows it",
+                );
             }
         }
         // A durable on `$MQTT_msgs` makes the gateway keep every message of QoS 1 and 2 for it, and one on the others takes state
@@ -248,7 +257,9 @@ impl ConsumerSettings {
             );
         }
         checks.require(
-            self.metadata.keys().all(|name| !name.is_empty() && !name.starts_with("_nats")),
+            self.metadata
+                .keys()
+                .all(|name| !name.is_empty() && !name.starts_with("_nats")),
             &["metadata"],
             "has a key that is empty, or begins with _nats, which is the server's",
             "give it another name",
@@ -257,7 +268,8 @@ impl ConsumerSettings {
         self.check_start(checks);
         self.check_deliveries(checks);
         self.check_priority_group(checks);
-        let is_alone = self.priority_group.is_none() && self.max_deliver.is_none_or(|most| most == -1);
+        let is_alone =
+            self.priority_group.is_none() && self.max_deliver.is_none_or(|most| most == -1);
         checks.require(
             self.ack_policy == AckPolicy::Explicit || is_alone,
             &["ack_policy", "priority_group", "max_deliver"],
@@ -268,11 +280,17 @@ impl ConsumerSettings {
 
     /// The server refuses filters that overlap (10138).
     fn check_filters(&self, checks: &mut Checks<'_>) {
-        let filters = self.filter_subjects.iter().filter_map(|text| SubjectPattern::parse(text).ok());
+        let filters = self
+            .filter_subjects
+            .iter()
+            .filter_map(|text| SubjectPattern::parse(text).ok());
         let filters = filters.collect::<Vec<_>>();
         for (index, filter) in filters.iter().enumerate() {
             checks.require(
-                !filters.iter().take(index).any(|before| before.overlaps(filter)),
+                !filters
+                    .iter()
+                    .take(index)
+                    .any(|before| before.overlaps(filter)),
                 &[&format!("filter_subjects[{index}]")],
                 "overlaps a filter before it, which the server refuses",
                 "keep the wider of the two",
@@ -283,8 +301,16 @@ impl ConsumerSettings {
     fn check_start(&self, checks: &mut Checks<'_>) {
         let policy = self.deliver_policy;
         for (name, is_asked, is_given) in [
-            ("sequence", policy == Some(DeliverPolicy::StartSequence), self.start_sequence.is_some()),
-            ("time", policy == Some(DeliverPolicy::StartTime), self.start_time.is_some()),
+            (
+                "sequence",
+                policy == Some(DeliverPolicy::StartSequence),
+                self.start_sequence.is_some(),
+            ),
+            (
+                "time",
+                policy == Some(DeliverPolicy::StartTime),
+                self.start_time.is_some(),
+            ),
         ] {
             let key = format!("start_{name}");
             if is_given && !is_asked {
@@ -322,7 +348,10 @@ impl ConsumerSettings {
             "the first backoff quietly replaces ack_wait on the server",
             "remove consumer.ack_wait and make the first backoff as long as a slow write may take, or remove the backoff",
         );
-        for (key, limit) in [("max_deliver", self.max_deliver), ("max_ack_pending", self.max_ack_pending)] {
+        for (key, limit) in [
+            ("max_deliver", self.max_deliver),
+            ("max_ack_pending", self.max_ack_pending),
+        ] {
             checks.require(
                 limit.is_none_or(|limit| limit == -1 || limit > 0),
                 &[key],
@@ -331,7 +360,10 @@ impl ConsumerSettings {
             );
         }
         let steps = self.backoff.len();
-        let most = self.max_deliver.and_then(|most| usize::try_from(most).ok()).filter(|most| *most > 0);
+        let most = self
+            .max_deliver
+            .and_then(|most| usize::try_from(most).ok())
+            .filter(|most| *most > 0);
         if let Some(most) = most.filter(|most| steps > *most) {
             checks.refuse_together(
                 &["backoff", "max_deliver"],
@@ -343,14 +375,19 @@ impl ConsumerSettings {
 
     /// The server takes 16 letters, digits and `-_/=` (NATS: ADR-42).
     fn check_priority_group(&self, checks: &mut Checks<'_>) {
-        let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_/=".contains(character);
+        let is_plain =
+            |character: char| character.is_ascii_alphanumeric() || "-_/=".contains(character);
         checks.require(
-            self.priority_group.as_ref().is_none_or(|group| group.len() <= 16 && group.chars().all(is_plain)),
+            self.priority_group
+                .as_ref()
+                .is_none_or(|group| group.len() <= 16 && group.chars().all(is_plain)),
             &["priority_group"],
             "is no name of a group",
             "write 1 to 16 letters, digits, -, _, / or =",
         );
-        let Some(timeout) = self.priority_timeout else { return };
+        let Some(timeout) = self.priority_timeout else {
+            return;
+        };
         checks.require(
             self.priority_group.is_some(),
             &["priority_timeout", "priority_group"],
@@ -424,7 +461,10 @@ impl Default for PublisherSettings {
 
 impl Default for AdvisorySettings {
     fn default() -> Self {
-        Self { stream: None, remove_exhausted: true }
+        Self {
+            stream: None,
+            remove_exhausted: true,
+        }
     }
 }
 
@@ -459,7 +499,11 @@ impl PublisherSettings {
         );
         for (index, token) in self.subject_tokens.iter().enumerate() {
             checks.require(
-                !self.subject_tokens.iter().take(index).any(|before| before == token),
+                !self
+                    .subject_tokens
+                    .iter()
+                    .take(index)
+                    .any(|before| before == token),
                 &[&format!("subject_tokens[{index}]")],
                 "stands there twice",
                 "write each token once",

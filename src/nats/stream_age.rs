@@ -22,18 +22,32 @@ impl Connection {
     ) {
         let created = Timestamp(stream.created_at());
         let is_earlier = |time: &Timestamp| self.is_before(*time, created);
-        let by_durable = durable.map(|durable| Timestamp(nanoseconds(&durable.created))).filter(is_earlier);
+        let by_durable = durable
+            .map(|durable| Timestamp(nanoseconds(&durable.created)))
+            .filter(is_earlier);
         let by_message = stream.first_received_at().map(Timestamp).filter(is_earlier);
         let Some(existed_at) = by_durable.into_iter().chain(by_message).min() else {
             return sink.note_stream(created.0).await;
         };
-        let age = StreamAge { created, existed_at, is_proof_lasting: by_durable.is_some() };
-        let end = End { connection: self.clone(), stream: stream.config.name.clone() };
+        let age = StreamAge {
+            created,
+            existed_at,
+            is_proof_lasting: by_durable.is_some(),
+        };
+        let end = End {
+            connection: self.clone(),
+            stream: stream.config.name.clone(),
+        };
         sink.note_older_stream(age, Arc::new(end)).await;
     }
 
     /// The same for a command that has not bound the durable.
-    pub(crate) async fn read_and_describe_stream(&self, sink: &dyn Sink, stream: &str, durable: &str) {
+    pub(crate) async fn read_and_describe_stream(
+        &self,
+        sink: &dyn Sink,
+        stream: &str,
+        durable: &str,
+    ) {
         if let Ok(info) = self.stream(stream).await {
             let durable = self.api.consumer(stream, durable).await.ok();
             self.describe_stream(sink, &info, durable.as_ref()).await;
@@ -54,6 +68,15 @@ struct End {
 
 impl StreamEnd for End {
     fn last_sequence(&self) -> BoxFuture<'_, Option<u64>> {
-        Box::pin(async { Some(self.connection.stream(&self.stream).await.ok()?.state.last_seq) })
+        Box::pin(async {
+            Some(
+                self.connection
+                    .stream(&self.stream)
+                    .await
+                    .ok()?
+                    .state
+                    .last_seq,
+            )
+        })
     }
 }

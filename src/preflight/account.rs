@@ -10,7 +10,11 @@ pub const NO_JETSTREAM_REMEDY: &str =
     "enable JetStream on the server and for the account, or sign in to the right account";
 
 /// Whether JetStream is off or does not answer. Then nothing else is known.
-pub(super) fn is_without_jetstream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) -> bool {
+pub(super) fn is_without_jetstream(
+    plan: &Plan,
+    facts: &Facts,
+    findings: &mut Vec<Finding>,
+) -> bool {
     findings.push(match &facts.without_jetstream {
         None => return false,
         Some(NoJetStream::Off(why)) => Finding::refusal(
@@ -56,12 +60,19 @@ pub(super) fn look(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     fills("", account, &mut used, findings);
     if !used.is_empty() {
-        findings.push(Finding::info(Code::AccountState, format!("the account uses {}", used.join(", "))));
+        findings.push(Finding::info(
+            Code::AccountState,
+            format!("the account uses {}", used.join(", ")),
+        ));
     }
 }
 
 fn fills(tier: &str, usage: &AccountInfo, used: &mut Vec<String>, findings: &mut Vec<Finding>) {
-    let of_tier = if tier.is_empty() { String::new() } else { format!(" of tier {tier}") };
+    let of_tier = if tier.is_empty() {
+        String::new()
+    } else {
+        format!(" of tier {tier}")
+    };
     for (name, limit, count, when_full) in usage.fills(tier) {
         let Some(limit) = limit else { continue };
         let filled = percent(count, limit);

@@ -12,13 +12,21 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     } else if let (true, Some(stream), Some(durable)) =
         (plan.resets, facts.stream.found(), facts.configuration())
     {
-        findings.extend(judge_ack_all(&facts.server.version, &stream.config, durable));
+        findings.extend(judge_ack_all(
+            &facts.server.version,
+            &stream.config,
+            durable,
+        ));
     }
 }
 
 /// The refusal, if one acknowledgement for many messages could lose messages here. `server` is the version of nats-server.
 #[must_use]
-pub fn judge_ack_all(server: &str, stream: &StreamConfig, durable: &ConsumerConfig) -> Option<Finding> {
+pub fn judge_ack_all(
+    server: &str,
+    stream: &StreamConfig,
+    durable: &ConsumerConfig,
+) -> Option<Finding> {
     let name = &stream.name;
     let why = if version(server).is_some_and(|version| version < (2, 14, 0)) {
         format!("nats-server {server} cannot reset a durable, which needs 2.14")
@@ -41,12 +49,18 @@ pub fn judge_ack_all(server: &str, stream: &StreamConfig, durable: &ConsumerConf
 /// Refuses `ack_policy = "all"` for the JetStream of another domain or account.
 #[must_use]
 pub fn ack_all_needs_own_api() -> Finding {
-    ack_all_refused("it needs the JetStream of the account itself, without nats.domain and nats.api_prefix")
+    ack_all_refused(
+        "it needs the JetStream of the account itself, without nats.domain and nats.api_prefix",
+    )
 }
 
 /// Refuses `ack_policy = "all"` for this reason.
 #[must_use]
 pub fn ack_all_refused(why: &str) -> Finding {
     let seen = format!("consumer.ack_policy = \"all\": {why}");
-    Finding::refusal(Code::AckAllRefused, seen, "with ack_policy = \"explicit\" create another durable")
+    Finding::refusal(
+        Code::AckAllRefused,
+        seen,
+        "with ack_policy = \"explicit\" create another durable",
+    )
 }

@@ -18,7 +18,12 @@ const LEAST_BYTES: u64 = 256;
 const OPEN_PULLS: u64 = 4;
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Plan { stream, durable: name, batch_bytes, .. } = plan;
+    let Plan {
+        stream,
+        durable: name,
+        batch_bytes,
+        ..
+    } = plan;
     let largest = facts.server.max_payload + ENVELOPE;
     // With the default a larger message is pulled alone.
     if *batch_bytes < largest && !plan.defaulted.batch_bytes {
@@ -31,7 +36,8 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     }
     for difference in &facts.differences {
         let seen = format!("durable {name} is not what the configuration says: {difference}");
-        let remedy = "change the file or the durable; jetsink consumer plan shows what would change";
+        let remedy =
+            "change the file or the durable; jetsink consumer plan shows what would change";
         findings.push(Finding::refusal(Code::DurableDiffers, seen, remedy));
     }
     for change in &facts.planned {
@@ -42,7 +48,12 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         Seen::Found(durable) => {
             findings.push(standpoint(durable));
             state(durable, findings);
-            configuration(plan, facts.wanted.as_ref().unwrap_or(&durable.config), facts, findings);
+            configuration(
+                plan,
+                facts.wanted.as_ref().unwrap_or(&durable.config),
+                facts,
+                findings,
+            );
         }
         Seen::Missing if plan.may_create && has_lost_its_position(&plan.past, facts) => {
             findings.push(vanished_durable(stream, name));
@@ -74,7 +85,10 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             "create it (jetsink consumer apply), or set consumer.mode = \"create_if_missing\"",
         )),
         Seen::Unseen(why) => {
-            let denied = facts.trials.iter().any(|trial| trial.outcome == Outcome::Denied);
+            let denied = facts
+                .trials
+                .iter()
+                .any(|trial| trial.outcome == Outcome::Denied);
             let seen = format!("durable {name} cannot be read: {why}");
             let remedy = if denied {
                 "grant what is denied"
@@ -89,14 +103,20 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Whether the sink has records of an earlier durable of this stream.
 fn has_lost_its_position(past: &Past, facts: &Facts) -> bool {
-    let Past::FedBy { stream_created } = past else { return false };
-    let stream = facts.stream.found().filter(|stream| stream.config.retention == "limits");
+    let Past::FedBy { stream_created } = past else {
+        return false;
+    };
+    let stream = facts
+        .stream
+        .found()
+        .filter(|stream| stream.config.retention == "limits");
     stream.is_some_and(|stream| stream.is_same_as(*stream_created))
 }
 
 /// Whether a new durable may deliver messages again that the sink already has.
 fn may_repeat(plan: &Plan, facts: &Facts) -> bool {
-    let keeps = |stream: &StreamInfo| stream.config.keeps_what_is_settled() && stream.state.messages > 0;
+    let keeps =
+        |stream: &StreamInfo| stream.config.keeps_what_is_settled() && stream.state.messages > 0;
     !matches!(plan.past, Past::New { .. }) && facts.stream.found().is_none_or(keeps)
 }
 
@@ -112,15 +132,31 @@ fn configuration(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: 
 
 /// The largest message that the stream accepts, with its subjects.
 fn largest_of_stream(facts: &Facts) -> usize {
-    let limit = facts.stream.found().and_then(|stream| limit(stream.config.max_msg_size));
-    let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let limit = facts
+        .stream
+        .found()
+        .and_then(|stream| limit(stream.config.max_msg_size));
+    let limit = limit
+        .and_then(|limit| usize::try_from(limit).ok())
+        .unwrap_or(usize::MAX);
     facts.server.max_payload.min(limit).saturating_add(ENVELOPE)
 }
 
 fn standpoint(durable: &ConsumerInfo) -> Finding {
-    let ConsumerInfo { name, config, num_pending, num_ack_pending, num_redelivered, num_waiting, .. } =
-        durable;
-    let ConsumerConfig { max_deliver, max_ack_pending, .. } = config;
+    let ConsumerInfo {
+        name,
+        config,
+        num_pending,
+        num_ack_pending,
+        num_redelivered,
+        num_waiting,
+        ..
+    } = durable;
+    let ConsumerConfig {
+        max_deliver,
+        max_ack_pending,
+        ..
+    } = config;
     let (wait, floor) = (time(config.shortest_wait()), durable.ack_floor.stream_seq);
     let delivered = durable.delivered.stream_seq;
     let seen = format!(
@@ -133,7 +169,12 @@ fn standpoint(durable: &ConsumerInfo) -> Finding {
 
 fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
     if !config.backoff.is_empty() {
-        let steps: Vec<_> = config.backoff.iter().copied().map(Duration::from_nanos).collect();
+        let steps: Vec<_> = config
+            .backoff
+            .iter()
+            .copied()
+            .map(Duration::from_nanos)
+            .collect();
         findings.push(Finding::warning(
             Code::BackoffReplacesAckWait,
             format!("the durable's back-off list {steps:?} replaces its ack wait"),
@@ -142,11 +183,16 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
         ));
     }
     let ack_wait = Duration::from_nanos(config.shortest_wait());
-    let Plan { write_timeout, batches, .. } = plan;
+    let Plan {
+        write_timeout,
+        batches,
+        ..
+    } = plan;
     let longest = *write_timeout + plan.linger;
     let switch_on = "switch delivery.in_progress on, or raise the ack wait";
     if config.ack_wait == 0 && config.backoff.is_empty() && config.ack_policy == "explicit" {
-        let seen = "the durable's ack wait is negative: the server delivers every message again at once";
+        let seen =
+            "the durable's ack wait is negative: the server delivers every message again at once";
         let remedy = "give it an ack wait: nats consumer edit --wait 30s";
         findings.push(Finding::refusal(Code::AckWaitTooShort, seen, remedy));
     } else if !plan.in_progress && *write_timeout >= ack_wait {
@@ -155,7 +201,8 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
              write can take longer, and the server would deliver its messages again"
         );
         findings.push(Finding::refusal(Code::AckWaitTooShort, seen, switch_on));
-    } else if !plan.in_progress && longest * u32::try_from(*batches).unwrap_or(u32::MAX) >= ack_wait {
+    } else if !plan.in_progress && longest * u32::try_from(*batches).unwrap_or(u32::MAX) >= ack_wait
+    {
         let seen = format!(
             "{batches} batches may wait for one another for {longest:?} each; the durable's ack wait is {ack_wait:?}, and \
              delivery.in_progress is off"
@@ -172,10 +219,19 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
 }
 
 fn pending(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
-    let Some(limit) = limit(config.max_ack_pending) else { return };
-    let Plan { batches, batch_size, .. } = plan;
+    let Some(limit) = limit(config.max_ack_pending) else {
+        return;
+    };
+    let Plan {
+        batches,
+        batch_size,
+        ..
+    } = plan;
     let count = |messages: usize| u64::try_from(messages).unwrap_or(u64::MAX);
-    let (needed, parked) = (count(plan.in_hand), count(plan.max_parked).min(limit.div_ceil(2)));
+    let (needed, parked) = (
+        count(plan.in_hand),
+        count(plan.max_parked).min(limit.div_ceil(2)),
+    );
     if limit < needed.saturating_add(parked) {
         let seen = format!(
             "max_ack_pending is {limit}, and {batches} batches of {batch_size} need {needed}, rejections that wait for the \
@@ -185,20 +241,35 @@ fn pending(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
         let remedy = format!("raise max_ack_pending to {enough} or lower delivery.batch_size");
         // The runner keeps the size of the batches as long as two of them fit.
         let only_fewer = count(*batch_size).saturating_mul(2).saturating_add(parked) <= limit;
-        let is_default = plan.defaulted.batch_size || (plan.defaulted.max_in_flight_batches && only_fewer);
-        findings.push(lowered(is_default, Finding::warning(Code::MaxAckPendingTooSmall, seen, remedy)));
+        let is_default =
+            plan.defaulted.batch_size || (plan.defaulted.max_in_flight_batches && only_fewer);
+        findings.push(lowered(
+            is_default,
+            Finding::warning(Code::MaxAckPendingTooSmall, seen, remedy),
+        ));
     }
 }
 
 /// The finding for a setting that jetsink lowers to a limit of the durable. A default that gives way is no reason to warn.
 fn lowered(is_default: bool, warning: Finding) -> Finding {
-    if is_default { Finding::info(warning.code, warning.text()) } else { warning }
+    if is_default {
+        Finding::info(warning.code, warning.text())
+    } else {
+        warning
+    }
 }
 
 /// Why the durable delivers nothing now.
 fn state(durable: &ConsumerInfo, findings: &mut Vec<Finding>) {
-    let ConsumerInfo { name, num_ack_pending, num_pending, .. } = durable;
-    if let Some(limit) = limit(durable.config.max_ack_pending).filter(|limit| num_ack_pending >= limit) {
+    let ConsumerInfo {
+        name,
+        num_ack_pending,
+        num_pending,
+        ..
+    } = durable;
+    if let Some(limit) =
+        limit(durable.config.max_ack_pending).filter(|limit| num_ack_pending >= limit)
+    {
         findings.push(Finding::warning(
             Code::AckPendingAtLimit,
             format!("{num_ack_pending} deliveries are not settled, and max_ack_pending is {limit}: nothing new is delivered"),
@@ -207,13 +278,28 @@ fn state(durable: &ConsumerInfo, findings: &mut Vec<Finding>) {
     }
     if durable.paused {
         let seen = format!("durable {name} is paused: nothing is delivered, {num_pending} pending");
-        findings.push(Finding::warning(Code::DurablePaused, seen, "resume it (nats consumer resume)"));
+        findings.push(Finding::warning(
+            Code::DurablePaused,
+            seen,
+            "resume it (nats consumer resume)",
+        ));
     }
 }
 
 fn deliveries(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(max_deliver) = u64::try_from(config.max_deliver).ok().filter(|most| *most > 0) else { return };
-    let Plan { stream, durable, max_attempts, crash_limit, .. } = plan;
+    let Some(max_deliver) = u64::try_from(config.max_deliver)
+        .ok()
+        .filter(|most| *most > 0)
+    else {
+        return;
+    };
+    let Plan {
+        stream,
+        durable,
+        max_attempts,
+        crash_limit,
+        ..
+    } = plan;
     let ours = max_attempts.max(crash_limit);
     if max_deliver <= *ours {
         let seen = format!(
@@ -239,10 +325,20 @@ fn deliveries(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: &mu
 }
 
 fn pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &mut Vec<Finding>) {
-    let ConsumerConfig { max_bytes, max_batch, max_waiting, .. } = config;
-    let Plan { pull_messages, expires, .. } = plan;
-    let is_below =
-        |limit: &u64, wanted: usize| *limit > 0 && usize::try_from(*limit).is_ok_and(|limit| limit < wanted);
+    let ConsumerConfig {
+        max_bytes,
+        max_batch,
+        max_waiting,
+        ..
+    } = config;
+    let Plan {
+        pull_messages,
+        expires,
+        ..
+    } = plan;
+    let is_below = |limit: &u64, wanted: usize| {
+        *limit > 0 && usize::try_from(*limit).is_ok_and(|limit| limit < wanted)
+    };
     if (1..LEAST_BYTES).contains(max_bytes) {
         let seen = format!(
             "the durable lets a pull ask for {max_bytes} bytes only, subjects and headers included: almost no message fits, and \
@@ -258,7 +354,10 @@ fn pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &mut Ve
              subjects and headers: larger ones are not written, but dead-lettered as message_too_large"
         );
         let remedy = "or take it away, or set max_msg_size of the stream below it";
-        findings.push(warning(seen, &format!("raise its max_bytes to {largest} {remedy}")));
+        findings.push(warning(
+            seen,
+            &format!("raise its max_bytes to {largest} {remedy}"),
+        ));
     }
     if is_below(max_batch, *pull_messages) {
         let seen = format!(
@@ -291,7 +390,12 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
             "create another durable with replay_policy instant; it cannot be changed on an existing one",
         ));
     }
-    if config.mem_storage && facts.stream.found().is_some_and(|stream| stream.config.storage != "memory") {
+    if config.mem_storage
+        && facts
+            .stream
+            .found()
+            .is_some_and(|stream| stream.config.storage != "memory")
+    {
         findings.push(Finding::warning(
             Code::DurableVolatile,
             "the durable keeps its position in memory: when its servers restart, the durable is gone, and a new one starts from \
@@ -303,7 +407,10 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
         let seen = "the durable leaves bodies out (headers_only), as the file expects: records have no body";
         findings.push(Finding::info(Code::HeadersOnly, seen));
     }
-    let limits = facts.stream.found().map(|stream| &stream.config.consumer_limits);
+    let limits = facts
+        .stream
+        .found()
+        .map(|stream| &stream.config.consumer_limits);
     let is_imposed = limits.is_some_and(|limits| limits.inactive_threshold > 0);
     if let Some(threshold) = limit(config.inactive_threshold).map(time) {
         let seen = format!(
@@ -317,17 +424,21 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Filters that match no subject of the stream, or no stored message. Such a durable can wait for ever without a delivery.
 fn outside(filters: &[String], plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found() else { return };
+    let Some(stream) = facts.stream.found() else {
+        return;
+    };
     let (name, subjects, messages) = (&plan.stream, &stream.config.subjects, stream.state.messages);
     for filter in filters {
         if !subjects.is_empty() && !subjects.iter().any(|subject| overlaps(subject, filter)) {
             let subjects = subjects.join(", ");
-            let seen = format!("filter {filter} is outside the subjects of stream {name} ({subjects})");
+            let seen =
+                format!("filter {filter} is outside the subjects of stream {name} ({subjects})");
             let remedy = "correct the filter or the stream's subjects";
             findings.push(Finding::warning(Code::FilterOutsideStream, seen, remedy));
         } else if facts.unmatched.contains(filter) {
-            let seen =
-                format!("filter {filter} matches none of the {messages} messages that stream {name} holds");
+            let seen = format!(
+                "filter {filter} matches none of the {messages} messages that stream {name} holds"
+            );
             let remedy = "correct the filter, unless its first message is not published yet";
             findings.push(Finding::warning(Code::FilterUnmatched, seen, remedy));
         }

@@ -18,8 +18,10 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let known = findings.len();
     against_the_stream(plan, facts, findings);
     // The server's words are less clear, so they only stand in for a finding of jetsink.
-    if let Some(why) =
-        facts.refused.as_ref().filter(|_| facts.cannot_make.is_none() && findings.len() == known)
+    if let Some(why) = facts
+        .refused
+        .as_ref()
+        .filter(|_| facts.cannot_make.is_none() && findings.len() == known)
     {
         findings.push(refused_dry_run(&plan.durable, why));
     }
@@ -28,14 +30,20 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 /// The finding for a durable whose dry run the server has refused.
 pub(crate) fn refused_dry_run(durable: &str, why: &str) -> Finding {
     let seen = format!("the server refuses durable {durable}: {why}");
-    Finding::refusal(Code::DurableRefused, seen, "change that setting, or the server's limit if there is one")
+    Finding::refusal(
+        Code::DurableRefused,
+        seen,
+        "change that setting, or the server's limit if there is one",
+    )
 }
 
 fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let mut refuse = |seen: String, remedy: &str| {
         findings.push(Finding::refusal(Code::DurableRefused, seen, remedy));
     };
-    let (Some(wanted), Some(stream)) = (&facts.wanted, facts.stream.found()) else { return };
+    let (Some(wanted), Some(stream)) = (&facts.wanted, facts.stream.found()) else {
+        return;
+    };
     let (name, durable, retention) = (&plan.stream, &plan.durable, &stream.config.retention);
     if facts.durable == Seen::Missing {
         let policy = &wanted.deliver_policy;
@@ -52,7 +60,10 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 "durable {durable} would start at sequence {start}, and the last message of stream {name} is {last}: the messages between \
                  them would never be delivered"
             );
-            refuse(seen, "correct consumer.start_sequence; a stream that was created again counts from 1");
+            refuse(
+                seen,
+                "correct consumer.start_sequence; a stream that was created again counts from 1",
+            );
         }
         let count = u64::try_from(stream.state.consumer_count).unwrap_or(u64::MAX);
         if let Some(most) = limit(stream.config.max_consumers).filter(|most| count >= *most) {
@@ -60,7 +71,10 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             let seen = format!(
                 "stream {name} has {count} and allows {most} (max_consumers): the server refuses durable {durable}"
             );
-            refuse(seen, "raise max_consumers of the stream, or delete a consumer that is not needed");
+            refuse(
+                seen,
+                "raise max_consumers of the stream, or delete a consumer that is not needed",
+            );
         }
         let threshold = stream.config.consumer_limits.inactive_threshold;
         if threshold > 0 {
@@ -75,7 +89,10 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             "stream {name} allows its consumers a max_ack_pending of {most} (consumer_limits), and durable {durable} would have \
              {pending}: the server refuses that"
         );
-        refuse(seen, &format!("set consumer.max_ack_pending to {most}, or raise the stream's limit"));
+        refuse(
+            seen,
+            &format!("set consumer.max_ack_pending to {most}, or raise the stream's limit"),
+        );
     }
     let (own, most) = (wanted.num_replicas, stream.config.num_replicas);
     if own > most || (retention != "limits" && own > 0 && own < most) {
@@ -83,18 +100,34 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             "durable {durable} would have {own} replicas, and stream {name} ({retention} retention) has {most}: the server \
              refuses that"
         );
-        refuse(seen, "remove consumer.replicas: the durable then gets as many as its stream");
+        refuse(
+            seen,
+            "remove consumer.replicas: the durable then gets as many as its stream",
+        );
     }
 }
 
 /// An empty directory, although the durable has settled messages: perhaps its disk is not mounted. Files that are written below
 /// the mount point are hidden as soon as the disk is there.
 pub(super) fn directory(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Past::New { empty_directory: Some(directory) } = &plan.past else { return };
-    let Some(durable) = facts.durable.found().filter(|durable| durable.ack_floor.consumer_seq > 0) else {
+    let Past::New {
+        empty_directory: Some(directory),
+    } = &plan.past
+    else {
         return;
     };
-    let (name, floor, directory) = (&durable.name, durable.ack_floor.stream_seq, directory.display());
+    let Some(durable) = facts
+        .durable
+        .found()
+        .filter(|durable| durable.ack_floor.consumer_seq > 0)
+    else {
+        return;
+    };
+    let (name, floor, directory) = (
+        &durable.name,
+        durable.ack_floor.stream_seq,
+        directory.display(),
+    );
     let seen = format!(
         "durable {name} has settled messages up to {floor}, and nothing was ever written to {directory}"
     );
@@ -120,7 +153,8 @@ pub fn imposed_threshold(stream: &str, threshold: u64) -> String {
 /// The finding for a durable that existed before and is missing now.
 #[must_use]
 pub fn vanished_durable(stream: &str, durable: &str) -> Finding {
-    let seen = format!("durable {durable} of stream {stream} was deleted, and its position is lost");
+    let seen =
+        format!("durable {durable} of stream {stream} was deleted, and its position is lost");
     let remedy = "run jetsink consumer apply. It repeats old messages, unless you first set consumer.deliver_policy = \"start_sequence\" \
                   and consumer.start_sequence to the message after the last settled one (the log names it, if jetsink ran at that \
                   time). Do not set them if the stream was created again too: a new stream counts from 1";
@@ -148,5 +182,9 @@ pub fn namesake(stream: &str, durable: &str) -> Finding {
         "the server that jetsink is connected to has a durable {durable} of a stream {stream} too, outside nats.domain \
          or nats.api_prefix: acknowledgements do not say which one they mean, and would settle its messages as well"
     );
-    Finding::refusal(Code::DurableNamesake, seen, "give one of the two another name")
+    Finding::refusal(
+        Code::DurableNamesake,
+        seen,
+        "give one of the two another name",
+    )
 }

@@ -41,7 +41,11 @@ pub fn judge(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Finding> {
         .or_else(|| is_not_captured(letters, config))
         .or_else(|| comes_back(letters, config));
     if let Some((seen, remedy)) = refused {
-        return vec![Finding::refusal(Code::DeadLetterStreamRefused, seen, remedy)];
+        return vec![Finding::refusal(
+            Code::DeadLetterStreamRefused,
+            seen,
+            remedy,
+        )];
     }
     let mut findings = Vec::new();
     discards(config, &mut findings);
@@ -73,16 +77,32 @@ pub fn loses_messages(config: &StreamConfig) -> Option<(String, String)> {
 }
 
 fn is_not_captured(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(String, String)> {
-    let own: Vec<_> = config.subjects.iter().filter_map(|own| SubjectPattern::parse(own).ok()).collect();
-    let lost = letters.subjects.iter().find(|subject| !own.iter().any(|own| own.matches(subject)))?;
+    let own: Vec<_> = config
+        .subjects
+        .iter()
+        .filter_map(|own| SubjectPattern::parse(own).ok())
+        .collect();
+    let lost = letters
+        .subjects
+        .iter()
+        .find(|subject| !own.iter().any(|own| own.matches(subject)))?;
     Some((
-        format!("stream {} does not capture {lost}, to which dead letters may go", config.name),
+        format!(
+            "stream {} does not capture {lost}, to which dead letters may go",
+            config.name
+        ),
         format!("let it capture {}", letters.pattern),
     ))
 }
 
 fn comes_back(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(String, String)> {
-    let LettersStream { pattern, source, filters, fed_by, .. } = letters;
+    let LettersStream {
+        pattern,
+        source,
+        filters,
+        fed_by,
+        ..
+    } = letters;
     let meets = |filter: &String| overlaps(filter, pattern);
     if !filters.is_empty() && !filters.iter().any(meets) {
         return None;
@@ -90,32 +110,57 @@ fn comes_back(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<(Str
     let name = &config.name;
     let seen = if name == source {
         format!("subject {pattern} is delivered by the durable itself")
-    } else if fed_by.iter().any(|(fed, subjects)| fed == name && (subjects.is_empty() || meets(subjects))) {
+    } else if fed_by
+        .iter()
+        .any(|(fed, subjects)| fed == name && (subjects.is_empty() || meets(subjects)))
+    {
         format!("stream {source} takes messages from {name}, and the durable delivers them")
     } else {
         return None;
     };
     let remedy = "use a subject and a stream that the durable does not read".to_owned();
-    Some((format!("{seen}: the durable would receive its own dead letters again and again"), remedy))
+    Some((
+        format!("{seen}: the durable would receive its own dead letters again and again"),
+        remedy,
+    ))
 }
 
 fn discards(config: &StreamConfig, findings: &mut Vec<Finding>) {
-    let StreamConfig { name, max_msgs_per_subject: most, .. } = config;
+    let StreamConfig {
+        name,
+        max_msgs_per_subject: most,
+        ..
+    } = config;
     if config.discard != "new" && (config.max_msgs > 0 || config.max_bytes > 0) {
         let limits = limits(config);
-        let seen =
-            format!("dead-letter stream {name} discards its oldest messages when it is full ({limits})");
-        findings.push(Finding::warning(Code::DeadLetterDiscarded, seen, "set its discard policy to new"));
+        let seen = format!(
+            "dead-letter stream {name} discards its oldest messages when it is full ({limits})"
+        );
+        findings.push(Finding::warning(
+            Code::DeadLetterDiscarded,
+            seen,
+            "set its discard policy to new",
+        ));
     }
     if *most > 0 && !config.discard_new_per_subject {
-        let seen =
-            format!("dead-letter stream {name} keeps {most} messages of a subject and discards older ones");
-        findings.push(Finding::warning(Code::DeadLetterDiscarded, seen, "remove its max_msgs_per_subject"));
+        let seen = format!(
+            "dead-letter stream {name} keeps {most} messages of a subject and discards older ones"
+        );
+        findings.push(Finding::warning(
+            Code::DeadLetterDiscarded,
+            seen,
+            "remove its max_msgs_per_subject",
+        ));
     }
     if config.retention == "workqueue" {
-        let seen =
-            format!("dead-letter stream {name} is a work queue: reading a dead letter with acks removes it");
-        findings.push(Finding::warning(Code::DeadLetterWorkQueue, seen, "use limits retention"));
+        let seen = format!(
+            "dead-letter stream {name} is a work queue: reading a dead letter with acks removes it"
+        );
+        findings.push(Finding::warning(
+            Code::DeadLetterWorkQueue,
+            seen,
+            "use limits retention",
+        ));
     }
 }
 
@@ -137,7 +182,11 @@ fn forgets(config: &StreamConfig) -> Option<Finding> {
     let seen = format!(
         "dead-letter stream {name} {fault}: a crash of its server can lose dead letters whose originals are settled"
     );
-    Some(Finding::warning(Code::DeadLetterVolatile, seen, "use file storage, with the usual persist_mode"))
+    Some(Finding::warning(
+        Code::DeadLetterVolatile,
+        seen,
+        "use file storage, with the usual persist_mode",
+    ))
 }
 
 /// Fewer replicas than the source stream. The original is deleted after the dead letter is confirmed.
@@ -153,8 +202,16 @@ fn is_weaker(letters: &LettersStream<'_>, config: &StreamConfig) -> Option<Findi
     })
 }
 
-fn sizes_and_times(letters: &LettersStream<'_>, config: &StreamConfig, findings: &mut Vec<Finding>) {
-    let StreamConfig { name, max_msg_size: most, .. } = config;
+fn sizes_and_times(
+    letters: &LettersStream<'_>,
+    config: &StreamConfig,
+    findings: &mut Vec<Finding>,
+) {
+    let StreamConfig {
+        name,
+        max_msg_size: most,
+        ..
+    } = config;
     let max_payload = letters.max_payload;
     if usize::try_from(*most).is_ok_and(|limit| limit > 0 && limit < max_payload) {
         let seen = format!(
@@ -172,39 +229,59 @@ fn sizes_and_times(letters: &LettersStream<'_>, config: &StreamConfig, findings:
              a crash can store a dead letter twice"
         );
         let remedy = format!("raise its duplicate window to {wanted:?} or more");
-        findings.push(Finding::warning(Code::DeadLetterDuplicateWindow, seen, remedy));
+        findings.push(Finding::warning(
+            Code::DeadLetterDuplicateWindow,
+            seen,
+            remedy,
+        ));
     }
 }
 
 /// The limits of a stream, in words.
 #[must_use]
 pub fn limits(config: &StreamConfig) -> String {
-    let mut limits = vec![format!("discard {}", if config.discard == "new" { "new" } else { "old" })];
-    let mut add = |name: &str, value: i64| limits.extend(limit(value).map(|value| format!("{name} {value}")));
+    let mut limits = vec![format!(
+        "discard {}",
+        if config.discard == "new" {
+            "new"
+        } else {
+            "old"
+        }
+    )];
+    let mut add =
+        |name: &str, value: i64| limits.extend(limit(value).map(|value| format!("{name} {value}")));
     add("max_msgs", config.max_msgs);
     add("max_bytes", config.max_bytes);
     add("max_msgs_per_subject", config.max_msgs_per_subject);
     add("max_msg_size", config.max_msg_size);
     limits.extend((config.max_age > 0).then(|| format!("max_age {}", time(config.max_age))));
-    limits.push(format!("duplicate window {}", time(config.duplicate_window)));
+    limits.push(format!(
+        "duplicate window {}",
+        time(config.duplicate_window)
+    ));
     limits.join(", ")
 }
 
 /// Whether the daemon can read the advisories. They tell it which messages exceeded `max_deliver`.
 pub(super) fn advisories(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let letters = plan.dead_letters.as_ref();
-    let Some((stream, durable)) = letters.and_then(|letters| letters.advisories.as_ref()) else { return };
+    let Some((stream, durable)) = letters.and_then(|letters| letters.advisories.as_ref()) else {
+        return;
+    };
     let does_not_capture = |capturing: &Vec<String>| stream != "*" && !capturing.contains(stream);
     let fault = if facts.advisory_streams.found().is_some_and(does_not_capture) {
         let own = &plan.durable;
-        format!("stream {stream} does not exist, or does not capture the advisories of durable {own}")
+        format!(
+            "stream {stream} does not exist, or does not capture the advisories of durable {own}"
+        )
     } else if facts.advisory_durable == Seen::Missing && !plan.may_create {
         format!("stream {stream} captures them, and its durable {durable} does not exist")
     } else {
         return;
     };
-    let seen =
-        format!("advisories cannot be read, so messages that exceed max_deliver get no dead letter: {fault}");
+    let seen = format!(
+        "advisories cannot be read, so messages that exceed max_deliver get no dead letter: {fault}"
+    );
     let remedy = "create the stream and the durable with jetsink dlq init -c FILE";
     findings.push(Finding::warning(Code::AdvisoriesUnread, seen, remedy));
 }
@@ -223,15 +300,19 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         Seen::Unseen(_) => Some(None),
         Seen::Missing | Seen::NotAsked => None,
     };
-    findings
-        .extend(keeps.into_iter().flat_map(|keeps| only_copy::look(&plan.stream, keeps, letters.left_out)));
+    findings.extend(
+        keeps
+            .into_iter()
+            .flat_map(|keeps| only_copy::look(&plan.stream, keeps, letters.left_out)),
+    );
     match &facts.dead_letters.capturing {
         Seen::Found(streams) if streams.is_empty() => {
             findings.push(missing(letters.stream.as_deref(), &letters.pattern));
             return;
         }
         Seen::Found(streams) => {
-            if let Some(elsewhere) = captured_elsewhere(letters.stream.as_deref(), &letters.pattern, streams)
+            if let Some(elsewhere) =
+                captured_elsewhere(letters.stream.as_deref(), &letters.pattern, streams)
             {
                 findings.push(elsewhere);
                 return;
@@ -255,9 +336,14 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 max_payload: facts.server.max_payload,
             };
             findings.extend(judge(&view, stream));
-            let (pattern, name, limits) = (&letters.pattern, &stream.config.name, limits(&stream.config));
+            let (pattern, name, limits) = (
+                &letters.pattern,
+                &stream.config.name,
+                limits(&stream.config),
+            );
             let stored = stream.state.messages;
-            let seen = format!("dead letters go to {pattern} in stream {name}: {limits}, {stored} stored");
+            let seen =
+                format!("dead letters go to {pattern} in stream {name}: {limits}, {stored} stored");
             findings.push(Finding::info(Code::DeadLetterStream, seen));
         }
         Seen::Missing => findings.push(missing(letters.stream.as_deref(), &letters.pattern)),
@@ -287,11 +373,20 @@ fn fill(stream: &StreamInfo, findings: &mut Vec<Finding>) {
 
 /// The finding where another stream than the expected one captures the subject.
 #[must_use]
-pub fn captured_elsewhere(expected: Option<&str>, pattern: &str, capturing: &[String]) -> Option<Finding> {
+pub fn captured_elsewhere(
+    expected: Option<&str>,
+    pattern: &str,
+    capturing: &[String],
+) -> Option<Finding> {
     let expected = expected.filter(|expected| !capturing.iter().any(|name| name == expected))?;
     let streams = capturing.join(", ");
-    let seen = format!("dead_letter.stream is {expected}, yet subject {pattern} is captured by {streams}");
-    Some(Finding::refusal(Code::DeadLetterStreamRefused, seen, "name the stream that captures it"))
+    let seen =
+        format!("dead_letter.stream is {expected}, yet subject {pattern} is captured by {streams}");
+    Some(Finding::refusal(
+        Code::DeadLetterStreamRefused,
+        seen,
+        "name the stream that captures it",
+    ))
 }
 
 /// The finding where no stream captures the subject.

@@ -142,13 +142,16 @@ impl Facts {
     /// The configuration of the durable: the planned one, else the present one.
     #[must_use]
     pub fn configuration(&self) -> Option<&ConsumerConfig> {
-        self.wanted.as_ref().or_else(|| self.durable.found().map(|durable| &durable.config))
+        self.wanted
+            .as_ref()
+            .or_else(|| self.durable.found().map(|durable| &durable.config))
     }
 
     /// Subjects that the durable filters or will filter; none for all.
     #[must_use]
     pub fn filters(&self, plan: &Plan) -> Vec<String> {
-        self.configuration().map_or_else(|| plan.filters.clone(), ConsumerConfig::filters)
+        self.configuration()
+            .map_or_else(|| plan.filters.clone(), ConsumerConfig::filters)
     }
 }
 
@@ -158,6 +161,9 @@ pub(super) const NEARLY_FULL: u64 = 80;
 /// A share in percent, rounded down; 0 where `whole` is 0.
 #[must_use]
 pub fn percent(part: u64, whole: u64) -> u64 {
-    let hundredths = u128::from(part).saturating_mul(100).checked_div(u128::from(whole)).unwrap_or(0);
+    let hundredths = u128::from(part)
+        .saturating_mul(100)
+        .checked_div(u128::from(whole))
+        .unwrap_or(0);
     u64::try_from(hundredths).unwrap_or(u64::MAX)
 }

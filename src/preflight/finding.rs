@@ -186,17 +186,32 @@ pub struct Finding {
 impl Finding {
     /// For information: nothing has to be done.
     pub fn info(code: Code, seen: impl Into<String>) -> Self {
-        Self { code, level: Level::Info, seen: seen.into(), remedy: String::new() }
+        Self {
+            code,
+            level: Level::Info,
+            seen: seen.into(),
+            remedy: String::new(),
+        }
     }
 
     /// The daemon works, but it can lose or repeat messages, or stop.
     pub fn warning(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { code, level: Level::Warning, seen: seen.into(), remedy: remedy.into() }
+        Self {
+            code,
+            level: Level::Warning,
+            seen: seen.into(),
+            remedy: remedy.into(),
+        }
     }
 
     /// The daemon must not run.
     pub fn refusal(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { code, level: Level::Refusal, seen: seen.into(), remedy: remedy.into() }
+        Self {
+            code,
+            level: Level::Refusal,
+            seen: seen.into(),
+            remedy: remedy.into(),
+        }
     }
 
     /// Whether the daemon refuses to start. It does so where a person must change something. Where servers may return or a
@@ -221,6 +236,12 @@ impl Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {}: {}", self.level.as_str(), self.code.as_str(), self.text())
+        write!(
+            formatter,
+            "{} {}: {}",
+            self.level.as_str(),
+            self.code.as_str(),
+            self.text()
+        )
     }
 }

@@ -28,10 +28,12 @@ pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
 pub(crate) use creation::{refused_dry_run, waiting_work_queue};
 pub use dead_letters::{
-    LettersStream, captured_elsewhere, judge as judge_dead_letter_stream, limits as limits_in_words,
-    loses_messages, may_forget, missing as missing_dead_letter_stream,
+    LettersStream, captured_elsewhere, judge as judge_dead_letter_stream,
+    limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
-pub use facts::{DeadLetterFacts, Exhausted, Facts, NoJetStream, Outcome, Seen, ServerFacts, Trial, percent};
+pub use facts::{
+    DeadLetterFacts, Exhausted, Facts, NoJetStream, Outcome, Seen, ServerFacts, Trial, percent,
+};
 pub use finding::{Code, Finding, Level};
 pub use only_copy::look as judge_left_out;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
@@ -42,8 +44,8 @@ pub use target::{forgets, refuses};
 // Paths of version 0.1.0.
 #[doc(hidden)]
 pub use crate::jetstream::{
-    AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer, nanoseconds,
-    version,
+    AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer,
+    nanoseconds, version,
 };
 
 /// Why the server would refuse the durable that is to be created or changed.

@@ -8,7 +8,10 @@ use super::plan::LeftOut;
 pub fn look(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Finding> {
     let (seen, permit) = match keeps {
         Some(true) => return Vec::new(),
-        Some(false) => (format!("stream {stream} deletes settled messages"), String::new()),
+        Some(false) => (
+            format!("stream {stream} deletes settled messages"),
+            String::new(),
+        ),
         None => (
             format!("jetsink cannot see whether stream {stream} keeps settled messages"),
             format!("permit STREAM.INFO.{stream} of the JetStream API, "),

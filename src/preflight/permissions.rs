@@ -59,20 +59,60 @@ pub struct Permission {
 type Row = (Need, &'static str, &'static str);
 
 const DAEMON: &[Row] = &[
-    (Required, "{api}.CONSUMER.INFO.{durable}", "the durable is verified at start and at every reconnect"),
-    (Required, "{api}.CONSUMER.MSG.NEXT.{durable}", "messages are pulled"),
+    (
+        Required,
+        "{api}.CONSUMER.INFO.{durable}",
+        "the durable is verified at start and at every reconnect",
+    ),
+    (
+        Required,
+        "{api}.CONSUMER.MSG.NEXT.{durable}",
+        "messages are pulled",
+    ),
     (Required, "$JS.ACK.{durable}.>", "settlements are sent"),
-    (Required, "$JS.ACK.*.*.{durable}.>", "settlements are sent to servers that use the longer form"),
-    (Required, "{api}.CONSUMER.CREATE.{created}", "the durable is created or changed"),
-    (Required, "{api}.CONSUMER.RESET.{reset}", "ack_policy all resets the durable at each bind"),
-    (TellsMore, "{api}.STREAM.INFO.{stream}", "the stream is read, at the start and later"),
-    (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "malformed messages are found and dead-lettered"),
+    (
+        Required,
+        "$JS.ACK.*.*.{durable}.>",
+        "settlements are sent to servers that use the longer form",
+    ),
+    (
+        Required,
+        "{api}.CONSUMER.CREATE.{created}",
+        "the durable is created or changed",
+    ),
+    (
+        Required,
+        "{api}.CONSUMER.RESET.{reset}",
+        "ack_policy all resets the durable at each bind",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.INFO.{stream}",
+        "the stream is read, at the start and later",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.MSG.GET.{stream}",
+        "malformed messages are found and dead-lettered",
+    ),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
-    (TellsMore, "{api}.CONSUMER.LIST.{stream}", "other consumers of the stream are read"),
+    (
+        TellsMore,
+        "{api}.CONSUMER.LIST.{stream}",
+        "other consumers of the stream are read",
+    ),
     (Informs, "{api}.INFO", "the limits of the account are read"),
     (Required, "{letters}", "dead letters are published"),
-    (TellsMore, "{api}.STREAM.NAMES", "the streams that capture dead letters and advisories are found"),
-    (TellsMore, "{api}.STREAM.INFO.{dead}", "whether the dead-letter stream can lose letters"),
+    (
+        TellsMore,
+        "{api}.STREAM.NAMES",
+        "the streams that capture dead letters and advisories are found",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.INFO.{dead}",
+        "whether the dead-letter stream can lose letters",
+    ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{dead}",
@@ -80,8 +120,16 @@ const DAEMON: &[Row] = &[
     ),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
-    (TellsMore, "{api}.CONSUMER.MSG.NEXT.{advisories}", ADVISORIES),
-    (TellsMore, "{api}.CONSUMER.CREATE.{created_advisories}", ADVISORIES),
+    (
+        TellsMore,
+        "{api}.CONSUMER.MSG.NEXT.{advisories}",
+        ADVISORIES,
+    ),
+    (
+        TellsMore,
+        "{api}.CONSUMER.CREATE.{created_advisories}",
+        ADVISORIES,
+    ),
     (TellsMore, "{api}.STREAM.INFO.{advisory_stream}", ADVISORIES),
     (TellsMore, "$JS.ACK.{advisories}.>", ADVISORIES),
     (TellsMore, "$JS.ACK.*.*.{advisories}.>", ADVISORIES),
@@ -93,21 +141,69 @@ const ADVISORIES: &str = "advisories name the messages that exceeded max_deliver
 const OVER_A_LEAF: &str = "stored messages are read over a leaf link";
 
 const CONSUMER: &[Row] = &[
-    (Required, "{api}.CONSUMER.INFO.{durable}", "show, plan, apply"),
-    (Required, "{api}.CONSUMER.CREATE.{durable}", "apply; leave it out for those who only plan"),
-    (TellsMore, "{api}.STREAM.MSG.GET.{stream}", "whether other filters would pass messages over"),
-    (TellsMore, "{api}.STREAM.INFO.{stream}", "whether the server deletes the durable when no client pulls"),
-    (TellsMore, "{api}.CONSUMER.LIST.{stream}", "whether a consumer of a work queue is in the way"),
+    (
+        Required,
+        "{api}.CONSUMER.INFO.{durable}",
+        "show, plan, apply",
+    ),
+    (
+        Required,
+        "{api}.CONSUMER.CREATE.{durable}",
+        "apply; leave it out for those who only plan",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.MSG.GET.{stream}",
+        "whether other filters would pass messages over",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.INFO.{stream}",
+        "whether the server deletes the durable when no client pulls",
+    ),
+    (
+        TellsMore,
+        "{api}.CONSUMER.LIST.{stream}",
+        "whether a consumer of a work queue is in the way",
+    ),
 ];
 
 const DEAD_LETTERS: &[Row] = &[
-    (Required, "{api}.STREAM.NAMES", "the dead-letter stream is found"),
-    (Required, "{api}.STREAM.INFO.{dead}", "ls, show, stats, tail"),
-    (Required, "{api}.STREAM.MSG.GET.{dead}", "ls, show, stats, tail"),
-    (Required, "{api}.STREAM.MSG.DELETE.{dead}", "redrive and discard; leave it out for those who only read"),
-    (TellsMore, "{letters}", "import sends there; leave it out for those who do not import"),
-    (TellsMore, "{api}.STREAM.INFO.{stream}", "redrive sees whether the stream keeps what it confirms"),
-    (TellsMore, "{api}.CONSUMER.LIST.{stream}", "the same, of a stream with interest retention"),
+    (
+        Required,
+        "{api}.STREAM.NAMES",
+        "the dead-letter stream is found",
+    ),
+    (
+        Required,
+        "{api}.STREAM.INFO.{dead}",
+        "ls, show, stats, tail",
+    ),
+    (
+        Required,
+        "{api}.STREAM.MSG.GET.{dead}",
+        "ls, show, stats, tail",
+    ),
+    (
+        Required,
+        "{api}.STREAM.MSG.DELETE.{dead}",
+        "redrive and discard; leave it out for those who only read",
+    ),
+    (
+        TellsMore,
+        "{letters}",
+        "import sends there; leave it out for those who do not import",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.INFO.{stream}",
+        "redrive sees whether the stream keeps what it confirms",
+    ),
+    (
+        TellsMore,
+        "{api}.CONSUMER.LIST.{stream}",
+        "the same, of a stream with interest retention",
+    ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{stream}",
@@ -115,7 +211,11 @@ const DEAD_LETTERS: &[Row] = &[
     ),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
-    (TellsMore, "{api}.CONSUMER.INFO.{durable}", "redrive --wait sees there what is settled"),
+    (
+        TellsMore,
+        "{api}.CONSUMER.INFO.{durable}",
+        "redrive --wait sees there what is settled",
+    ),
 ];
 
 /// The permissions that this configuration needs.
@@ -126,19 +226,29 @@ pub fn needed(plan: &Plan, whom: For) -> Vec<Permission> {
         For::Daemon | For::Check => (DAEMON, &plan.sink_subjects, "the sink publishes there"),
         For::DeadLetters if plan.dead_letters.is_none() => (&[] as &[Row], &[], ""),
         // Without filters the subjects are not known, and ">" would permit everything.
-        For::DeadLetters => {
-            (DEAD_LETTERS, &plan.filters, "redrive sends there; leave it out for those who only read")
-        }
+        For::DeadLetters => (
+            DEAD_LETTERS,
+            &plan.filters,
+            "redrive sends there; leave it out for those who only read",
+        ),
         For::Consumer => (CONSUMER, &[], ""),
     };
-    let rows =
-        rows.iter().filter_map(|(need, subject, purpose)| Some((*need, filled(subject, plan)?, *purpose)));
+    let rows = rows
+        .iter()
+        .filter_map(|(need, subject, purpose)| Some((*need, filled(subject, plan)?, *purpose)));
     let mut found: Vec<Permission> = Vec::new();
-    for (need, subject, purpose) in
-        rows.chain(subjects.iter().map(|subject| (Required, subject.clone(), purpose)))
-    {
+    for (need, subject, purpose) in rows.chain(
+        subjects
+            .iter()
+            .map(|subject| (Required, subject.clone(), purpose)),
+    ) {
         if !found.iter().any(|own| own.subject == subject) {
-            found.push(Permission { direction: Direction::Publish, subject, need, purpose });
+            found.push(Permission {
+                direction: Direction::Publish,
+                subject,
+                need,
+                purpose,
+            });
         }
     }
     found.push(Permission {
@@ -158,21 +268,36 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
     let reader = advisories.map(|(stream, durable)| format!("{stream}.{durable}"));
     let names = [
         ("{api}", Some(plan.api.clone())),
-        ("{domain}", Some(plan.api.clone()).filter(|api| api.starts_with("$JS.") && api != OWN_API)),
+        (
+            "{domain}",
+            Some(plan.api.clone()).filter(|api| api.starts_with("$JS.") && api != OWN_API),
+        ),
         ("{stream}", Some(plan.stream.clone())),
         ("{durable}", Some(durable.clone())),
         ("{reset}", plan.resets.then(|| durable.clone())),
         ("{created}", plan.may_create.then_some(durable)),
         ("{letters}", letters.map(|letters| letters.pattern.clone())),
         // `*` stands there where the file does not name the stream.
-        ("{dead}", letters.map(|letters| letters.stream.clone().unwrap_or_else(|| "*".into()))),
-        ("{advisory_stream}", advisories.map(|(stream, _)| stream.clone())),
+        (
+            "{dead}",
+            letters.map(|letters| letters.stream.clone().unwrap_or_else(|| "*".into())),
+        ),
+        (
+            "{advisory_stream}",
+            advisories.map(|(stream, _)| stream.clone()),
+        ),
         ("{advisories}", reader.clone()),
         ("{created_advisories}", reader.filter(|_| plan.may_create)),
     ];
-    names.into_iter().try_fold(subject.to_owned(), |subject, (name, value)| {
-        if subject.contains(name) { Some(subject.replace(name, &value?)) } else { Some(subject) }
-    })
+    names
+        .into_iter()
+        .try_fold(subject.to_owned(), |subject, (name, value)| {
+            if subject.contains(name) {
+                Some(subject.replace(name, &value?))
+            } else {
+                Some(subject)
+            }
+        })
 }
 
 /// The permissions as a block of the server's configuration.
@@ -180,13 +305,23 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
 pub fn block(permissions: &[Permission]) -> String {
     let mut text = String::from("permissions {\n");
     for direction in [Direction::Publish, Direction::Subscribe] {
-        let own: Vec<_> = permissions.iter().filter(|own| own.direction == direction).collect();
+        let own: Vec<_> = permissions
+            .iter()
+            .filter(|own| own.direction == direction)
+            .collect();
         let width = own.iter().map(|own| own.subject.len()).max().unwrap_or(0) + 2;
         text.push_str(&format!("  {} {{\n    allow: [\n", direction.as_str()));
         for permission in own {
-            let optional = if permission.need == Required { "" } else { " (optional)" };
+            let optional = if permission.need == Required {
+                ""
+            } else {
+                " (optional)"
+            };
             let subject = format!("\"{}\"", permission.subject);
-            text.push_str(&format!("      {subject:width$}  # {}{optional}\n", permission.purpose));
+            text.push_str(&format!(
+                "      {subject:width$}  # {}{optional}\n",
+                permission.purpose
+            ));
         }
         text.push_str("    ]\n  }\n");
     }
@@ -207,9 +342,12 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             Outcome::Granted => continue,
             Outcome::NoAnswer if is_silent(subject) => continue,
             Outcome::Denied => format!("the user may not {verb} {subject}: {}", permission.purpose),
-            Outcome::NoAnswer => format!("no answer to a {verb} on {subject}: {}", permission.purpose),
+            Outcome::NoAnswer => {
+                format!("no answer to a {verb} on {subject}: {}", permission.purpose)
+            }
         };
-        let remedy = format!("grant {verb} on {subject} (jetsink permissions prints the whole block)");
+        let remedy =
+            format!("grant {verb} on {subject} (jetsink permissions prints the whole block)");
         findings.push(match (trial.outcome, permission.need) {
             (_, Informs) => Finding::info(Code::PermissionMissing, format!("{seen}; {remedy}")),
             (Outcome::Denied, Required) => Finding::refusal(Code::PermissionMissing, seen, remedy),

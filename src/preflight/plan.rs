@@ -125,6 +125,11 @@ pub(super) fn overlaps(left: &str, right: &str) -> bool {
 /// Whether one of the patterns matches every subject that `inner` matches.
 pub(super) fn covered(inner: &str, outer: &[String]) -> bool {
     use crate::subject::SubjectPattern;
-    let Ok(inner) = SubjectPattern::parse(inner) else { return true };
-    outer.iter().filter_map(|outer| SubjectPattern::parse(outer).ok()).any(|outer| outer.covers(&inner))
+    let Ok(inner) = SubjectPattern::parse(inner) else {
+        return true;
+    };
+    outer
+        .iter()
+        .filter_map(|outer| SubjectPattern::parse(outer).ok())
+        .any(|outer| outer.covers(&inner))
 }

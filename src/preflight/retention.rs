@@ -13,12 +13,18 @@ use crate::text::counted;
 const A_DAY: i64 = 24 * 3600 * 1_000_000_000;
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found() else { return };
+    let Some(stream) = facts.stream.found() else {
+        return;
+    };
     findings.push(state(stream));
     if stream.config.retention != "interest" {
         return;
     }
-    let Plan { stream: name, durable, .. } = plan;
+    let Plan {
+        stream: name,
+        durable,
+        ..
+    } = plan;
     let (last, stored) = (stream.state.last_seq, stream.state.messages);
     match (stream.state.consumer_count, &facts.durable) {
         (0, _) => {
@@ -27,7 +33,11 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                  sequence {last}, {stored} stored)"
             );
             let remedy = "create the durable before anything is published";
-            findings.push(Finding::warning(Code::InterestWithoutConsumer, seen, remedy));
+            findings.push(Finding::warning(
+                Code::InterestWithoutConsumer,
+                seen,
+                remedy,
+            ));
         }
         (1, Seen::Found(_)) => {
             let seen = format!(
@@ -62,17 +72,29 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 fn state(stream: &StreamInfo) -> Finding {
     let (config, state) = (&stream.config, &stream.state);
-    let (first, last, stored, bytes) = (state.first_seq, state.last_seq, state.messages, state.bytes);
+    let (first, last, stored, bytes) =
+        (state.first_seq, state.last_seq, state.messages, state.bytes);
     let is_new = last == 0 || last < first;
     let span = if is_new { 0 } else { last - first + 1 };
     let mut fills = Vec::new();
     for (what, limit, stored) in stream.fills() {
         fills.extend(limit.map(|limit| format!("{} % of {what}", percent(stored, limit))));
     }
-    let full = if fills.is_empty() { String::new() } else { format!(", full to {}", fills.join(" and ")) };
-    let (name, retention, limits, replicas) =
-        (&config.name, &config.retention, limits(config), config.num_replicas);
-    let (deleted, consumers) = (span.saturating_sub(stored), counted(state.consumer_count, "consumer"));
+    let full = if fills.is_empty() {
+        String::new()
+    } else {
+        format!(", full to {}", fills.join(" and "))
+    };
+    let (name, retention, limits, replicas) = (
+        &config.name,
+        &config.retention,
+        limits(config),
+        config.num_replicas,
+    );
+    let (deleted, consumers) = (
+        span.saturating_sub(stored),
+        counted(state.consumer_count, "consumer"),
+    );
     let stored = counted(stored, "message");
     let seen = format!(
         "stream {name}: {retention} retention, {limits}, replicas {replicas}{full}; {stored} ({bytes} bytes) stored of \
@@ -81,13 +103,21 @@ fn state(stream: &StreamInfo) -> Finding {
     Finding::info(Code::StreamState, seen)
 }
 
-fn new_durable(stream: &StreamInfo, durable: &ConsumerInfo, facts: &Facts, findings: &mut Vec<Finding>) {
+fn new_durable(
+    stream: &StreamInfo,
+    durable: &ConsumerInfo,
+    facts: &Facts,
+    findings: &mut Vec<Finding>,
+) {
     let age = facts.now.saturating_sub(nanoseconds(&durable.created));
     let is_new = facts.created_now || age <= A_DAY;
     // The number of all messages that it delivers.
-    let seen = durable.delivered.consumer_seq.saturating_add(durable.num_pending);
-    let has_missed =
-        stream.state.last_seq > 0 && (seen < stream.state.last_seq || !durable.config.filters().is_empty());
+    let seen = durable
+        .delivered
+        .consumer_seq
+        .saturating_add(durable.num_pending);
+    let has_missed = stream.state.last_seq > 0
+        && (seen < stream.state.last_seq || !durable.config.filters().is_empty());
     if is_new && has_missed {
         let what = if facts.created_now {
             "new durable: earlier data is gone"
@@ -101,14 +131,17 @@ fn new_durable(stream: &StreamInfo, durable: &ConsumerInfo, facts: &Facts, findi
 
 fn earlier_is_gone(stream: &StreamInfo, what: &str, since: &str) -> Finding {
     let (name, last) = (&stream.config.name, stream.state.last_seq);
-    let seen = format!("interest retention, {what} (stream {name} stands at sequence {last}, {since})");
+    let seen =
+        format!("interest retention, {what} (stream {name} stands at sequence {last}, {since})");
     let remedy = "nothing can bring earlier messages back; tell those who expect them";
     Finding::warning(Code::InterestNewDurable, seen, remedy)
 }
 
 /// Work queues: messages that stay on the stream and are never delivered.
 pub(super) fn work_queue(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found() else { return };
+    let Some(stream) = facts.stream.found() else {
+        return;
+    };
     overlap(plan, facts, findings);
     if stream.config.retention != "workqueue" {
         return;
@@ -120,13 +153,20 @@ pub(super) fn work_queue(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
         facts,
         findings,
     );
-    if let Some(most) = facts.configuration().map(|config| config.max_deliver).filter(|most| *most > 0) {
-        let Plan { stream, durable, .. } = plan;
+    if let Some(most) = facts
+        .configuration()
+        .map(|config| config.max_deliver)
+        .filter(|most| *most > 0)
+    {
+        let Plan {
+            stream, durable, ..
+        } = plan;
         let seen = format!(
             "stream {stream} is a work queue and durable {durable} has max_deliver = {most}: a message that exceeds it stays on \
              the stream, and no consumer gets it"
         );
-        let remedy = "set max_deliver to -1: jetsink has limits of its own, and dead-letters such messages";
+        let remedy =
+            "set max_deliver to -1: jetsink has limits of its own, and dead-letters such messages";
         findings.push(Finding::warning(Code::WorkQueueMaxDeliver, seen, remedy));
     }
     exhausted(Code::WorkQueueExhausted, facts, findings);
@@ -134,7 +174,14 @@ pub(super) fn work_queue(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
 
 /// The finding for messages that are stored and will not be delivered again.
 fn exhausted(code: Code, facts: &Facts, findings: &mut Vec<Finding>) {
-    let (Some(stream), Exhausted { count, sequences, in_hand }) = (facts.stream.found(), &facts.exhausted)
+    let (
+        Some(stream),
+        Exhausted {
+            count,
+            sequences,
+            in_hand,
+        },
+    ) = (facts.stream.found(), &facts.exhausted)
     else {
         return;
     };
@@ -143,27 +190,44 @@ fn exhausted(code: Code, facts: &Facts, findings: &mut Vec<Finding>) {
     }
     let named: Vec<_> = sequences.iter().map(u64::to_string).collect();
     let (name, named) = (&stream.config.name, named.join(", "));
-    let others =
-        if *in_hand > 0 { format!(" ({in_hand} of those stored are only unsettled)") } else { String::new() };
+    let others = if *in_hand > 0 {
+        format!(" ({in_hand} of those stored are only unsettled)")
+    } else {
+        String::new()
+    };
     let seen = format!(
         "{count} messages of stream {name} exceeded max_deliver and stay there: sequences {named}{others}"
     );
-    let remedy = "read them (nats stream get), then delete them (nats stream rmm) or publish them again";
+    let remedy =
+        "read them (nats stream get), then delete them (nats stream rmm) or publish them again";
     findings.push(Finding::warning(code, seen, remedy));
 }
 
 /// The server refuses a new consumer whose filters overlap with those of another one.
 pub(super) fn overlap(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let (Some(stream), Some(consumers)) = (facts.stream.found(), facts.consumers.found()) else { return };
+    let (Some(stream), Some(consumers)) = (facts.stream.found(), facts.consumers.found()) else {
+        return;
+    };
     if stream.config.retention != "workqueue" {
         return;
     }
-    let or_all = |filters: Vec<String>| if filters.is_empty() { vec![">".to_owned()] } else { filters };
-    let Plan { stream, durable, .. } = plan;
+    let or_all = |filters: Vec<String>| {
+        if filters.is_empty() {
+            vec![">".to_owned()]
+        } else {
+            filters
+        }
+    };
+    let Plan {
+        stream, durable, ..
+    } = plan;
     let own = or_all(facts.filters(plan));
     for other in consumers.iter().filter(|other| other.name != *durable) {
         let filters = or_all(other.config.filters());
-        if let Some(own) = own.iter().find(|own| filters.iter().any(|filter| overlaps(own, filter))) {
+        if let Some(own) = own
+            .iter()
+            .find(|own| filters.iter().any(|filter| overlaps(own, filter)))
+        {
             let (name, filters) = (&other.name, filters.join(", "));
             let seen = format!(
                 "filter {own} of durable {durable} overlaps with {filters} of consumer {name} on work-queue stream {stream}: the \
@@ -177,8 +241,11 @@ pub(super) fn overlap(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Subjects that no consumer filters.
 fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let (Some(stream), Some(consumers)) = (facts.stream.found(), facts.consumers.found()) else { return };
-    let mut configs: Vec<&ConsumerConfig> = consumers.iter().map(|consumer| &consumer.config).collect();
+    let (Some(stream), Some(consumers)) = (facts.stream.found(), facts.consumers.found()) else {
+        return;
+    };
+    let mut configs: Vec<&ConsumerConfig> =
+        consumers.iter().map(|consumer| &consumer.config).collect();
     if facts.durable == Seen::Missing {
         configs.extend(&facts.wanted);
     }
@@ -195,14 +262,24 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
         findings.push(Finding::warning(code, seen, remedy));
         return;
     }
-    for subject in stream.config.subjects.iter().filter(|subject| !covered(subject, &filters)) {
-        let seen =
-            format!("no consumer of stream {name} filters all of {subject} (filters: {named}): {what}");
-        let keeps_schedules = stream.config.allow_msg_schedules && stream.config.retention == "workqueue";
+    for subject in stream
+        .config
+        .subjects
+        .iter()
+        .filter(|subject| !covered(subject, &filters))
+    {
+        let seen = format!(
+            "no consumer of stream {name} filters all of {subject} (filters: {named}): {what}"
+        );
+        let keeps_schedules =
+            stream.config.allow_msg_schedules && stream.config.retention == "workqueue";
         findings.push(if keeps_schedules || is_shared_out(subject, &filters) {
             // These may be intended: schedules stay on the stream, and docs/guides/scaling.md divides a stream among several
             // durables.
-            Finding::info(code, format!("{seen}, if anything is published that none of them matches"))
+            Finding::info(
+                code,
+                format!("{seen}, if anything is published that none of them matches"),
+            )
         } else {
             Finding::warning(code, seen, remedy)
         });
@@ -212,33 +289,52 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
 /// The oldest message of a work queue, if no consumer filters it.
 fn left_over<'a>(facts: &'a Facts, filters: &[String]) -> Option<(u64, &'a str)> {
     let (sequence, subject) = facts.oldest.as_ref()?;
-    let mut patterns = filters.iter().filter_map(|filter| SubjectPattern::parse(filter).ok());
+    let mut patterns = filters
+        .iter()
+        .filter_map(|filter| SubjectPattern::parse(filter).ok());
     (!patterns.any(|pattern| pattern.matches(subject))).then_some((*sequence, subject))
 }
 
 /// Whether several filters together may cover the subject.
 fn is_shared_out(subject: &str, filters: &[String]) -> bool {
     let whole = [subject.to_owned()];
-    let parts: Vec<_> = filters.iter().filter(|filter| covered(filter, &whole)).collect();
-    let is_apart =
-        |(index, part): (usize, &&String)| !parts.iter().skip(index + 1).any(|other| overlaps(part, other));
+    let parts: Vec<_> = filters
+        .iter()
+        .filter(|filter| covered(filter, &whole))
+        .collect();
+    let is_apart = |(index, part): (usize, &&String)| {
+        !parts
+            .iter()
+            .skip(index + 1)
+            .any(|other| overlaps(part, other))
+    };
     parts.len() > 1 && parts.iter().enumerate().all(is_apart)
 }
 
 /// Schedules (servers since 2.12): while a message with a `Nats-Schedule` header is stored, the server publishes other messages
 /// for it. Where the stream deletes acknowledged messages, a consumer that receives schedules ends them.
 pub(super) fn schedules(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found().filter(|stream| stream.config.removes_schedules()) else {
+    let Some(stream) = facts
+        .stream
+        .found()
+        .filter(|stream| stream.config.removes_schedules())
+    else {
         return;
     };
     let filters = facts.filters(plan);
     let which = match &facts.schedule {
         Some((sequence, subject)) => {
-            format!("durable {} filters {subject}, and message {sequence} there is a schedule", plan.durable)
+            format!(
+                "durable {} filters {subject}, and message {sequence} there is a schedule",
+                plan.durable
+            )
         }
         // The subjects of future schedules are not known. If the filters leave a subject out, schedules are assumed to go there.
         None if covers_all(stream, &filters) => {
-            format!("durable {} filters every subject, and on some there may be schedules", plan.durable)
+            format!(
+                "durable {} filters every subject, and on some there may be schedules",
+                plan.durable
+            )
         }
         None => return,
     };
@@ -246,15 +342,20 @@ pub(super) fn schedules(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>)
 }
 
 fn covers_all(stream: &StreamInfo, filters: &[String]) -> bool {
-    filters.is_empty() || stream.config.subjects.iter().all(|subject| covered(subject, filters))
+    filters.is_empty()
+        || stream
+            .config
+            .subjects
+            .iter()
+            .all(|subject| covered(subject, filters))
 }
 
 /// The finding for a schedule that an acknowledgement would delete.
 #[must_use]
 pub fn removed_schedule(stream: &str, which: &str) -> Finding {
-    let seen =
-        format!("{which}; stream {stream} deletes acknowledged messages, and a deleted schedule never fires");
-    let remedy =
-        "set consumer.filter_subjects to the subjects of ordinary messages, without those of schedules";
+    let seen = format!(
+        "{which}; stream {stream} deletes acknowledged messages, and a deleted schedule never fires"
+    );
+    let remedy = "set consumer.filter_subjects to the subjects of ordinary messages, without those of schedules";
     Finding::refusal(Code::ScheduleRemoved, seen, remedy)
 }

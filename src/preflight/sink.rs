@@ -7,7 +7,9 @@ use super::finding::{Code, Finding};
 use super::plan::Plan;
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let (Some(memory), Some(durable)) = (plan.sink_memory, facts.configuration()) else { return };
+    let (Some(memory), Some(durable)) = (plan.sink_memory, facts.configuration()) else {
+        return;
+    };
     let ack_wait = Duration::from_nanos(durable.longest_wait());
     let wanted = ack_wait + plan.write_timeout + plan.longest_retry;
     if memory < wanted {
@@ -16,7 +18,10 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
              {ack_wait:?}, delivery.write_timeout {:?}, delivery.retry.max {:?}): it would be stored twice",
             plan.write_timeout, plan.longest_retry
         );
-        let remedy = format!("raise the duplicate window of the sink's stream to {:?} or more", wanted * 2);
+        let remedy = format!(
+            "raise the duplicate window of the sink's stream to {:?} or more",
+            wanted * 2
+        );
         findings.push(Finding::warning(Code::SinkForgetsSoon, seen, remedy));
     }
 }

@@ -9,15 +9,39 @@ use crate::jetstream::{ConsumerInfo, SequenceInfo, StreamInfo, limit, nanosecond
 /// A working consumer can be silent for this long, for instance during a restart.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-pub(super) fn stalled(own: &ConsumerInfo, stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(consumers) = facts.consumers.found() else { return };
-    let others = consumers.iter().filter(|other| other.name != own.name && other.open() > 0);
+pub(super) fn stalled(
+    own: &ConsumerInfo,
+    stream: &StreamInfo,
+    facts: &Facts,
+    findings: &mut Vec<Finding>,
+) {
+    let Some(consumers) = facts.consumers.found() else {
+        return;
+    };
+    let others = consumers
+        .iter()
+        .filter(|other| other.name != own.name && other.open() > 0);
     let behind = others.filter(|other| other.ack_floor.stream_seq < own.ack_floor.stream_seq);
     let stalled = behind.filter_map(|other| Some((other, why(other, facts.now)?)));
-    let Some((other, why)) = stalled.min_by_key(|(other, _)| other.ack_floor.stream_seq) else { return };
-    let ConsumerInfo { name, num_pending, num_ack_pending, .. } = other;
-    let (stream_name, first, stored) = (&stream.config.name, stream.state.first_seq, stream.state.messages);
-    let (floor, own_floor, open) = (other.ack_floor.stream_seq, own.ack_floor.stream_seq, other.open());
+    let Some((other, why)) = stalled.min_by_key(|(other, _)| other.ack_floor.stream_seq) else {
+        return;
+    };
+    let ConsumerInfo {
+        name,
+        num_pending,
+        num_ack_pending,
+        ..
+    } = other;
+    let (stream_name, first, stored) = (
+        &stream.config.name,
+        stream.state.first_seq,
+        stream.state.messages,
+    );
+    let (floor, own_floor, open) = (
+        other.ack_floor.stream_seq,
+        own.ack_floor.stream_seq,
+        other.open(),
+    );
     let seen = format!(
         "consumer {name} keeps stream {stream_name} from freeing anything, and {why}: its ack floor is {floor}, {num_pending} \
          pending, {num_ack_pending} not settled; this durable's ack floor is {own_floor}, first sequence {first}, {stored} stored"
@@ -31,7 +55,11 @@ pub(super) fn stalled(own: &ConsumerInfo, stream: &StreamInfo, facts: &Facts, fi
 
 /// Why the consumer makes no progress; `None` if it seems to work.
 fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
-    let is_push = other.config.deliver_subject.as_deref().is_some_and(|subject| !subject.is_empty());
+    let is_push = other
+        .config
+        .deliver_subject
+        .as_deref()
+        .is_some_and(|subject| !subject.is_empty());
     if other.paused {
         return Some("it is paused".into());
     }
@@ -41,7 +69,8 @@ fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
     let existed = since(&other.created, now);
     let idle = |position: &SequenceInfo| position.last_active.as_deref().map(|at| since(at, now));
     let (delivered, settled) = (idle(&other.delivered), idle(&other.ack_floor));
-    let is_idle = delivered.is_none_or(|idle| idle > PATIENCE) && settled.is_none_or(|idle| idle > PATIENCE);
+    let is_idle =
+        delivered.is_none_or(|idle| idle > PATIENCE) && settled.is_none_or(|idle| idle > PATIENCE);
     if !is_push && other.num_waiting == 0 && other.num_ack_pending == 0 && is_idle {
         return Some("nobody pulls from it".into());
     }
@@ -51,16 +80,21 @@ fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
     if other.num_ack_pending == 0 || unsettled <= wait.saturating_mul(2) {
         return None;
     }
-    let at_limit = limit(other.config.max_ack_pending).is_some_and(|limit| other.num_ack_pending >= limit);
-    let full = if at_limit { ", and its acks pending are at their limit" } else { "" };
+    let at_limit =
+        limit(other.config.max_ack_pending).is_some_and(|limit| other.num_ack_pending >= limit);
+    let full = if at_limit {
+        ", and its acks pending are at their limit"
+    } else {
+        ""
+    };
     let seconds = unsettled.as_secs_f64();
     if other.num_redelivered > 0 {
         return Some(format!(
             "it has settled nothing for {seconds:.0} s, and gets the same messages again{full}"
         ));
     }
-    let is_left =
-        other.num_waiting == 0 && delivered.is_none_or(|idle| idle > wait.saturating_mul(2).max(PATIENCE));
+    let is_left = other.num_waiting == 0
+        && delivered.is_none_or(|idle| idle > wait.saturating_mul(2).max(PATIENCE));
     (is_left || at_limit).then(|| format!("it has settled nothing for {seconds:.0} s{full}"))
 }
 

@@ -50,8 +50,9 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     };
     let feeds: Vec<&StreamSource> = config.mirror.iter().chain(&config.sources).collect();
     // The gateway's streams themselves are refused when the file is read.
-    if let Some(StreamSource { name: feed, .. }) =
-        feeds.iter().find(|feed| feed.name.starts_with(MQTT_STREAMS))
+    if let Some(StreamSource { name: feed, .. }) = feeds
+        .iter()
+        .find(|feed| feed.name.starts_with(MQTT_STREAMS))
     {
         let seen = format!(
             "stream {name} takes its messages from {feed}, which belongs to the MQTT gateway: QoS 0 never appears there, and the \
@@ -68,7 +69,11 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::info(Code::StreamIsMirror, seen));
     }
     if !config.sources.is_empty() {
-        let sources: Vec<_> = config.sources.iter().map(|source| source.name.as_str()).collect();
+        let sources: Vec<_> = config
+            .sources
+            .iter()
+            .map(|source| source.name.as_str())
+            .collect();
         let sources = sources.join(", ");
         let seen = format!(
             "stream {name} takes messages from {sources}: sequences are its own, so a message that is taken twice (a source that \
@@ -76,7 +81,9 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         );
         findings.push(Finding::info(Code::StreamHasSources, seen));
     }
-    if config.subject_transform.is_some() || feeds.iter().any(|feed| !feed.subject_transforms.is_empty()) {
+    if config.subject_transform.is_some()
+        || feeds.iter().any(|feed| !feed.subject_transforms.is_empty())
+    {
         let seen = format!(
             "stream {name} rewrites subjects: checks, filters and the sink see the rewritten subject; the idempotency key does \
              not depend on it"
@@ -86,10 +93,13 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 }
 
 pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found() else { return };
+    let Some(stream) = facts.stream.found() else {
+        return;
+    };
     let name = &plan.stream;
     if stream.config.sealed {
-        let seen = format!("stream {name} is sealed: it accepts no new message, and none can be deleted");
+        let seen =
+            format!("stream {name} is sealed: it accepts no new message, and none can be deleted");
         let remedy = "read it to its end, then point consumer.stream elsewhere";
         findings.push(Finding::warning(Code::StreamSealed, seen, remedy));
     }
@@ -103,7 +113,11 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         let seen = format!(
             "stream {name} keeps its messages in memory: when its servers restart, unread ones are gone"
         );
-        findings.push(Finding::warning(Code::StreamVolatile, seen, "file storage, if every message counts"));
+        findings.push(Finding::warning(
+            Code::StreamVolatile,
+            seen,
+            "file storage, if every message counts",
+        ));
     }
     per_subject(stream, findings);
     findings.extend(gaps(stream));
@@ -111,7 +125,12 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Work queues and interest streams delete what is settled, so gaps tell nothing there.
 fn gaps(StreamInfo { config, state, .. }: &StreamInfo) -> Option<Finding> {
-    let (name, first, last, stored) = (&config.name, state.first_seq, state.last_seq, state.messages);
+    let (name, first, last, stored) = (
+        &config.name,
+        state.first_seq,
+        state.last_seq,
+        state.messages,
+    );
     let span = last.checked_sub(first)?.saturating_add(1);
     let deleted = span.saturating_sub(stored);
     (config.retention == "limits" && last > 0 && deleted > 0).then(|| {
@@ -159,7 +178,9 @@ fn discards_old(stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>)
 /// `max_age` removes messages under every discard policy.
 fn expires(stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>) {
     let StreamInfo { config, state, .. } = stream;
-    let Some(durable) = facts.durable.found().filter(|_| config.max_age > 0) else { return };
+    let Some(durable) = facts.durable.found().filter(|_| config.max_age > 0) else {
+        return;
+    };
     let (name, retention, unread) = (&config.name, &config.retention, durable.open());
     let age = u64::try_from(facts.now.saturating_sub(nanoseconds(&state.first_ts))).unwrap_or(0);
     let is_oldest_unread = unread > 0 && durable.ack_floor.stream_seq < state.first_seq;
@@ -168,7 +189,11 @@ fn expires(stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>) {
         return;
     }
     let age = Duration::from_secs(Duration::from_nanos(age).as_secs());
-    let oldest = if state.messages > 0 { format!("the oldest is {age:?} old") } else { "it is empty".into() };
+    let oldest = if state.messages > 0 {
+        format!("the oldest is {age:?} old")
+    } else {
+        "it is empty".into()
+    };
     let most = time(config.max_age);
     let seen = format!(
         "stream {name} ({retention} retention) removes messages after {most} (max_age), read or not: {oldest}, {unread} messages \

@@ -28,7 +28,11 @@ pub fn refuses(
 
 /// Why the stream would confirm a message with this subject and not store it; `None` if it stores it.
 #[must_use]
-pub fn forgets(stream: &StreamInfo, consumers: &Seen<Vec<ConsumerInfo>>, subject: &str) -> Option<String> {
+pub fn forgets(
+    stream: &StreamInfo,
+    consumers: &Seen<Vec<ConsumerInfo>>,
+    subject: &str,
+) -> Option<String> {
     let name = &stream.config.name;
     if stream.config.retention != "interest" {
         return None;
@@ -48,7 +52,9 @@ pub fn forgets(stream: &StreamInfo, consumers: &Seen<Vec<ConsumerInfo>>, subject
     let is_rewritten = stream.config.subject_transform.is_some();
     let wants = |consumer: &ConsumerInfo| {
         let filters = consumer.config.filters();
-        let mut patterns = filters.iter().filter_map(|filter| SubjectPattern::parse(filter).ok());
+        let mut patterns = filters
+            .iter()
+            .filter_map(|filter| SubjectPattern::parse(filter).ok());
         filters.is_empty() || (!is_rewritten && patterns.any(|pattern| pattern.matches(subject)))
     };
     if consumers.iter().any(wants) {

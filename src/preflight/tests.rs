@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::jetstream::{ConsumerConfig, ConsumerInfo, StreamConfig, StreamInfo, StreamSource, StreamState};
+use crate::jetstream::{
+    ConsumerConfig, ConsumerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
+};
 
 mod start;
 mod versions;
@@ -84,7 +86,10 @@ fn plan() -> Plan {
 
 fn facts() -> Facts {
     Facts {
-        server: ServerFacts { version: "2.15.1".into(), max_payload: 1 << 20 },
+        server: ServerFacts {
+            version: "2.15.1".into(),
+            max_payload: 1 << 20,
+        },
         stream: Seen::Found(stream()),
         durable: Seen::Found(durable("w")),
         consumers: Seen::Found(vec![durable("w")]),
@@ -99,10 +104,15 @@ fn facts() -> Facts {
 }
 
 /// The findings after a change of the healthy facts.
-fn after(change: impl FnOnce(&mut Plan, &mut StreamInfo, &mut ConsumerInfo, &mut Facts)) -> Vec<Finding> {
+fn after(
+    change: impl FnOnce(&mut Plan, &mut StreamInfo, &mut ConsumerInfo, &mut Facts),
+) -> Vec<Finding> {
     let (mut plan, mut facts, mut stream, mut durable) = (plan(), facts(), stream(), durable("w"));
     change(&mut plan, &mut stream, &mut durable, &mut facts);
-    let alone = facts.consumers.found().is_some_and(|consumers| consumers.len() == 1);
+    let alone = facts
+        .consumers
+        .found()
+        .is_some_and(|consumers| consumers.len() == 1);
     if alone {
         facts.consumers = Seen::Found(vec![durable.clone()]);
     }
@@ -113,47 +123,82 @@ fn after(change: impl FnOnce(&mut Plan, &mut StreamInfo, &mut ConsumerInfo, &mut
 #[track_caller]
 fn says(findings: &[Finding], code: Code, level: Level, words: &[&str]) {
     let fits = |finding: &&Finding| finding.code == code && finding.level == level;
-    let found =
-        findings.iter().find(fits).unwrap_or_else(|| panic!("no {level:?} {code:?} in {findings:#?}"));
+    let found = findings
+        .iter()
+        .find(fits)
+        .unwrap_or_else(|| panic!("no {level:?} {code:?} in {findings:#?}"));
     for word in words {
-        assert!(found.text().contains(word), "{word} is missing in {}", found.text());
+        assert!(
+            found.text().contains(word),
+            "{word} is missing in {}",
+            found.text()
+        );
     }
 }
 
 #[test]
 fn what_is_healthy_has_no_warning() {
     let findings = after(|_, _, _, _| {});
-    assert!(findings.iter().all(|finding| finding.level == Level::Info), "{findings:#?}");
-    says(&findings, Code::StreamState, Level::Info, &["limits", "10 messages", "1 to 10"]);
+    assert!(
+        findings.iter().all(|finding| finding.level == Level::Info),
+        "{findings:#?}"
+    );
+    says(
+        &findings,
+        Code::StreamState,
+        Level::Info,
+        &["limits", "10 messages", "1 to 10"],
+    );
     says(&findings, Code::DeadLetterStream, Level::Info, &["DLQ"]);
 }
 
 #[test]
 fn interest_streams() {
     let alone = after(|_, stream, _, _| stream.config.retention = "interest".into());
-    says(&alone, Code::InterestSoleConsumer, Level::Info, &["not stored"]);
+    says(
+        &alone,
+        Code::InterestSoleConsumer,
+        Level::Info,
+        &["not stored"],
+    );
     let without = after(|_, stream, _, _| {
         stream.config.retention = "interest".into();
         stream.state.consumer_count = 0;
     });
-    says(&without, Code::InterestWithoutConsumer, Level::Warning, &["confirmed and not stored"]);
+    says(
+        &without,
+        Code::InterestWithoutConsumer,
+        Level::Warning,
+        &["confirmed and not stored"],
+    );
     let new = after(|_, stream, _, facts| {
         stream.config.retention = "interest".into();
         facts.created_now = true;
     });
-    says(&new, Code::InterestNewDurable, Level::Warning, &["earlier data is gone", "sequence 10"]);
+    says(
+        &new,
+        Code::InterestNewDurable,
+        Level::Warning,
+        &["earlier data is gone", "sequence 10"],
+    );
     let filtered = after(|_, stream, durable, _| {
         stream.config.retention = "interest".into();
         durable.config.filter_subject = "s.a".into();
     });
-    says(&filtered, Code::InterestSubjectUnwanted, Level::Warning, &["s.>", "s.a"]);
+    says(
+        &filtered,
+        Code::InterestSubjectUnwanted,
+        Level::Warning,
+        &["s.>", "s.a"],
+    );
 }
 
 #[test]
 fn an_interest_stream_forgets_what_no_consumer_filters() {
     let filtering = |filters: &[&str]| {
         let mut consumer = durable("w");
-        consumer.config.filter_subjects = filters.iter().map(|filter| (*filter).to_owned()).collect();
+        consumer.config.filter_subjects =
+            filters.iter().map(|filter| (*filter).to_owned()).collect();
         consumer
     };
     let forgets = |stream: &StreamInfo, consumers: &Seen<Vec<ConsumerInfo>>, subject: &str| {
@@ -161,19 +206,43 @@ fn an_interest_stream_forgets_what_no_consumer_filters() {
     };
     let mut interest = stream();
     let some = Seen::Found(vec![filtering(&["s.a", "s.b.>"]), filtering(&["s.c"])]);
-    assert_eq!(forgets(&interest, &some, "s.x"), None, "a limits stream keeps everything");
+    assert_eq!(
+        forgets(&interest, &some, "s.x"),
+        None,
+        "a limits stream keeps everything"
+    );
     interest.config.retention = "interest".into();
-    for (subject, is_kept) in [("s.a", true), ("s.b.c", true), ("s.c", true), ("s.b", false), ("s.x", false)]
-    {
-        assert_eq!(forgets(&interest, &some, subject).is_none(), is_kept, "{subject}");
+    for (subject, is_kept) in [
+        ("s.a", true),
+        ("s.b.c", true),
+        ("s.c", true),
+        ("s.b", false),
+        ("s.x", false),
+    ] {
+        assert_eq!(
+            forgets(&interest, &some, subject).is_none(),
+            is_kept,
+            "{subject}"
+        );
     }
-    assert_eq!(forgets(&interest, &Seen::Found(vec![durable("all")]), "s.x"), None);
+    assert_eq!(
+        forgets(&interest, &Seen::Found(vec![durable("all")]), "s.x"),
+        None
+    );
     let unseen = forgets(&interest, &Seen::Unseen("denied".into()), "s.a").unwrap();
     assert!(unseen.contains("CONSUMER.LIST.S"), "{unseen}");
     interest.config.subject_transform = Some(serde_json::json!({ "src": ">" }));
-    assert!(forgets(&interest, &some, "s.a").unwrap().contains("rewrites"));
+    assert!(
+        forgets(&interest, &some, "s.a")
+            .unwrap()
+            .contains("rewrites")
+    );
     interest.state.consumer_count = 0;
-    assert!(forgets(&interest, &Seen::NotAsked, "s.a").unwrap().contains("no consumer"));
+    assert!(
+        forgets(&interest, &Seen::NotAsked, "s.a")
+            .unwrap()
+            .contains("no consumer")
+    );
 }
 
 #[test]
@@ -181,9 +250,17 @@ fn a_stream_takes_what_fits() {
     let mut limited = stream();
     limited.config.max_msg_size = 10;
     assert_eq!(refuses(&limited, &Seen::NotAsked, "s.a", 10), None);
-    assert!(refuses(&limited, &Seen::NotAsked, "s.a", 11).unwrap().contains("max_msg_size"));
+    assert!(
+        refuses(&limited, &Seen::NotAsked, "s.a", 11)
+            .unwrap()
+            .contains("max_msg_size")
+    );
     limited.config.sealed = true;
-    assert!(refuses(&limited, &Seen::NotAsked, "s.a", 1).unwrap().contains("sealed"));
+    assert!(
+        refuses(&limited, &Seen::NotAsked, "s.a", 1)
+            .unwrap()
+            .contains("sealed")
+    );
 }
 
 #[test]
@@ -194,23 +271,60 @@ fn what_only_a_dead_letter_would_have_is_not_left_out() {
         let mut facts = facts();
         let mut stream = stream();
         stream.config.retention = retention.into();
-        facts.stream = if retention.is_empty() { Seen::Unseen("denied".into()) } else { Seen::Found(stream) };
+        facts.stream = if retention.is_empty() {
+            Seen::Unseen("denied".into())
+        } else {
+            Seen::Found(stream)
+        };
         let findings = inspect(&plan, &facts);
-        findings.into_iter().filter(|finding| finding.code == Code::DeadLetterOnlyCopy).collect::<Vec<_>>()
+        findings
+            .into_iter()
+            .filter(|finding| finding.code == Code::DeadLetterOnlyCopy)
+            .collect::<Vec<_>>()
     };
-    let all = LeftOut { body: true, headers: true, signature: true };
+    let all = LeftOut {
+        body: true,
+        headers: true,
+        signature: true,
+    };
     assert!(left_out("limits", all).is_empty());
     assert!(left_out("workqueue", LeftOut::default()).is_empty());
     for retention in ["workqueue", "interest"] {
         let findings = left_out(retention, all);
-        says(&findings, Code::DeadLetterOnlyCopy, Level::Refusal, &["include_payload", "allow_body_loss"]);
-        says(&findings, Code::DeadLetterOnlyCopy, Level::Warning, &["include_headers"]);
-        let signature = left_out(retention, LeftOut { signature: true, ..LeftOut::default() });
-        says(&signature, Code::DeadLetterOnlyCopy, Level::Warning, &["redact_headers"]);
+        says(
+            &findings,
+            Code::DeadLetterOnlyCopy,
+            Level::Refusal,
+            &["include_payload", "allow_body_loss"],
+        );
+        says(
+            &findings,
+            Code::DeadLetterOnlyCopy,
+            Level::Warning,
+            &["include_headers"],
+        );
+        let signature = left_out(
+            retention,
+            LeftOut {
+                signature: true,
+                ..LeftOut::default()
+            },
+        );
+        says(
+            &signature,
+            Code::DeadLetterOnlyCopy,
+            Level::Warning,
+            &["redact_headers"],
+        );
     }
     let unseen = left_out("", all);
     assert_eq!(unseen.len(), 1);
-    says(&unseen, Code::DeadLetterOnlyCopy, Level::Refusal, &["STREAM.INFO.S"]);
+    says(
+        &unseen,
+        Code::DeadLetterOnlyCopy,
+        Level::Refusal,
+        &["STREAM.INFO.S"],
+    );
 }
 
 #[test]
@@ -219,15 +333,25 @@ fn a_stalled_consumer_is_named() {
         stream.config.retention = "interest".into();
         own.ack_floor.stream_seq = 10;
         let mut other = durable("lazy");
-        (other.num_waiting, other.num_pending, other.num_ack_pending, other.ack_floor.stream_seq) =
-            (0, 7, 1, 2);
+        (
+            other.num_waiting,
+            other.num_pending,
+            other.num_ack_pending,
+            other.ack_floor.stream_seq,
+        ) = (0, 7, 1, 2);
         facts.consumers = Seen::Found(vec![own.clone(), other]);
     });
     says(
         &findings,
         Code::StalledConsumer,
         Level::Warning,
-        &["lazy", "ack floor is 2", "7 pending", "it has settled nothing", "its position and the 8 messages"],
+        &[
+            "lazy",
+            "ack floor is 2",
+            "7 pending",
+            "it has settled nothing",
+            "its position and the 8 messages",
+        ],
     );
 }
 
@@ -236,13 +360,37 @@ fn work_queues() {
     let findings = after(|_, stream, durable, facts| {
         stream.config.retention = "workqueue".into();
         durable.config.max_deliver = 3;
-        facts.exhausted = Exhausted { count: 2, sequences: vec![2, 5], in_hand: 0 };
+        facts.exhausted = Exhausted {
+            count: 2,
+            sequences: vec![2, 5],
+            in_hand: 0,
+        };
         facts.advisory_streams = Seen::Found(Vec::new());
     });
-    says(&findings, Code::WorkQueueMaxDeliver, Level::Warning, &["max_deliver = 3", "stays on the stream"]);
-    says(&findings, Code::WorkQueueExhausted, Level::Warning, &["2 messages", "sequences 2, 5"]);
-    says(&findings, Code::MaxDeliverUnwatched, Level::Warning, &["MAX_DELIVERIES.S.w"]);
-    says(&findings, Code::MaxDeliverTooSmall, Level::Warning, &["crash_limit 10"]);
+    says(
+        &findings,
+        Code::WorkQueueMaxDeliver,
+        Level::Warning,
+        &["max_deliver = 3", "stays on the stream"],
+    );
+    says(
+        &findings,
+        Code::WorkQueueExhausted,
+        Level::Warning,
+        &["2 messages", "sequences 2, 5"],
+    );
+    says(
+        &findings,
+        Code::MaxDeliverUnwatched,
+        Level::Warning,
+        &["MAX_DELIVERIES.S.w"],
+    );
+    says(
+        &findings,
+        Code::MaxDeliverTooSmall,
+        Level::Warning,
+        &["crash_limit 10"],
+    );
     let overlap = after(|_, stream, own, facts| {
         stream.config.retention = "workqueue".into();
         facts.consumers = Seen::Found(vec![own.clone(), durable("other")]);
@@ -252,7 +400,12 @@ fn work_queues() {
         stream.config.retention = "workqueue".into();
         durable.config.filter_subject = "s.a".into();
     });
-    says(&unwanted, Code::WorkQueueSubjectUnwanted, Level::Warning, &["s.>"]);
+    says(
+        &unwanted,
+        Code::WorkQueueSubjectUnwanted,
+        Level::Warning,
+        &["s.>"],
+    );
 }
 
 #[test]
@@ -260,22 +413,54 @@ fn limits_of_the_stream() {
     let full = after(|_, stream, _, _| {
         (stream.config.discard, stream.config.max_msgs) = ("new".into(), 12);
     });
-    says(&full, Code::LimitNearlyFull, Level::Warning, &["83 %", "max_msgs 12"]);
+    says(
+        &full,
+        Code::LimitNearlyFull,
+        Level::Warning,
+        &["83 %", "max_msgs 12"],
+    );
     let risk = after(|_, stream, durable, _| {
         stream.config.max_bytes = 1500;
         durable.num_pending = 9;
     });
-    says(&risk, Code::UnreadAtRisk, Level::Warning, &["max_bytes 1500", "9 messages"]);
+    says(
+        &risk,
+        Code::UnreadAtRisk,
+        Level::Warning,
+        &["max_bytes 1500", "9 messages"],
+    );
     let read = after(|_, stream, _, _| stream.config.max_bytes = 1500);
-    assert!(read.iter().all(|finding| finding.code != Code::UnreadAtRisk));
+    assert!(
+        read.iter()
+            .all(|finding| finding.code != Code::UnreadAtRisk)
+    );
     let subject = after(|_, stream, _, _| stream.config.max_msgs_per_subject = 1);
-    says(&subject, Code::UnreadAtRisk, Level::Warning, &["max_msgs_per_subject"]);
+    says(
+        &subject,
+        Code::UnreadAtRisk,
+        Level::Warning,
+        &["max_msgs_per_subject"],
+    );
     let gaps = after(|_, stream, _, _| stream.state.messages = 7);
-    says(&gaps, Code::StreamState, Level::Info, &["7 messages", "of 10 from", "3 deleted between"]);
+    says(
+        &gaps,
+        Code::StreamState,
+        Level::Info,
+        &["7 messages", "of 10 from", "3 deleted between"],
+    );
     let empty = after(|_, stream, _, _| {
-        (stream.state.first_seq, stream.state.last_seq, stream.state.messages) = (0, 0, 0);
+        (
+            stream.state.first_seq,
+            stream.state.last_seq,
+            stream.state.messages,
+        ) = (0, 0, 0);
     });
-    says(&empty, Code::StreamState, Level::Info, &["0 messages", "0 deleted between"]);
+    says(
+        &empty,
+        Code::StreamState,
+        Level::Info,
+        &["0 messages", "0 deleted between"],
+    );
     let sealed = after(|_, stream, _, _| stream.config.sealed = true);
     says(&sealed, Code::StreamSealed, Level::Warning, &["sealed"]);
 }
@@ -283,43 +468,93 @@ fn limits_of_the_stream() {
 #[test]
 fn where_messages_come_from() {
     let mirror = after(|_, stream, _, _| {
-        stream.config.mirror = Some(StreamSource { name: "O".into(), ..StreamSource::default() })
+        stream.config.mirror = Some(StreamSource {
+            name: "O".into(),
+            ..StreamSource::default()
+        })
     });
-    says(&mirror, Code::StreamIsMirror, Level::Info, &["mirror of O", "idempotency key"]);
+    says(
+        &mirror,
+        Code::StreamIsMirror,
+        Level::Info,
+        &["mirror of O", "idempotency key"],
+    );
     let fed = after(|_, stream, _, _| {
-        stream.config.sources = vec![StreamSource { name: "O".into(), ..StreamSource::default() }]
+        stream.config.sources = vec![StreamSource {
+            name: "O".into(),
+            ..StreamSource::default()
+        }]
     });
     says(&fed, Code::StreamHasSources, Level::Info, &["from O"]);
-    let rewritten =
-        after(|_, stream, _, _| stream.config.subject_transform = Some(serde_json::json!({ "src": ">" })));
-    says(&rewritten, Code::SubjectTransform, Level::Info, &["rewrites"]);
+    let rewritten = after(|_, stream, _, _| {
+        stream.config.subject_transform = Some(serde_json::json!({ "src": ">" }))
+    });
+    says(
+        &rewritten,
+        Code::SubjectTransform,
+        Level::Info,
+        &["rewrites"],
+    );
     let mqtt = after(|_, stream, _, _| {
-        stream.config.sources = vec![StreamSource { name: "$MQTT_msgs".into(), ..StreamSource::default() }];
+        stream.config.sources = vec![StreamSource {
+            name: "$MQTT_msgs".into(),
+            ..StreamSource::default()
+        }];
     });
     says(&mqtt, Code::MqttStream, Level::Refusal, &["$MQTT_msgs"]);
 }
 
 #[test]
 fn waits_and_limits_of_the_durable() {
-    let backoff = after(|_, _, durable, _| durable.config.backoff = vec![1_000_000_000, 5_000_000_000]);
-    says(&backoff, Code::BackoffReplacesAckWait, Level::Warning, &["[1s, 5s]"]);
+    let backoff =
+        after(|_, _, durable, _| durable.config.backoff = vec![1_000_000_000, 5_000_000_000]);
+    says(
+        &backoff,
+        Code::BackoffReplacesAckWait,
+        Level::Warning,
+        &["[1s, 5s]"],
+    );
     let slow = after(|plan, _, _, _| plan.in_progress = false);
-    says(&slow, Code::AckWaitTooShort, Level::Refusal, &["60s", "30s"]);
-    let queued =
-        after(|plan, _, _, _| (plan.in_progress, plan.write_timeout) = (false, Duration::from_secs(10)));
-    says(&queued, Code::AckWaitTooShort, Level::Warning, &["4 batches"]);
+    says(
+        &slow,
+        Code::AckWaitTooShort,
+        Level::Refusal,
+        &["60s", "30s"],
+    );
+    let queued = after(|plan, _, _, _| {
+        (plan.in_progress, plan.write_timeout) = (false, Duration::from_secs(10))
+    });
+    says(
+        &queued,
+        Code::AckWaitTooShort,
+        Level::Warning,
+        &["4 batches"],
+    );
     let short = after(|_, _, durable, _| durable.config.ack_wait = 500_000_000);
     says(&short, Code::AckWaitTooShort, Level::Warning, &["500ms"]);
-    let small =
-        after(|_, _, durable, _| (durable.config.max_ack_pending, durable.num_ack_pending) = (30, 30));
-    says(&small, Code::MaxAckPendingTooSmall, Level::Warning, &["is 30", "need 40"]);
+    let small = after(|_, _, durable, _| {
+        (durable.config.max_ack_pending, durable.num_ack_pending) = (30, 30)
+    });
+    says(
+        &small,
+        Code::MaxAckPendingTooSmall,
+        Level::Warning,
+        &["is 30", "need 40"],
+    );
     says(&small, Code::AckPendingAtLimit, Level::Warning, &["30"]);
     let pulls = after(|_, _, durable, _| {
         let config = &mut durable.config;
-        (config.max_bytes, config.max_batch, config.max_waiting, config.max_expires) =
-            (1000, 5, 1, 2_000_000_000);
+        (
+            config.max_bytes,
+            config.max_batch,
+            config.max_waiting,
+            config.max_expires,
+        ) = (1000, 5, 1, 2_000_000_000);
     });
-    let count = pulls.iter().filter(|finding| finding.code == Code::PullLimit).count();
+    let count = pulls
+        .iter()
+        .filter(|finding| finding.code == Code::PullLimit)
+        .count();
     assert_eq!(count, 4, "{pulls:#?}");
     let tiny = after(|_, _, durable, _| durable.config.max_bytes = 100);
     says(&tiny, Code::PullLimit, Level::Refusal, &["100 bytes"]);
@@ -327,11 +562,18 @@ fn waits_and_limits_of_the_durable() {
         (stream.config.max_msg_size, durable.config.max_bytes) = (1000, 1000 + 1024);
     });
     assert!(
-        fitting.iter().all(|finding| finding.code != Code::PullLimit),
+        fitting
+            .iter()
+            .all(|finding| finding.code != Code::PullLimit),
         "no larger message comes: {fitting:#?}"
     );
     let bytes = after(|plan, _, _, _| plan.batch_bytes = 1000);
-    says(&bytes, Code::BatchBytesTooSmall, Level::Refusal, &["1000 bytes"]);
+    says(
+        &bytes,
+        Code::BatchBytesTooSmall,
+        Level::Refusal,
+        &["1000 bytes"],
+    );
 }
 
 #[test]
@@ -344,28 +586,59 @@ fn shape_of_the_durable() {
     });
     says(&findings, Code::HeadersOnly, Level::Info, &["bodies"]);
     says(&findings, Code::InactiveThreshold, Level::Warning, &["60s"]);
-    says(&findings, Code::FilterOutsideStream, Level::Warning, &["t.>", "s.>"]);
+    says(
+        &findings,
+        Code::FilterOutsideStream,
+        Level::Warning,
+        &["t.>", "s.>"],
+    );
     says(&findings, Code::DurablePaused, Level::Warning, &["paused"]);
-    let different =
-        after(|_, _, _, facts| facts.differences = vec!["headers_only: the server leaves bodies out".into()]);
-    says(&different, Code::DurableDiffers, Level::Refusal, &["bodies"]);
+    let different = after(|_, _, _, facts| {
+        facts.differences = vec!["headers_only: the server leaves bodies out".into()]
+    });
+    says(
+        &different,
+        Code::DurableDiffers,
+        Level::Refusal,
+        &["bodies"],
+    );
 }
 
 #[test]
 fn what_is_not_there() {
     let (mut plan, mut facts) = (plan(), facts());
     facts.durable = Seen::Missing;
-    says(&inspect(&plan, &facts), Code::DurableMissing, Level::Refusal, &["w"]);
+    says(
+        &inspect(&plan, &facts),
+        Code::DurableMissing,
+        Level::Refusal,
+        &["w"],
+    );
     plan.may_create = true;
     plan.filters = vec!["t.a".into()];
     let outside = inspect(&plan, &facts);
     says(&outside, Code::DurableToBeCreated, Level::Info, &["w"]);
-    says(&outside, Code::FilterOutsideStream, Level::Warning, &["t.a", "s.>"]);
+    says(
+        &outside,
+        Code::FilterOutsideStream,
+        Level::Warning,
+        &["t.a", "s.>"],
+    );
     facts.stream = Seen::Missing;
-    says(&inspect(&plan, &facts), Code::StreamMissing, Level::Refusal, &["S"]);
+    says(
+        &inspect(&plan, &facts),
+        Code::StreamMissing,
+        Level::Refusal,
+        &["S"],
+    );
     facts.stream = Seen::Unseen("denied".into());
     facts.durable = Seen::Unseen("denied".into());
-    says(&inspect(&plan, &facts), Code::NotSeen, Level::Warning, &["denied"]);
+    says(
+        &inspect(&plan, &facts),
+        Code::NotSeen,
+        Level::Warning,
+        &["denied"],
+    );
 }
 
 #[test]
@@ -384,7 +657,12 @@ fn dead_letter_streams() {
         |stream| stream.config.subjects = vec!["dlq.other".into()],
         |stream| stream.config.name = "S".into(),
     ] {
-        says(&change(broken), Code::DeadLetterStreamRefused, Level::Refusal, &[]);
+        says(
+            &change(broken),
+            Code::DeadLetterStreamRefused,
+            Level::Refusal,
+            &[],
+        );
     }
     says(
         &change(|stream| stream.config.max_msgs = 100),
@@ -410,16 +688,40 @@ fn dead_letter_streams() {
         source.config.num_replicas = 3;
     }
     let weaker = inspect(&plan(), &replicated);
-    says(&weaker, Code::DeadLetterReplicas, Level::Warning, &["has 1 of the 3 replicas of stream S"]);
+    says(
+        &weaker,
+        Code::DeadLetterReplicas,
+        Level::Warning,
+        &["has 1 of the 3 replicas of stream S"],
+    );
     let window = change(|stream| stream.config.duplicate_window = 1_000_000_000);
-    says(&window, Code::DeadLetterDuplicateWindow, Level::Warning, &["1s", "90s"]);
-    let full = change(|stream| (stream.config.max_msgs, stream.config.discard) = (11, "new".into()));
+    says(
+        &window,
+        Code::DeadLetterDuplicateWindow,
+        Level::Warning,
+        &["1s", "90s"],
+    );
+    let full =
+        change(|stream| (stream.config.max_msgs, stream.config.discard) = (11, "new".into()));
     says(&full, Code::DeadLetterNearlyFull, Level::Warning, &["90 %"]);
     let mut none = facts();
     none.dead_letters.capturing = Seen::Found(Vec::new());
-    says(&inspect(&plan(), &none), Code::DeadLetterStreamMissing, Level::Refusal, &["dlq.s"]);
-    let without = Plan { dead_letters: None, ..plan() };
-    says(&inspect(&without, &facts()), Code::DeadLetterNotConfigured, Level::Info, &[]);
+    says(
+        &inspect(&plan(), &none),
+        Code::DeadLetterStreamMissing,
+        Level::Refusal,
+        &["dlq.s"],
+    );
+    let without = Plan {
+        dead_letters: None,
+        ..plan()
+    };
+    says(
+        &inspect(&without, &facts()),
+        Code::DeadLetterNotConfigured,
+        Level::Info,
+        &[],
+    );
 }
 
 #[test]
@@ -427,23 +729,41 @@ fn denied_permissions_are_named() {
     let mut facts = facts();
     facts.trials = needed(&plan(), For::Check)
         .into_iter()
-        .map(|permission| Trial { permission, outcome: Outcome::Denied })
+        .map(|permission| Trial {
+            permission,
+            outcome: Outcome::Denied,
+        })
         .collect();
     let findings = inspect(&plan(), &facts);
-    says(&findings, Code::PermissionMissing, Level::Refusal, &["$JS.API.CONSUMER.INFO.S.w"]);
+    says(
+        &findings,
+        Code::PermissionMissing,
+        Level::Refusal,
+        &["$JS.API.CONSUMER.INFO.S.w"],
+    );
     for subject in ["$JS.ACK.S.w.>", "$JS.ACK.*.*.S.w.>", "dlq.s", "_INBOX.>"] {
         assert!(
-            findings.iter().any(|finding| finding.level == Level::Refusal && finding.seen.contains(subject)),
+            findings
+                .iter()
+                .any(|finding| finding.level == Level::Refusal && finding.seen.contains(subject)),
             "{subject}"
         );
     }
     let block = block(&needed(&plan(), For::Daemon));
-    for subject in ["$JS.API.CONSUMER.MSG.NEXT.ADV.jetsink-S-w", "$JS.ACK.ADV.jetsink-S-w.>"] {
-        assert!(block.contains(&format!("\"{subject}\"")), "{subject} is missing in {block}");
+    for subject in [
+        "$JS.API.CONSUMER.MSG.NEXT.ADV.jetsink-S-w",
+        "$JS.ACK.ADV.jetsink-S-w.>",
+    ] {
+        assert!(
+            block.contains(&format!("\"{subject}\"")),
+            "{subject} is missing in {block}"
+        );
     }
     let optional = "$JS.API.STREAM.MSG.GET.S";
     assert!(
-        findings.iter().any(|finding| finding.level == Level::Warning && finding.seen.contains(optional))
+        findings
+            .iter()
+            .any(|finding| finding.level == Level::Warning && finding.seen.contains(optional))
     );
 }
 
@@ -452,7 +772,11 @@ fn the_page_explains_every_code_and_no_other() {
     let page = include_str!("../../docs/reference/findings.md");
     let shown: Vec<_> = page
         .lines()
-        .filter_map(|line| line.strip_prefix("| `")?.split_once('`').map(|(code, _)| code))
+        .filter_map(|line| {
+            line.strip_prefix("| `")?
+                .split_once('`')
+                .map(|(code, _)| code)
+        })
         .collect();
     let codes: Vec<_> = Code::ALL.iter().map(|code| code.as_str()).collect();
     assert_eq!(shown, codes);
@@ -460,14 +784,22 @@ fn the_page_explains_every_code_and_no_other() {
 
 #[test]
 fn the_longest_step_of_a_backoff_counts_for_duplicates() {
-    let findings = after(|_, _, durable, _| durable.config.backoff = vec![1_000_000_000, 120_000_000_000]);
-    says(&findings, Code::DeadLetterDuplicateWindow, Level::Warning, &["270s"]);
+    let findings =
+        after(|_, _, durable, _| durable.config.backoff = vec![1_000_000_000, 120_000_000_000]);
+    says(
+        &findings,
+        Code::DeadLetterDuplicateWindow,
+        Level::Warning,
+        &["270s"],
+    );
 }
 
 #[test]
 fn parked_rejections_count_against_max_ack_pending() {
     let with = |limit| {
-        after(move |plan, _, durable, _| (plan.max_parked, durable.config.max_ack_pending) = (10, limit))
+        after(move |plan, _, durable, _| {
+            (plan.max_parked, durable.config.max_ack_pending) = (10, limit)
+        })
     };
     says(
         &with(45),
@@ -475,5 +807,9 @@ fn parked_rejections_count_against_max_ack_pending() {
         Level::Warning,
         &["is 45", "need 40", "10 beside them", "to 50"],
     );
-    assert!(with(50).iter().all(|finding| finding.code != Code::MaxAckPendingTooSmall));
+    assert!(
+        with(50)
+            .iter()
+            .all(|finding| finding.code != Code::MaxAckPendingTooSmall)
+    );
 }

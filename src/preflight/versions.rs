@@ -70,8 +70,12 @@ fn leader(facts: &Facts, stream: &StreamInfo) -> Option<(Version, String)> {
 }
 
 pub(super) fn look(facts: &Facts, findings: &mut Vec<Finding>) {
-    let Some(stream) = facts.stream.found() else { return };
-    let Some((version, server)) = leader(facts, stream) else { return };
+    let Some(stream) = facts.stream.found() else {
+        return;
+    };
+    let Some((version, server)) = leader(facts, stream) else {
+        return;
+    };
     let config = facts.configuration();
     let shape = Shape {
         is_interest: stream.config.retention == "interest",
@@ -80,7 +84,10 @@ pub(super) fn look(facts: &Facts, findings: &mut Vec<Finding>) {
         has_limit: config.is_some_and(|config| config.max_deliver > 0),
         is_fed: stream.config.mirror.is_some() || !stream.config.sources.is_empty(),
     };
-    for mistake in MISTAKES.iter().filter(|mistake| (mistake.has)(version) && (mistake.exposed)(&shape)) {
+    for mistake in MISTAKES
+        .iter()
+        .filter(|mistake| (mistake.has)(version) && (mistake.exposed)(&shape))
+    {
         findings.push(Finding::warning(
             Code::ServerRetentionBug,
             format!(

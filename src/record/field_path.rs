@@ -47,8 +47,12 @@ impl PathError {
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
-            Self::Unknown { nearest: Some(name) } => format!("did you mean {name}?"),
-            Self::Unknown { nearest: None } => "docs/reference/field-paths.md describes each field".into(),
+            Self::Unknown {
+                nearest: Some(name),
+            } => format!("did you mean {name}?"),
+            Self::Unknown { nearest: None } => {
+                "docs/reference/field-paths.md describes each field".into()
+            }
             Self::Shape { example } => format!("write it like {example}"),
             Self::Syntax => {
                 "write it like subject, tokens[1], headers[\"Trace-Id\"] or payload.order.id".into()
@@ -184,13 +188,17 @@ impl FieldPath {
                     .write_headers(&envelope.headers, &mut json);
                 String::from_utf8(json).ok().map(Cow::from)
             }
-            Fact::Header(name) => {
-                envelope.headers.get(name).and_then(|value| std::str::from_utf8(value).ok()).map(Cow::from)
-            }
+            Fact::Header(name) => envelope
+                .headers
+                .get(name)
+                .and_then(|value| std::str::from_utf8(value).ok())
+                .map(Cow::from),
             Fact::Priority => metadata.priority.as_deref().map(Cow::from),
             Fact::Classification => metadata.classification.as_deref().map(Cow::from),
             Fact::MqttTopic => envelope.mqtt().and_then(|mqtt| mqtt.topic()).map(Cow::from),
-            Fact::MqttQos => envelope.mqtt().map(|mqtt| mqtt.qos.number().to_string().into()),
+            Fact::MqttQos => envelope
+                .mqtt()
+                .map(|mqtt| mqtt.qos.number().to_string().into()),
             Fact::Body => (envelope.body == Body::Present)
                 .then(|| std::str::from_utf8(&envelope.payload).ok().map(Cow::from))
                 .flatten(),
@@ -200,7 +208,11 @@ impl FieldPath {
             }
             Fact::Within(Document::Labels, steps) => {
                 let labels = serde_json::to_string(&metadata.labels).ok();
-                return write_within(labels.as_deref().filter(|_| !metadata.labels.is_empty()), steps, out);
+                return write_within(
+                    labels.as_deref().filter(|_| !metadata.labels.is_empty()),
+                    steps,
+                    out,
+                );
             }
             Fact::Within(Document::MissionMetadata, steps) => {
                 return write_within(metadata.mission_metadata.as_deref(), steps, out);
@@ -248,10 +260,17 @@ impl JsonSchema for FieldPath {
 impl Fact {
     fn of(name: &str, steps: Vec<Step>) -> Result<Self, PathError> {
         let Some((_, example)) = FIELDS.iter().find(|(known, _)| *known == name) else {
-            let similar =
-                |(known, _): &(&'static str, &str)| (strsim::damerau_levenshtein(name, known), *known);
-            let nearest = FIELDS.iter().map(similar).filter(|(distance, _)| *distance <= 3).min();
-            return Err(PathError::Unknown { nearest: nearest.map(|(_, known)| known) });
+            let similar = |(known, _): &(&'static str, &str)| {
+                (strsim::damerau_levenshtein(name, known), *known)
+            };
+            let nearest = FIELDS
+                .iter()
+                .map(similar)
+                .filter(|(distance, _)| *distance <= 3)
+                .min();
+            return Err(PathError::Unknown {
+                nearest: nearest.map(|(_, known)| known),
+            });
         };
         Ok(match (name, steps.as_slice()) {
             ("subject", []) => Self::Subject,
@@ -282,7 +301,8 @@ fn identifier(text: &str) -> Option<(&str, &str)> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let end = text.find(|letter| !is_part(letter)).unwrap_or(text.len());
     let (name, rest) = text.split_at_checked(end)?;
-    (!name.is_empty() && !name.starts_with(|first: char| first.is_ascii_digit())).then_some((name, rest))
+    (!name.is_empty() && !name.starts_with(|first: char| first.is_ascii_digit()))
+        .then_some((name, rest))
 }
 
 /// The step with which the text begins: `.name`, `["name"]`, `['name']` or `[0]`. `None` if it begins with something else.
@@ -295,7 +315,9 @@ fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
             name => Ok(Some((Step::Field(name.to_owned()), rest))),
         };
     }
-    let Some(rest) = text.strip_prefix('[') else { return Ok(None) };
+    let Some(rest) = text.strip_prefix('[') else {
+        return Ok(None);
+    };
     let (step, rest) = match rest.chars().next() {
         Some(quote @ ('"' | '\'')) => {
             let (name, rest) =
@@ -305,11 +327,18 @@ fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
         _ => {
             let (index, _) = rest.split_once(']').ok_or(PathError::Syntax)?;
             let is_plain = index.chars().all(|digit| digit.is_ascii_digit());
-            let item = index.parse().ok().filter(|_| is_plain).ok_or(PathError::Syntax)?;
+            let item = index
+                .parse()
+                .ok()
+                .filter(|_| is_plain)
+                .ok_or(PathError::Syntax)?;
             (Step::Item(item), rest.strip_prefix(index).unwrap_or(rest))
         }
     };
-    Ok(Some((step, rest.strip_prefix(']').ok_or(PathError::Syntax)?)))
+    Ok(Some((
+        step,
+        rest.strip_prefix(']').ok_or(PathError::Syntax)?,
+    )))
 }
 
 /// The text up to the closing quote, and what follows it. A backslash stands before a quote or another backslash.
@@ -318,7 +347,11 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut signs = text.chars();
     loop {
         match signs.next()? {
-            '\\' => name.push(signs.next().filter(|sign| matches!(sign, '\\' | '"' | '\''))?),
+            '\\' => name.push(
+                signs
+                    .next()
+                    .filter(|sign| matches!(sign, '\\' | '"' | '\''))?,
+            ),
             sign if sign == quote => return Some((name, signs.as_str())),
             sign => name.push(sign),
         }
@@ -327,10 +360,12 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
 
 /// Appends the value to which the steps lead in a JSON document.
 fn write_within(json: Option<&str>, steps: &[Step], out: &mut String) -> bool {
-    let found = steps.iter().try_fold(json.unwrap_or("null"), |json, step| match step {
-        Step::Field(name) => json::field(json, name),
-        Step::Item(index) => json::item(json, *index),
-    });
+    let found = steps
+        .iter()
+        .try_fold(json.unwrap_or("null"), |json, step| match step {
+            Step::Field(name) => json::field(json, name),
+            Step::Item(index) => json::item(json, *index),
+        });
     match found {
         None | Some("null") => false,
         Some(text) if text.starts_with('"') => {
@@ -350,7 +385,10 @@ mod tests {
 
     fn value(path: &str, message: &Envelope) -> Option<String> {
         let mut text = String::new();
-        FieldPath::parse(path).unwrap().write(message, &mut text).then_some(text)
+        FieldPath::parse(path)
+            .unwrap()
+            .write(message, &mut text)
+            .then_some(text)
     }
 
     #[test]
@@ -378,7 +416,10 @@ mod tests {
             ("message_id", "m1"),
             ("idempotency_key", message.idempotency_key().as_str()),
             (r#"headers["Trace-Id"]"#, "t1"),
-            ("headers", r#"{"Nats-Msg-Id":"m1","Trace-Id":["t1","t2"],"Nmqtt-Pub":"1"}"#),
+            (
+                "headers",
+                r#"{"Nats-Msg-Id":"m1","Trace-Id":["t1","t2"],"Nmqtt-Pub":"1"}"#,
+            ),
             ("mqtt.topic", "sens/eu/a"),
             ("mqtt.qos", "1"),
             ("labels", r#"["a","b"]"#),
@@ -403,7 +444,10 @@ mod tests {
             assert_eq!(value(path, &message), None, "{path}");
         }
         let text = envelope(1).payload("no JSON").build();
-        assert_eq!((value("payload", &text), value("payload.a", &text)), (Some("no JSON".into()), None));
+        assert_eq!(
+            (value("payload", &text), value("payload.a", &text)),
+            (Some("no JSON".into()), None)
+        );
     }
 
     #[test]
@@ -411,12 +455,19 @@ mod tests {
         for (path, remedy) in [
             ("subjct", "did you mean subject?"),
             ("header", "did you mean headers?"),
-            ("zzzzzzzzz", "docs/reference/field-paths.md describes each field"),
+            (
+                "zzzzzzzzz",
+                "docs/reference/field-paths.md describes each field",
+            ),
             ("tokens", "write it like tokens[0]"),
             ("subject.a", "write it like subject"),
             ("mqtt.retain", "write it like mqtt.topic or mqtt.qos"),
         ] {
-            assert_eq!(FieldPath::parse(path).unwrap_err().remedy(), remedy, "{path}");
+            assert_eq!(
+                FieldPath::parse(path).unwrap_err().remedy(),
+                remedy,
+                "{path}"
+            );
         }
         for path in [
             "",
@@ -430,7 +481,11 @@ mod tests {
             "subject b",
             "1",
         ] {
-            assert_eq!(FieldPath::parse(path).unwrap_err(), PathError::Syntax, "{path}");
+            assert_eq!(
+                FieldPath::parse(path).unwrap_err(),
+                PathError::Syntax,
+                "{path}"
+            );
         }
     }
 

@@ -30,14 +30,23 @@ pub(crate) struct RecordEncoder {
 
 impl RecordEncoder {
     pub(crate) fn new(record: Record, mode: PayloadMode) -> Self {
-        Self { record, payload: PayloadWriter::new(mode), time: TimeText::default(), text: String::new() }
+        Self {
+            record,
+            payload: PayloadWriter::new(mode),
+            time: TimeText::default(),
+            text: String::new(),
+        }
     }
 
     /// Appends one line, its newline included.
     ///
     /// # Errors
     /// The payload is not allowed in a record. The buffer is unchanged.
-    pub(crate) fn write_line(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(crate) fn write_line(
+        &mut self,
+        envelope: &Envelope,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         let start = out.len();
         let written = match self.record {
             Record::Full => self.write_full(envelope, out),
@@ -55,7 +64,11 @@ impl RecordEncoder {
     ///
     /// # Errors
     /// As [`RecordEncoder::write_line`].
-    pub(crate) fn write_alone(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(crate) fn write_alone(
+        &mut self,
+        envelope: &Envelope,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         match self.record {
             Record::Full => self.write_line(envelope, out),
             Record::Payload => self.payload.write_alone(envelope, out),
@@ -118,7 +131,9 @@ impl RecordEncoder {
 
     /// Writes where the original of a redriven message was. Other records do not have this field.
     fn write_origin(&mut self, envelope: &Envelope, out: &mut Vec<u8>) {
-        let Some(origin) = Origin::of(&envelope.headers) else { return };
+        let Some(origin) = Origin::of(&envelope.headers) else {
+            return;
+        };
         out.extend_from_slice(b",\"original\":{\"stream\":");
         json::write_string(origin.stream, out);
         out.extend_from_slice(b",\"stream_sequence\":");
@@ -147,11 +162,18 @@ impl RecordEncoder {
         if headers.len() <= FEW_HEADERS {
             let mut first = true;
             for (index, (name, value)) in headers.iter().enumerate() {
-                if headers.iter().take(index).any(|(earlier, _)| earlier == name) {
+                if headers
+                    .iter()
+                    .take(index)
+                    .any(|(earlier, _)| earlier == name)
+                {
                     continue;
                 }
-                let more =
-                    headers.iter().skip(index + 1).filter(|(own, _)| *own == name).map(|(_, value)| value);
+                let more = headers
+                    .iter()
+                    .skip(index + 1)
+                    .filter(|(own, _)| *own == name)
+                    .map(|(_, value)| value);
                 self.write_header(&mut first, name, value, more, out);
             }
         } else {
@@ -166,7 +188,9 @@ impl RecordEncoder {
             }
             let mut first = true;
             for name in order {
-                if let Some((value, more)) = by_name.get(name).and_then(|values| values.split_first()) {
+                if let Some((value, more)) =
+                    by_name.get(name).and_then(|values| values.split_first())
+                {
                     self.write_header(&mut first, name, value, more.iter().copied(), out);
                 }
             }
@@ -246,10 +270,16 @@ fn write_metadata(metadata: &Metadata, out: &mut Vec<u8>) {
 fn write_omitted(envelope: &Envelope, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"omitted_reason\":\"headers_only\",\"original_size_bytes\":");
     match envelope.body {
-        Body::Omitted { original_size: Some(size), .. } => json::write_number(size, out),
-        Body::Omitted { original_size: None, .. } | Body::Present | Body::Lost => {
-            out.extend_from_slice(b"null")
+        Body::Omitted {
+            original_size: Some(size),
+            ..
+        } => json::write_number(size, out),
+        Body::Omitted {
+            original_size: None,
+            ..
         }
+        | Body::Present
+        | Body::Lost => out.extend_from_slice(b"null"),
     }
     out.push(b'}');
 }
@@ -269,7 +299,9 @@ mod tests {
 
     fn line(envelope: &Envelope) -> Vec<u8> {
         let mut out = Vec::new();
-        RecordEncoder::new(Record::Full, PayloadMode::JsonOrEnvelope).write_line(envelope, &mut out).unwrap();
+        RecordEncoder::new(Record::Full, PayloadMode::JsonOrEnvelope)
+            .write_line(envelope, &mut out)
+            .unwrap();
         out
     }
 
@@ -279,16 +311,33 @@ mod tests {
 
     #[test]
     fn what_came_through_the_mqtt_gateway_says_so() {
-        let message = |subject: &str| envelope(7).subject(subject).header("Nmqtt-Pub", "1").build();
+        let message = |subject: &str| {
+            envelope(7)
+                .subject(subject)
+                .header("Nmqtt-Pub", "1")
+                .build()
+        };
         let text = String::from_utf8(line(&message("sens.a.b"))).unwrap();
         assert!(
-            text.contains(r#""headers":{"Nmqtt-Pub":"1"},"mqtt":{"qos":1,"topic":"sens/a/b"},"payload":"#),
+            text.contains(
+                r#""headers":{"Nmqtt-Pub":"1"},"mqtt":{"qos":1,"topic":"sens/a/b"},"payload":"#
+            ),
             "{text}"
         );
-        assert_eq!(record(&message("a./.b//c"))["mqtt"], json!({ "qos": 1, "topic": "a//b.c" }));
-        assert_eq!(record(&message("nats.a/b"))["mqtt"], json!({ "qos": 1, "topic": null }));
+        assert_eq!(
+            record(&message("a./.b//c"))["mqtt"],
+            json!({ "qos": 1, "topic": "a//b.c" })
+        );
+        assert_eq!(
+            record(&message("nats.a/b"))["mqtt"],
+            json!({ "qos": 1, "topic": null })
+        );
         assert!(record(&envelope(7).build()).get("mqtt").is_none());
-        assert!(record(&envelope(7).header("Nmqtt-Pub", "9").build()).get("mqtt").is_none());
+        assert!(
+            record(&envelope(7).header("Nmqtt-Pub", "9").build())
+                .get("mqtt")
+                .is_none()
+        );
     }
 
     #[test]
@@ -297,7 +346,10 @@ mod tests {
             envelope(7)
                 .header("Jetsink-Original-Stream", "ORDERS")
                 .header("Jetsink-Original-Stream-Sequence", sequence)
-                .header("Jetsink-Original-Timestamp", "2026-11-30T22:36:27.000000001Z")
+                .header(
+                    "Jetsink-Original-Timestamp",
+                    "2026-11-30T22:36:27.000000001Z",
+                )
                 .build()
         };
         let original = json!({ "stream": "ORDERS", "stream_sequence": 3,
@@ -309,12 +361,19 @@ mod tests {
     fn metadata_settings() -> MetadataSettings {
         let mut security = SecurityLabelSettings::default();
         security.default = security.profile_of("{\"owner\":\"o\u{2028}p\"}").unwrap();
-        MetadataSettings { security_labels: Some(security), ..MetadataSettings::default() }
+        MetadataSettings {
+            security_labels: Some(security),
+            ..MetadataSettings::default()
+        }
     }
 
     /// The message as it leaves the gate.
     fn judged(mut message: Envelope, metadata: MetadataSettings) -> Envelope {
-        let gate = Gate::open(GateSettings { metadata, ..GateSettings::default() }).unwrap();
+        let gate = Gate::open(GateSettings {
+            metadata,
+            ..GateSettings::default()
+        })
+        .unwrap();
         message.metadata = gate.judge(&message).metadata;
         message
     }
@@ -325,7 +384,10 @@ mod tests {
         let message = envelope(7)
             .header("Nats-Sinks-Priority", "high")
             .header("Nats-Sinks-Labels", "a;b")
-            .header("Nats-Sinks-Mission-Metadata", "{ \"b\": \"\\u2028\", \"a\": 1e7 }");
+            .header(
+                "Nats-Sinks-Mission-Metadata",
+                "{ \"b\": \"\\u2028\", \"a\": 1e7 }",
+            );
         let text = line(&judged(message.build(), metadata_settings()));
         let text = std::str::from_utf8(&text).unwrap();
         let fields = concat!(
@@ -335,7 +397,13 @@ mod tests {
             r#""profile":"nats-sinks.security-label.v1","releasability":[],"retention_category":null},"payload":"#,
         );
         assert!(text.contains(fields), "{text}");
-        for field in ["priority", "classification", "labels", "mission_metadata", "security_labels"] {
+        for field in [
+            "priority",
+            "classification",
+            "labels",
+            "mission_metadata",
+            "security_labels",
+        ] {
             assert!(plain.get(field).is_none(), "{field}");
         }
     }
@@ -349,10 +417,19 @@ mod tests {
             text.prop_map(|value| ("Nats-Sinks-Classification", value)),
             "[a-z;]{0,90}".prop_map(|value| ("Nats-Sinks-Labels", value)),
             object.prop_map(|value| ("Nats-Sinks-Mission-Metadata", value)),
-            object.prop_map(|value| ("Nats-Sinks-Security-Labels", format!("{{\"extensions\":{value}}}"))),
+            object.prop_map(|value| (
+                "Nats-Sinks-Security-Labels",
+                format!("{{\"extensions\":{value}}}")
+            )),
         ];
         // The gate would reject a message with two such headers of one name.
-        let once = |headers: Vec<_>| headers.into_iter().collect::<HashMap<_, _>>().into_iter().collect();
+        let once = |headers: Vec<_>| {
+            headers
+                .into_iter()
+                .collect::<HashMap<_, _>>()
+                .into_iter()
+                .collect()
+        };
         prop::collection::vec(header, 0..6).prop_map(once)
     }
 

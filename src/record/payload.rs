@@ -46,7 +46,10 @@ pub(crate) struct PayloadWriter {
 
 impl PayloadWriter {
     pub(crate) fn new(mode: PayloadMode) -> Self {
-        Self { mode, text: String::new() }
+        Self {
+            mode,
+            text: String::new(),
+        }
     }
 
     /// Appends the payload of the envelope; `null` if the server left the body out.
@@ -65,7 +68,10 @@ impl PayloadWriter {
                 None => self.write_envelope(payload, true, out),
             },
             PayloadMode::JsonOnly => {
-                json::write_on_one_line(json::strict(payload).ok_or_else(|| not_json(payload))?, out);
+                json::write_on_one_line(
+                    json::strict(payload).ok_or_else(|| not_json(payload))?,
+                    out,
+                );
             }
             PayloadMode::TextEnvelope => self.write_envelope(payload, true, out),
             PayloadMode::BytesEnvelope => self.write_envelope(payload, false, out),
@@ -77,7 +83,11 @@ impl PayloadWriter {
     ///
     /// # Errors
     /// As [`PayloadWriter::write`].
-    pub(crate) fn write_alone(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(crate) fn write_alone(
+        &mut self,
+        envelope: &Envelope,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         match self.mode {
             PayloadMode::JsonOrEnvelope => out.extend_from_slice(&envelope.payload),
             PayloadMode::JsonOnly => {
@@ -92,8 +102,16 @@ impl PayloadWriter {
     }
 
     fn write_envelope(&mut self, payload: &[u8], text_allowed: bool, out: &mut Vec<u8>) {
-        let text = if text_allowed { std::str::from_utf8(payload).ok() } else { None };
-        let (encoding, format) = if text.is_some() { ("utf-8", "text") } else { ("base64", "bytes") };
+        let text = if text_allowed {
+            std::str::from_utf8(payload).ok()
+        } else {
+            None
+        };
+        let (encoding, format) = if text.is_some() {
+            ("utf-8", "text")
+        } else {
+            ("base64", "bytes")
+        };
         out.extend_from_slice(b"{\"_nats_sinks\":{\"payload_encoding\":\"");
         out.extend_from_slice(encoding.as_bytes());
         out.extend_from_slice(b"\",\"payload_envelope_version\":1,\"payload_format\":\"");

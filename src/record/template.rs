@@ -47,7 +47,9 @@ impl TemplateError {
     pub fn remedy(&self) -> String {
         match self {
             Self::Path(error) => error.remedy(),
-            Self::Brace => "write it like {tokens[1]}; write {{ or }} for a brace that is text".into(),
+            Self::Brace => {
+                "write it like {tokens[1]}; write {{ or }} for a brace that is text".into()
+            }
             Self::Format | Self::TimeFormat => "write it like {timestamp:%Y-%m-%d}".into(),
         }
     }
@@ -101,7 +103,9 @@ impl Template {
                 Part::Text(text) => out.push_str(text),
                 Part::Value(path) if !path.write(envelope, out) => return Err(Missing(path)),
                 Part::Value(_) => {}
-                Part::Time(format) => out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default()),
+                Part::Time(format) => {
+                    out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default())
+                }
             }
         }
         Ok(())
@@ -128,7 +132,9 @@ impl Template {
                         return Err(Missing(path));
                     }
                 }
-                Part::Time(format) => out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default()),
+                Part::Time(format) => {
+                    out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default())
+                }
             }
         }
         Ok(())
@@ -160,10 +166,14 @@ impl Template {
         let mut found = vec![Self::default()];
         for part in &self.parts {
             let pieces = match part {
-                Part::Text(text) => text.split(separator).map(|piece| Part::Text(piece.to_owned())).collect(),
-                Part::Time(format) if splits_time_formats => {
-                    format.split(separator).map(|piece| Part::Time(piece.to_owned())).collect()
-                }
+                Part::Text(text) => text
+                    .split(separator)
+                    .map(|piece| Part::Text(piece.to_owned()))
+                    .collect(),
+                Part::Time(format) if splits_time_formats => format
+                    .split(separator)
+                    .map(|piece| Part::Time(piece.to_owned()))
+                    .collect(),
                 Part::Value(_) | Part::Time(_) => vec![part.clone()],
             };
             for (index, piece) in pieces.into_iter().enumerate() {
@@ -171,7 +181,10 @@ impl Template {
                     found.push(Self::default());
                 }
                 if !matches!(&piece, Part::Text(text) | Part::Time(text) if text.is_empty()) {
-                    found.last_mut().into_iter().for_each(|last| last.parts.push(piece.clone()));
+                    found
+                        .last_mut()
+                        .into_iter()
+                        .for_each(|last| last.parts.push(piece.clone()));
                 }
             }
         }
@@ -180,8 +193,9 @@ impl Template {
 
     /// A warning if the template looks as if it were written in the syntax of another program.
     pub(crate) fn warning(&self) -> Option<&'static str> {
-        let has_any =
-            |text: &str, specifiers: &[&str]| specifiers.iter().any(|specifier| text.contains(specifier));
+        let has_any = |text: &str, specifiers: &[&str]| {
+            specifiers.iter().any(|specifier| text.contains(specifier))
+        };
         let has_hour = has_any(&self.to_string(), &["%H", "%I", "%k", "%l", "%R", "%T"]);
         self.parts.iter().find_map(|part| match part {
             Part::Text(text) if has_path_in_braces(text) => {
@@ -213,13 +227,26 @@ impl Template {
     /// The text for a message whose values are all `x`.
     #[must_use]
     pub fn example(&self) -> String {
-        self.parts.iter().map(|part| if let Part::Text(text) = part { text } else { "x" }).collect()
+        self.parts
+            .iter()
+            .map(|part| {
+                if let Part::Text(text) = part {
+                    text
+                } else {
+                    "x"
+                }
+            })
+            .collect()
     }
 
     /// The text before the first value.
     #[must_use]
     pub fn prefix(&self) -> &str {
-        if let Some(Part::Text(text)) = self.parts.first() { text } else { "" }
+        if let Some(Part::Text(text)) = self.parts.first() {
+            text
+        } else {
+            ""
+        }
     }
 
     /// Whether its text depends on more than the time at which a message was stored.
@@ -268,7 +295,9 @@ impl JsonSchema for Template {
 
 fn has_path_in_braces(text: &str) -> bool {
     let is_path = |rest: &str| FieldPath::parse_start(rest.trim_start_matches([' ', '.'])).is_ok();
-    text.split('{').skip(1).any(|rest| rest.contains('}') && is_path(rest))
+    text.split('{')
+        .skip(1)
+        .any(|rest| rest.contains('}') && is_path(rest))
 }
 
 /// The text before the first brace, the brace, and the text after it.
@@ -299,19 +328,33 @@ mod tests {
     use crate::testing::builders::envelope;
 
     fn text(template: &str) -> Result<String, String> {
-        let message = envelope(7).subject("orders.eu").payload(r#"{"a}b":"x/y"}"#).build();
+        let message = envelope(7)
+            .subject("orders.eu")
+            .payload(r#"{"a}b":"x/y"}"#)
+            .build();
         let template = Template::parse(template).map_err(|error| error.remedy())?;
         let mut out = String::new();
-        template.write(&message, &mut out).map_err(|missing| missing.to_string())?;
+        template
+            .write(&message, &mut out)
+            .map_err(|missing| missing.to_string())?;
         Ok(out)
     }
 
     #[test]
     fn values_stand_in_the_text() {
         let stored_at = envelope(7).build().stored_at;
-        assert_eq!(text("dt={timestamp:%Y-%m-%d}"), Ok(format!("dt={}", stored_at.strftime("%F").unwrap())));
-        assert_eq!(text("{tokens[1]}/{{x}}-{payload[\"a}b\"]}"), Ok("eu/{x}-x/y".into()));
-        assert_eq!(text("{payload.c}"), Err("the message has no usable value for payload.c".into()));
+        assert_eq!(
+            text("dt={timestamp:%Y-%m-%d}"),
+            Ok(format!("dt={}", stored_at.strftime("%F").unwrap()))
+        );
+        assert_eq!(
+            text("{tokens[1]}/{{x}}-{payload[\"a}b\"]}"),
+            Ok("eu/{x}-x/y".into())
+        );
+        assert_eq!(
+            text("{payload.c}"),
+            Err("the message has no usable value for payload.c".into())
+        );
     }
 
     #[test]
@@ -331,15 +374,27 @@ mod tests {
 
     #[test]
     fn only_separators_in_the_text_split_a_template() {
-        let levels = Template::parse("a/{payload[\"a}b\"]}-b/{subject}").unwrap().split('/');
-        let message = envelope(7).subject("orders").payload(r#"{"a}b":"x/y"}"#).build();
+        let levels = Template::parse("a/{payload[\"a}b\"]}-b/{subject}")
+            .unwrap()
+            .split('/');
+        let message = envelope(7)
+            .subject("orders")
+            .payload(r#"{"a}b":"x/y"}"#)
+            .build();
         let texts = levels.iter().map(|level| {
             let mut out = String::new();
             level.write(&message, &mut out).unwrap();
             out
         });
         assert_eq!(texts.collect::<Vec<_>>(), ["a", "x/y-b", "orders"]);
-        assert!(Template::parse("/a").unwrap().split('/').first().unwrap().is_empty());
+        assert!(
+            Template::parse("/a")
+                .unwrap()
+                .split('/')
+                .first()
+                .unwrap()
+                .is_empty()
+        );
     }
 
     proptest! {

@@ -14,7 +14,10 @@ pub(crate) struct TimeText {
 
 impl Default for TimeText {
     fn default() -> Self {
-        Self { second: i64::MIN, text: Vec::with_capacity(19) }
+        Self {
+            second: i64::MIN,
+            text: Vec::with_capacity(19),
+        }
     }
 }
 
@@ -33,7 +36,8 @@ impl TimeText {
             self.second = second;
             self.text.clear();
             let text = Timestamp(second.saturating_mul(NANOSECONDS)).rfc3339();
-            self.text.extend_from_slice(text.as_bytes().get(..19).unwrap_or_default());
+            self.text
+                .extend_from_slice(text.as_bytes().get(..19).unwrap_or_default());
         }
         &self.text
     }

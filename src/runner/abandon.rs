@@ -28,8 +28,14 @@ impl Runner {
         if sequences.is_empty() || !self.retries.iter().chain(self.lanes.tried()).any(is_listed) {
             return;
         }
-        let mut listed = self.lanes.take_if(|work| matches!(work, Work::Again(tried) if is_listed(tried)));
-        listed.extend(self.retries.extract_if(.., |tried| is_listed(tried)).map(Work::Again));
+        let mut listed = self
+            .lanes
+            .take_if(|work| matches!(work, Work::Again(tried) if is_listed(tried)));
+        listed.extend(
+            self.retries
+                .extract_if(.., |tried| is_listed(tried))
+                .map(Work::Again),
+        );
         for work in listed {
             let Work::Again(tried) = work else { continue };
             let core = Arc::clone(&self.core);
@@ -42,13 +48,19 @@ impl Runner {
 }
 
 async fn abandon(core: &Core, record: Admitted) {
-    let record = match record.recall(&*core.ports.sink, core.settings.write_timeout).await {
+    let record = match record
+        .recall(&*core.ports.sink, core.settings.write_timeout)
+        .await
+    {
         Recollection::Stored(committed) => return acknowledge(core, vec![committed]).await,
         // The operator has decided. At worst the message is in the sink too.
         Recollection::Absent(record) | Recollection::NoResponse(record) => record,
     };
     let identity = record.identity();
-    let error = core.in_hand.with_waiting(|waiting| waiting.error_of(&identity)).unwrap_or_default();
+    let error = core
+        .in_hand
+        .with_waiting(|waiting| waiting.error_of(&identity))
+        .unwrap_or_default();
     warn!(
         stream_sequence = identity.sequence,
         subject = record.envelope().subject,

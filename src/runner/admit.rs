@@ -39,9 +39,15 @@ enum Judged {
 
 /// Checks the new messages. Rejected ones are parked.
 pub(super) async fn admit(core: &Core, work: Vec<Work>) -> Admission {
-    let mut admission = Admission { records: Vec::with_capacity(work.len()), histories: HashMap::new() };
+    let mut admission = Admission {
+        records: Vec::with_capacity(work.len()),
+        histories: HashMap::new(),
+    };
     let gate = &core.ports.gate;
-    let (began, has_new) = (Instant::now(), work.iter().any(|one| matches!(one, Work::New(_))));
+    let (began, has_new) = (
+        Instant::now(),
+        work.iter().any(|one| matches!(one, Work::New(_))),
+    );
     if gate.is_heavy() && has_new {
         for judged in judge_on_the_pool(gate, &core.gate_threads, work).await {
             admission.take(core, judged);
@@ -71,7 +77,11 @@ fn judge(one: Work, gate: &dyn Gate) -> Judged {
     }
 }
 
-async fn judge_on_the_pool(gate: &Arc<dyn Gate>, gate_threads: &Semaphore, work: Vec<Work>) -> Vec<Judged> {
+async fn judge_on_the_pool(
+    gate: &Arc<dyn Gate>,
+    gate_threads: &Semaphore,
+    work: Vec<Work>,
+) -> Vec<Judged> {
     let mut chunks = Vec::with_capacity(work.len().div_ceil(CHUNK));
     let mut work = work.into_iter();
     loop {
@@ -84,13 +94,22 @@ async fn judge_on_the_pool(gate: &Arc<dyn Gate>, gate_threads: &Semaphore, work:
     join_all(chunks).await.into_iter().flatten().collect()
 }
 
-async fn judge_chunk(gate: &Arc<dyn Gate>, gate_threads: &Semaphore, chunk: Vec<Work>) -> Vec<Judged> {
+async fn judge_chunk(
+    gate: &Arc<dyn Gate>,
+    gate_threads: &Semaphore,
+    chunk: Vec<Work>,
+) -> Vec<Judged> {
     // The semaphore is never closed.
     let _permit = gate_threads.acquire().await;
     let gate = Arc::clone(gate);
-    let judged = spawn_blocking(move || chunk.into_iter().map(|one| judge(one, &*gate)).collect()).await;
+    let judged =
+        spawn_blocking(move || chunk.into_iter().map(|one| judge(one, &*gate)).collect()).await;
     judged.unwrap_or_else(|error| {
-        std::panic::resume_unwind(error.try_into_panic().unwrap_or_else(|ended| Box::new(ended)))
+        std::panic::resume_unwind(
+            error
+                .try_into_panic()
+                .unwrap_or_else(|ended| Box::new(ended)),
+        )
     })
 }
 
@@ -98,8 +117,11 @@ impl Admission {
     fn take(&mut self, core: &Core, judged: Judged) {
         match judged {
             Judged::Again(tried) => {
-                core.metrics.retries.add(usize::from(tried.history.failures > 0));
-                self.histories.insert(tried.record.identity(), tried.history);
+                core.metrics
+                    .retries
+                    .add(usize::from(tried.history.failures > 0));
+                self.histories
+                    .insert(tried.record.identity(), tried.history);
                 self.records.push(tried.record);
             }
             Judged::New(Ok(record)) => {
@@ -115,7 +137,8 @@ impl Admission {
                 self.records.push(record);
             }
             Judged::New(Err(rejected)) => {
-                core.notices.log(Event::Rejected, rejected.envelope(), rejected.rejection());
+                core.notices
+                    .log(Event::Rejected, rejected.envelope(), rejected.rejection());
                 core.reject(rejected);
             }
         }
@@ -142,8 +165,15 @@ mod tests {
 
     impl Gate for HeavyGate {
         fn judge(&self, envelope: &Envelope) -> Judgement {
-            self.threads.lock().unwrap().insert(std::thread::current().id());
-            assert_ne!(Some(envelope.stream_sequence), self.panics_at, "the gate panics");
+            self.threads
+                .lock()
+                .unwrap()
+                .insert(std::thread::current().id());
+            assert_ne!(
+                Some(envelope.stream_sequence),
+                self.panics_at,
+                "the gate panics"
+            );
             if envelope.stream_sequence.is_multiple_of(3) {
                 return Verdict::Rejected(builders::too_large()).into();
             }
@@ -156,14 +186,20 @@ mod tests {
     }
 
     fn work() -> Vec<Work> {
-        (1..=1000).map(|sequence| Work::New(builders::envelope(sequence).received())).collect()
+        (1..=1000)
+            .map(|sequence| Work::New(builders::envelope(sequence).received()))
+            .collect()
     }
 
     #[tokio::test]
     async fn chunks_are_judged_elsewhere_and_the_order_stays() {
         let gate = Arc::new(HeavyGate::default());
-        let judged =
-            judge_on_the_pool(&(Arc::clone(&gate) as Arc<dyn Gate>), &Semaphore::new(2), work()).await;
+        let judged = judge_on_the_pool(
+            &(Arc::clone(&gate) as Arc<dyn Gate>),
+            &Semaphore::new(2),
+            work(),
+        )
+        .await;
         let sequences = judged.iter().map(|one| match one {
             Judged::New(Ok(admitted)) => (admitted.identity().sequence, true),
             Judged::New(Err(rejected)) => (rejected.identity().sequence, false),
@@ -171,14 +207,25 @@ mod tests {
         });
         let expected = (1..=1000).map(|sequence| (sequence, sequence % 3 != 0));
         assert!(sequences.eq(expected));
-        assert!(!gate.threads.lock().unwrap().contains(&std::thread::current().id()));
+        assert!(
+            !gate
+                .threads
+                .lock()
+                .unwrap()
+                .contains(&std::thread::current().id())
+        );
     }
 
     #[tokio::test]
     async fn a_panic_of_the_gate_ends_the_round() {
         let round = tokio::spawn(async {
-            let gate: Arc<dyn Gate> = Arc::new(HeavyGate { panics_at: Some(500), ..HeavyGate::default() });
-            judge_on_the_pool(&gate, &Semaphore::new(2), work()).await.len()
+            let gate: Arc<dyn Gate> = Arc::new(HeavyGate {
+                panics_at: Some(500),
+                ..HeavyGate::default()
+            });
+            judge_on_the_pool(&gate, &Semaphore::new(2), work())
+                .await
+                .len()
         });
         assert!(round.await.unwrap_err().is_panic());
     }

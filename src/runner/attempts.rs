@@ -113,14 +113,23 @@ mod tests {
     use crate::clock::Timestamp;
 
     const fn identity(sequence: u64) -> Identity {
-        Identity { sequence, stored_at: Timestamp(1) }
+        Identity {
+            sequence,
+            stored_at: Timestamp(1),
+        }
     }
 
     #[test]
     fn the_ledger_is_bounded_and_forgets_the_oldest() {
         let mut ledger = Ledger::default();
         for sequence in 0..=BOUND as u64 {
-            ledger.keep(identity(sequence), History { failures: 2, ..History::default() });
+            ledger.keep(
+                identity(sequence),
+                History {
+                    failures: 2,
+                    ..History::default()
+                },
+            );
         }
         assert_eq!(ledger.take(&identity(0)), None);
         assert_eq!(ledger.take(&identity(1)).unwrap().failures, 2);

@@ -15,8 +15,8 @@ use super::suspicion::Suspicion;
 use super::{RunError, Runner, ack_floor, lease, parking};
 use crate::clock::Timestamp;
 use crate::delivery::{
-    Acker, BoxFuture, Budget, ConsumerWatch, DeadLetterError, DeadLetterPublisher, Presence, PublishReceipt,
-    Received, Rejection, Source, SourceError,
+    Acker, BoxFuture, Budget, ConsumerWatch, DeadLetterError, DeadLetterPublisher, Presence,
+    PublishReceipt, Received, Rejection, Source, SourceError,
 };
 use crate::disposition::LeftBehind;
 use crate::envelope::{Envelope, Identity, Incarnation};
@@ -79,7 +79,8 @@ impl Core {
 
     /// Whether one acknowledgement settles many messages, at the present or the last binding.
     pub(super) fn settles_together(&self) -> bool {
-        self.last_bound().is_some_and(|bound| bound.durable.settles_together)
+        self.last_bound()
+            .is_some_and(|bound| bound.durable.settles_together)
     }
 
     /// Waits for a binding other than the one that has `ended`. `None`: jetsink stops, so there is no next binding.
@@ -87,7 +88,8 @@ impl Core {
         loop {
             let changed = self.bound_changed.notified();
             let bound = self.bound();
-            let is_another = |bound: &Arc<Bound>| ended.is_none_or(|ended| !Arc::ptr_eq(ended, bound));
+            let is_another =
+                |bound: &Arc<Bound>| ended.is_none_or(|ended| !Arc::ptr_eq(ended, bound));
             if let Some(bound) = bound.filter(is_another) {
                 return Some(bound);
             }
@@ -105,7 +107,10 @@ impl Core {
 
     /// The port that publishes dead letters.
     pub(super) fn publisher(&self) -> Arc<dyn DeadLetterPublisher> {
-        self.last_bound().map_or_else(|| Arc::new(Unbound) as _, |bound| Arc::clone(&bound.publisher))
+        self.last_bound().map_or_else(
+            || Arc::new(Unbound) as _,
+            |bound| Arc::clone(&bound.publisher),
+        )
     }
 
     /// Asks whether the stream still has these messages.
@@ -129,26 +134,44 @@ impl Core {
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
     pub fn bind(&mut self, binding: Binding) {
-        let Binding { mut source, publisher, acker, watch, durable } = binding;
+        let Binding {
+            mut source,
+            publisher,
+            acker,
+            watch,
+            durable,
+        } = binding;
         let now = Instant::now();
         let crash_limit = crash_limit(self.core.settings.crash_limit, durable.max_deliver);
         let (batch_size, bounds) = fit(&self.core.settings, durable.max_ack_pending);
         self.core.crash_limit.store(crash_limit, Ordering::Release);
-        self.core.in_hand.set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
+        self.core
+            .in_hand
+            .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
         self.lanes.set_batch_size(batch_size);
         self.permits = bounds.batches.messages;
         self.suspicion = Suspicion::new(self.permits, crash_limit);
-        for left in durable.left_behind.into_iter().chain(source.take_left_behind()) {
+        for left in durable
+            .left_behind
+            .into_iter()
+            .chain(source.take_left_behind())
+        {
             self.suspicion.left_behind(left, now);
         }
         self.standstill.begin(durable.max_ack_pending, now);
-        (self.ack_wait, self.stream_makes_markers) = (durable.ack_wait, durable.stream_makes_markers);
+        (self.ack_wait, self.stream_makes_markers) =
+            (durable.ack_wait, durable.stream_makes_markers);
         // These reasons for not being ready belong to the last binding. The new binding can perhaps publish.
         self.core.parking.lock().troubles.clear();
         self.source = source;
         self.next_watch = Some(now);
         self.next_release.get_or_insert(now + durable.ack_wait);
-        let bound = Arc::new(Bound { publisher, acker, watch, durable });
+        let bound = Arc::new(Bound {
+            publisher,
+            acker,
+            watch,
+            durable,
+        });
         *self.core.last_bound.write() = Some(Arc::clone(&bound));
         self.core.set_bound(Some(bound));
         if self.background_tasks.is_empty() {
@@ -159,10 +182,13 @@ impl Runner {
     }
 
     fn begin_background_tasks(&mut self) {
-        self.background_tasks.spawn(parking::publish_dead_letters(Arc::clone(&self.core)));
-        self.background_tasks.spawn(ack_floor::tell_the_sink(Arc::clone(&self.core)));
+        self.background_tasks
+            .spawn(parking::publish_dead_letters(Arc::clone(&self.core)));
+        self.background_tasks
+            .spawn(ack_floor::tell_the_sink(Arc::clone(&self.core)));
         if self.core.settings.in_progress {
-            self.background_tasks.spawn(lease::extend_leases(Arc::clone(&self.core)));
+            self.background_tasks
+                .spawn(lease::extend_leases(Arc::clone(&self.core)));
         }
     }
 
@@ -191,10 +217,17 @@ impl Runner {
 /// with the parked ones, must stay below its `max_ack_pending`. Otherwise the server would deliver nothing new.
 fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, Load) {
     let mut batch_size = settings.batch_size;
-    let wanted = settings.batch_size.saturating_mul(settings.max_in_flight_batches).max(1);
-    let limit = max_ack_pending.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-    let parked =
-        settings.max_parked.unwrap_or_else(|| (limit / 4).min(wanted / 4)).clamp(1, limit.div_ceil(2));
+    let wanted = settings
+        .batch_size
+        .saturating_mul(settings.max_in_flight_batches)
+        .max(1);
+    let limit = max_ack_pending
+        .filter(|limit| *limit > 0)
+        .unwrap_or(usize::MAX);
+    let parked = settings
+        .max_parked
+        .unwrap_or_else(|| (limit / 4).min(wanted / 4))
+        .clamp(1, limit.div_ceil(2));
     let permits = wanted.min(limit.saturating_sub(parked)).max(1);
     if permits < wanted {
         batch_size = batch_size.min(permits.div_ceil(2)).max(1);
@@ -206,10 +239,18 @@ fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, L
              batches set max_ack_pending of the durable to the number in `needed`"
         );
     }
-    let bytes = settings.batch_bytes.saturating_mul(settings.max_in_flight_batches);
+    let bytes = settings
+        .batch_bytes
+        .saturating_mul(settings.max_in_flight_batches);
     let bounds = Load {
-        batches: Budget { messages: permits, bytes },
-        parked: Budget { messages: parked, bytes: settings.parked_bytes },
+        batches: Budget {
+            messages: permits,
+            bytes,
+        },
+        parked: Budget {
+            messages: parked,
+            bytes: settings.parked_bytes,
+        },
     };
     (batch_size, bounds)
 }
@@ -219,7 +260,11 @@ fn fit(settings: &DeliverySettings, max_ack_pending: Option<usize>) -> (usize, L
 fn crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 {
     match max_deliver {
         Some(max_deliver) if max_deliver <= configured => {
-            let limit = if max_deliver > 3 { max_deliver - 1 } else { max_deliver.max(2) };
+            let limit = if max_deliver > 3 {
+                max_deliver - 1
+            } else {
+                max_deliver.max(2)
+            };
             warn!(
                 max_deliver,
                 crash_limit = limit,

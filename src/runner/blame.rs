@@ -15,7 +15,9 @@ use super::round::Tried;
 use super::settings::TemporaryFailureAction;
 use super::waiting::Wait;
 use crate::delivery::{Admitted, Committed, Recollection, Rejection};
-use crate::disposition::{Destination, Disposition, Evidence, Failure, Fault, FirstTries, Witness, decide};
+use crate::disposition::{
+    Destination, Disposition, Evidence, Failure, Fault, FirstTries, Witness, decide,
+};
 use crate::envelope::Identity;
 use crate::reason::{ErrorType, ReasonCode, Stage};
 
@@ -87,10 +89,14 @@ impl Blame<'_> {
             return judged;
         }
         judged.has_failure = true;
-        judged.may_be_outage = failed.iter().any(|(_, fault)| cause_of(fault) != Cause::PartitionDown);
+        judged.may_be_outage = failed
+            .iter()
+            .any(|(_, fault)| cause_of(fault) != Cause::PartitionDown);
         let mut reachable = Witness::ProbePassed;
         if committed.is_empty() {
-            if failed.iter().any(|(_, fault)| cause_of(fault) == Cause::SinkDown)
+            if failed
+                .iter()
+                .any(|(_, fault)| cause_of(fault) == Cause::SinkDown)
                 && probe(self.core).await.is_err()
             {
                 reachable = Witness::None;
@@ -103,7 +109,10 @@ impl Blame<'_> {
         let mut shared = Shared {
             now: Instant::now(),
             reachable,
-            together: failed.iter().filter(|(record, _)| !self.is_individual(record)).count(),
+            together: failed
+                .iter()
+                .filter(|(record, _)| !self.is_individual(record))
+                .count(),
             delays: BTreeMap::new(),
             detail: Arc::default(),
         };
@@ -128,7 +137,10 @@ impl Blame<'_> {
     /// Adds the write to the track record.
     fn observe(&self, committed: &[Committed], failed: &Failed) {
         let mut tries = FirstTries::default();
-        for record in committed.iter().filter(|record| self.is_first_try(record.identity())) {
+        for record in committed
+            .iter()
+            .filter(|record| self.is_first_try(record.identity()))
+        {
             if let Some(destination) = record.stored_anew_at() {
                 tries.add(destination, true);
             }
@@ -138,7 +150,10 @@ impl Blame<'_> {
                 tries.add(record.destination(), false);
             }
         }
-        self.core.track_record.lock().add(&tries, !committed.is_empty());
+        self.core
+            .track_record
+            .lock()
+            .add(&tries, !committed.is_empty());
     }
 
     /// Notes a write that stored nothing. Messages that have failed alone before say nothing about the sink.
@@ -155,7 +170,10 @@ impl Blame<'_> {
             });
         }
         track_record.failures_in_a_row = track_record.failures_in_a_row.saturating_add(weight);
-        if let Some((_, fault)) = failed.iter().find(|(_, fault)| cause_of(fault) != Cause::PartitionDown) {
+        if let Some((_, fault)) = failed
+            .iter()
+            .find(|(_, fault)| cause_of(fault) != Cause::PartitionDown)
+        {
             track_record.last_error = Some(fault.detail().into());
         }
     }
@@ -167,12 +185,17 @@ impl Blame<'_> {
             let history = self.history(record.identity());
             fault.is_unclear()
                 && history.is_isolated
-                && !core.track_record.lock().evidence.has_witness(&history.case, record.destination())
+                && !core
+                    .track_record
+                    .lock()
+                    .evidence
+                    .has_witness(&history.case, record.destination())
         };
         if core.settings.strict || !failed.iter().any(lacks_witness) {
             return;
         }
-        if let Ok(Some(is_accepted)) = timeout(core.settings.write_timeout, core.ports.sink.rehearse()).await
+        if let Ok(Some(is_accepted)) =
+            timeout(core.settings.write_timeout, core.ports.sink.rehearse()).await
         {
             let mut tries = FirstTries::default();
             tries.add(Destination::default(), is_accepted);
@@ -181,14 +204,20 @@ impl Blame<'_> {
     }
 
     fn log(&self, failed: &Failed) {
-        let Some((record, fault)) = failed.first() else { return };
+        let Some((record, fault)) = failed.first() else {
+            return;
+        };
         let mut track_record = self.core.track_record.lock();
-        if track_record.logged_at.is_some_and(|logged_at| logged_at.elapsed() < LOG_INTERVAL) {
+        if track_record
+            .logged_at
+            .is_some_and(|logged_at| logged_at.elapsed() < LOG_INTERVAL)
+        {
             return;
         }
         track_record.logged_at = Some(Instant::now());
         drop(track_record);
-        let (stream_sequence, count, error) = (record.identity().sequence, failed.len(), fault.detail());
+        let (stream_sequence, count, error) =
+            (record.identity().sequence, failed.len(), fault.detail());
         match cause_of(fault) {
             Cause::Throttled => {
                 let requests_per_second = self.core.pacer.rate().map(f64::round);
@@ -200,13 +229,22 @@ impl Blame<'_> {
                     "the destination is busy: jetsink slows down and tries again"
                 );
             }
-            Cause::Unclear => warn!(stream_sequence, count, error, "a write failed: jetsink tries again"),
+            Cause::Unclear => warn!(
+                stream_sequence,
+                count, error, "a write failed: jetsink tries again"
+            ),
             // These have their own lines.
             Cause::SinkDown | Cause::PartitionDown => {}
         }
     }
 
-    async fn judge(&self, record: Admitted, fault: Fault, shared: &mut Shared, judged: &mut Judged) {
+    async fn judge(
+        &self,
+        record: Admitted,
+        fault: Fault,
+        shared: &mut Shared,
+        judged: &mut Judged,
+    ) {
         let core = self.core;
         let identity = record.identity();
         let mut history = self.history(identity);
@@ -214,12 +252,19 @@ impl Blame<'_> {
         let (witness, others_pass) = self.note_failure(&record, &fault, &mut history, shared);
         let waiting_since = history.last.map_or(shared.now, |last| last.waiting_since);
         // The missing row may be on its way.
-        let grace =
-            matches!(fault, Fault::MissingReference { .. }).then(|| waiting_since + core.settings.retry.max);
+        let grace = matches!(fault, Fault::MissingReference { .. })
+            .then(|| waiting_since + core.settings.retry.max);
         let is_conclusive = witness == Witness::AnotherCommitted && history.case.is_conclusive();
         let may_end = is_conclusive && grace.is_none_or(|grace| grace <= shared.now);
         let failure = Failure::new(fault, attempts, witness);
-        let disposition = decide(&failure, if may_end { core.settings.max_attempts } else { u32::MAX });
+        let disposition = decide(
+            &failure,
+            if may_end {
+                core.settings.max_attempts
+            } else {
+                u32::MAX
+            },
+        );
         let fault = failure.fault;
         debug!(
             stream_sequence = identity.sequence,
@@ -231,9 +276,14 @@ impl Blame<'_> {
         match disposition {
             Disposition::Refuse(refusal) => refusals::reject(core, record, refusal),
             Disposition::Exhausted => {
-                match record.recall(&*core.ports.sink, core.settings.write_timeout).await {
+                match record
+                    .recall(&*core.ports.sink, core.settings.write_timeout)
+                    .await
+                {
                     Recollection::Stored(committed) => judged.remembered.push(committed),
-                    Recollection::Absent(record) => exhaust(core, record, history.case.counted(), &fault),
+                    Recollection::Absent(record) => {
+                        exhaust(core, record, history.case.counted(), &fault)
+                    }
                     Recollection::NoResponse(record) => {
                         judged.waiting.push(Tried {
                             record,
@@ -245,28 +295,55 @@ impl Blame<'_> {
             }
             Disposition::Hold => {
                 judged.hold.get_or_insert_with(|| fault.detail().to_owned());
-                judged.waiting.push(Tried { record, history, due: shared.now });
+                judged.waiting.push(Tried {
+                    record,
+                    history,
+                    due: shared.now,
+                });
             }
             Disposition::Retry { counted, alone } => {
                 let is_split = alone && !self.is_individual(&record);
                 if is_split || (alone && self.size == 1) {
-                    history.largest_batch = history.largest_batch.min(shared.together.div_ceil(2).max(1));
+                    history.largest_batch = history
+                        .largest_batch
+                        .min(shared.together.div_ceil(2).max(1));
                 }
-                let step = match (is_split, counted && history.case.counted() >= core.settings.max_attempts) {
+                let step = match (
+                    is_split,
+                    counted && history.case.counted() >= core.settings.max_attempts,
+                ) {
                     // The sink works, so the search for the cause need not wait.
                     (true, _) if others_pass => None,
                     (true, _) => Some(1),
                     (false, true) => Some(STEP_AFTER_ATTEMPTS),
                     (false, false) => Some(self.next_step(&mut history, others_pass)),
                 };
-                let delay = step.map(|step| *shared.delays.entry(step).or_insert_with(|| core.delay(step)));
-                let delay = delay.max(fault.retry_after()).unwrap_or_default().min(LONGEST_WAIT);
-                let due = (shared.now + delay).max(grace.filter(|_| is_conclusive).unwrap_or(shared.now));
-                let stays = core.settings.temporary_failure_action == TemporaryFailureAction::HoldBatch
+                let delay = step.map(|step| {
+                    *shared
+                        .delays
+                        .entry(step)
+                        .or_insert_with(|| core.delay(step))
+                });
+                let delay = delay
+                    .max(fault.retry_after())
+                    .unwrap_or_default()
+                    .min(LONGEST_WAIT);
+                let due =
+                    (shared.now + delay).max(grace.filter(|_| is_conclusive).unwrap_or(shared.now));
+                let stays = core.settings.temporary_failure_action
+                    == TemporaryFailureAction::HoldBatch
                     || cause_of(&fault) == Cause::SinkDown
                     || !core.may_give_back(&identity);
-                let list = if stays { &mut judged.waiting } else { &mut judged.given_back };
-                list.push(Tried { record, history, due });
+                let list = if stays {
+                    &mut judged.waiting
+                } else {
+                    &mut judged.given_back
+                };
+                list.push(Tried {
+                    record,
+                    history,
+                    due,
+                });
             }
         }
     }
@@ -283,8 +360,9 @@ impl Blame<'_> {
         let mut track_record = self.core.track_record.lock();
         let others_pass = history.has_seen_success(track_record.successes);
         history.failures = history.failures.saturating_add(1);
-        history.failures_among_successes =
-            history.failures_among_successes.saturating_add(others_pass.into());
+        history.failures_among_successes = history
+            .failures_among_successes
+            .saturating_add(others_pass.into());
         history.last = Some(LastFailure {
             cause,
             at: shared.now,
@@ -294,20 +372,36 @@ impl Blame<'_> {
         let is_individual = self.is_individual(record);
         // A record that only met a busy or absent destination is still as good as a new one.
         history.is_isolated |= is_individual
-            && (cause == Cause::Unclear || (cause == Cause::SinkDown && shared.reachable != Witness::None));
+            && (cause == Cause::Unclear
+                || (cause == Cause::SinkDown && shared.reachable != Witness::None));
         let has_witness = match cause {
             Cause::SinkDown => return (shared.reachable, others_pass),
             Cause::Unclear => {
                 is_individual
                     && !self.core.settings.strict
-                    && track_record.evidence.assess(&mut history.case, record.destination())
+                    && track_record
+                        .evidence
+                        .assess(&mut history.case, record.destination())
             }
             Cause::Throttled => history.is_throttled_alone(),
             Cause::PartitionDown => false,
         };
-        self.core.metrics.attempts_counted.add(usize::from(has_witness && cause == Cause::Unclear));
-        self.core.metrics.throttled.add(usize::from(cause == Cause::Throttled));
-        (if has_witness { Witness::AnotherCommitted } else { Witness::None }, others_pass)
+        self.core
+            .metrics
+            .attempts_counted
+            .add(usize::from(has_witness && cause == Cause::Unclear));
+        self.core
+            .metrics
+            .throttled
+            .add(usize::from(cause == Cause::Throttled));
+        (
+            if has_witness {
+                Witness::AnotherCommitted
+            } else {
+                Witness::None
+            },
+            others_pass,
+        )
     }
 
     /// The next step of the backoff. While nothing succeeds the trials have the backoff, so that all records are due when an
@@ -324,7 +418,13 @@ impl Blame<'_> {
     }
 
     /// Tells readiness why the record waits.
-    fn note_waiting(&self, identity: Identity, fault: &Fault, history: &History, shared: &mut Shared) {
+    fn note_waiting(
+        &self,
+        identity: Identity,
+        fault: &Fault,
+        history: &History,
+        shared: &mut Shared,
+    ) {
         let in_hand = &self.core.in_hand;
         if let Fault::PlaceDown { place, detail } = fault {
             in_hand.wait_for_place(&identity, place, detail);
@@ -332,7 +432,10 @@ impl Blame<'_> {
         if *shared.detail != *fault.detail() {
             shared.detail = fault.detail().into();
         }
-        in_hand.note_waiting(identity, Wait::new(history, Arc::clone(&shared.detail), shared.now));
+        in_hand.note_waiting(
+            identity,
+            Wait::new(history, Arc::clone(&shared.detail), shared.now),
+        );
     }
 }
 

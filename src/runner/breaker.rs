@@ -23,8 +23,12 @@ use crate::reason::Stage;
 /// The number of messages in one trial.
 pub(super) const TRIAL: usize = 16;
 /// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume soon.
-const DELAYS: Backoff =
-    Backoff { initial: Duration::from_secs(5), max: Duration::from_secs(300), multiplier: 2.0, jitter: 0.5 };
+const DELAYS: Backoff = Backoff {
+    initial: Duration::from_secs(5),
+    max: Duration::from_secs(300),
+    multiplier: 2.0,
+    jitter: 0.5,
+};
 
 /// Counts the results of the last messages. The rounds report to it, and the loop asks it.
 #[derive(Debug)]
@@ -54,7 +58,11 @@ pub(super) struct Trial {
 
 impl Breaker {
     pub(super) fn new(settings: Option<BreakerSettings>) -> Self {
-        Self { settings, open: AtomicBool::new(false), verdicts: Mutex::default() }
+        Self {
+            settings,
+            open: AtomicBool::new(false),
+            verdicts: Mutex::default(),
+        }
     }
 
     /// Whether rejections are withheld.
@@ -64,7 +72,9 @@ impl Breaker {
 
     /// Notes a message that passed the checks.
     pub(super) fn note_passed(&self) {
-        let Some(settings) = self.settings else { return };
+        let Some(settings) = self.settings else {
+            return;
+        };
         let mut verdicts = self.lock();
         if let Some(trial) = verdicts.trial.as_mut() {
             trial.judged += 1;
@@ -76,7 +86,9 @@ impl Breaker {
     /// Notes a rejected message. Returns whether its dead letter must be withheld. Messages that used up their
     /// attempts or deliveries do not count and are not withheld: they show no mistake in the producer or the policy.
     pub(super) fn note_rejected(&self, stage: Stage) -> bool {
-        let Some(settings) = self.settings else { return false };
+        let Some(settings) = self.settings else {
+            return false;
+        };
         let passed_the_gate = match stage {
             Stage::Delivery => return false,
             Stage::Sink => true,
@@ -104,7 +116,10 @@ impl Breaker {
     /// How many of the last messages were rejected.
     pub(super) fn counts(&self) -> Trial {
         let verdicts = self.lock();
-        Trial { judged: verdicts.window.len(), rejected: verdicts.rejected }
+        Trial {
+            judged: verdicts.window.len(),
+            rejected: verdicts.rejected,
+        }
     }
 
     /// How long to wait before the next trial.
@@ -124,8 +139,8 @@ impl Breaker {
         let mut verdicts = self.lock();
         let trial = verdicts.trial.filter(|trial| trial.judged > 0)?;
         verdicts.trial = None;
-        let passed =
-            trial.rejected.saturating_mul(settings.of) < settings.rejected.saturating_mul(trial.judged);
+        let passed = trial.rejected.saturating_mul(settings.of)
+            < settings.rejected.saturating_mul(trial.judged);
         if passed {
             verdicts.window.clear();
             verdicts.rejected = 0;
@@ -184,7 +199,9 @@ impl BreakerHold {
 impl Runner {
     /// The breaker is open and jetsink pulls and checks nothing: no trial has begun, or its round is still running.
     pub(super) fn is_waiting_for_trial(&self) -> bool {
-        self.breaker_hold.as_ref().is_some_and(|hold| !hold.is_on_trial() || self.running > 0)
+        self.breaker_hold
+            .as_ref()
+            .is_some_and(|hold| !hold.is_on_trial() || self.running > 0)
     }
 
     /// Begins the hold when the breaker has opened, and the next trial when it is due.
@@ -205,7 +222,10 @@ impl Runner {
             self.core.breaker.begin_trial();
             self.core.changed.notify_one();
         }
-        self.core.metrics.breaker_open.set(i64::from(self.breaker_hold.is_some()));
+        self.core
+            .metrics
+            .breaker_open
+            .set(i64::from(self.breaker_hold.is_some()));
     }
 
     fn begin_breaker_hold(&mut self) {
@@ -238,7 +258,9 @@ impl Runner {
     pub(super) fn make_room_for_trial(&mut self, facts: ConsumerFacts) {
         let gets_nothing = self.running == 0 && self.lanes.is_empty() && self.suspects.is_empty();
         let is_starved = gets_nothing && facts.pending > 0 && !facts.paused && !self.is_held();
-        let Some(hold) = self.breaker_hold.as_mut().filter(|hold| hold.is_on_trial()) else { return };
+        let Some(hold) = self.breaker_hold.as_mut().filter(|hold| hold.is_on_trial()) else {
+            return;
+        };
         let was_starved = std::mem::replace(&mut hold.is_starved, is_starved);
         let now = Instant::now();
         if is_starved && was_starved && hold.next_room <= now {
@@ -254,8 +276,12 @@ impl Runner {
 
     /// After a round: if it was the trial, its result decides whether the breaker closes.
     pub(super) fn end_trial(&mut self) {
-        let Some(hold) = self.breaker_hold.as_mut().filter(|hold| hold.is_on_trial()) else { return };
-        let Some((trial, passed)) = self.core.breaker.end_trial() else { return };
+        let Some(hold) = self.breaker_hold.as_mut().filter(|hold| hold.is_on_trial()) else {
+            return;
+        };
+        let Some((trial, passed)) = self.core.breaker.end_trial() else {
+            return;
+        };
         if passed {
             info!(
                 judged = trial.judged,
@@ -299,7 +325,10 @@ mod tests {
             's' => breaker.note_rejected(Stage::Sink),
             _ => breaker.note_rejected(Stage::Delivery),
         };
-        verdicts.chars().filter(|verdict| withheld(*verdict)).count()
+        verdicts
+            .chars()
+            .filter(|verdict| withheld(*verdict))
+            .count()
     }
 
     #[test]
@@ -317,7 +346,11 @@ mod tests {
             ("xxxd.sx", true, 2),
         ] {
             let breaker = breaker(3, 5);
-            assert_eq!((note(&breaker, verdicts), breaker.is_open()), (withheld, open), "{verdicts}");
+            assert_eq!(
+                (note(&breaker, verdicts), breaker.is_open()),
+                (withheld, open),
+                "{verdicts}"
+            );
         }
     }
 
@@ -342,8 +375,16 @@ mod tests {
             assert_eq!(note(&breaker, "xxx"), 0);
             breaker.begin_trial();
             let rejected = verdicts.chars().filter(|verdict| *verdict != '.').count();
-            assert_eq!(note(&breaker, verdicts), rejected, "a rejection in a trial is withheld");
-            assert_eq!(breaker.end_trial().map(|(_, passed)| passed), passed, "{verdicts}");
+            assert_eq!(
+                note(&breaker, verdicts),
+                rejected,
+                "a rejection in a trial is withheld"
+            );
+            assert_eq!(
+                breaker.end_trial().map(|(_, passed)| passed),
+                passed,
+                "{verdicts}"
+            );
             assert_eq!(breaker.is_open(), passed != Some(true), "{verdicts}");
         }
     }
@@ -357,7 +398,16 @@ mod tests {
         for _ in 0..10 {
             breaker.begin_trial();
             note(&breaker, "x");
-            assert_eq!(breaker.end_trial(), Some((Trial { judged: 1, rejected: 1 }, false)));
+            assert_eq!(
+                breaker.end_trial(),
+                Some((
+                    Trial {
+                        judged: 1,
+                        rejected: 1
+                    },
+                    false
+                ))
+            );
         }
         assert!(breaker.delay(&mut rng) >= DELAYS.max / 2);
         breaker.begin_trial();

@@ -98,7 +98,9 @@ impl Core {
             health,
             notices: Notices::default(),
             writes: Writes::new(Instant::now()),
-            gate_threads: Semaphore::new(std::thread::available_parallelism().map_or(1, NonZeroUsize::get)),
+            gate_threads: Semaphore::new(
+                std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
+            ),
             changed: Notify::new(),
             unconfirmed: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
@@ -130,12 +132,18 @@ impl Core {
 
     /// How batches of settlements are confirmed.
     pub(super) const fn confirm(&self) -> Confirm {
-        if self.settings.ack_confirmation.enabled { Confirm::Every } else { Confirm::Last }
+        if self.settings.ack_confirmation.enabled {
+            Confirm::Every
+        } else {
+            Confirm::Last
+        }
     }
 
     /// Whether the orderly stop has no more time for a destination that needs several writes for a batch.
     pub(super) fn is_out_of_time(&self) -> bool {
-        self.sending_ends.get().is_some_and(|end| *end <= Instant::now())
+        self.sending_ends
+            .get()
+            .is_some_and(|end| *end <= Instant::now())
     }
 
     /// Whether the orderly stop has begun.

@@ -27,7 +27,9 @@ impl Runner {
         let shutdown_timeout = self.core.settings.shutdown_timeout;
         let question = QUESTION.min(shutdown_timeout / 4);
         let deadline = Instant::now() + shutdown_timeout - question;
-        self.core.sending_ends.get_or_init(|| Instant::now() + shutdown_timeout / 3);
+        self.core
+            .sending_ends
+            .get_or_init(|| Instant::now() + shutdown_timeout / 3);
         self.core.draining.store(true, Ordering::Release);
         // Wakes the settlements that wait for the next binding, so that they end: there is no next binding.
         self.core.bound_changed.notify_waiters();
@@ -41,7 +43,11 @@ impl Runner {
         let mut drained = self.drain(deadline, Rejections::MayStay).await?;
         let mut left = not_stored(&self.core, question).await;
         // The stream perhaps no longer has a rejected message without a confirmed dead letter, so jetsink waits for it.
-        if drained && left.iter().any(|(_, presence)| *presence != Presence::Stored) {
+        if drained
+            && left
+                .iter()
+                .any(|(_, presence)| *presence != Presence::Stored)
+        {
             drained = self.drain(deadline, Rejections::AreAwaited).await?;
             left = not_stored(&self.core, question).await;
         }
@@ -52,7 +58,10 @@ impl Runner {
             left = not_stored(&self.core, Duration::ZERO).await;
         }
         self.report(&left);
-        Ok(Ended { drained, unfinished: left.len() })
+        Ok(Ended {
+            drained,
+            unfinished: left.len(),
+        })
     }
 
     /// Returns whether everything has left the memory before the deadline.
@@ -90,8 +99,9 @@ impl Runner {
             self.give_back_where(|core, identity| core.returnable(identity).is_some());
         } else {
             let core = &self.core;
-            let failed =
-                self.retries.extract_if(.., |tried| core.returnable(&tried.record.identity()).is_some());
+            let failed = self.retries.extract_if(.., |tried| {
+                core.returnable(&tried.record.identity()).is_some()
+            });
             let failed = failed.map(Work::Again).collect();
             self.give_back(failed);
         }
@@ -121,10 +131,15 @@ impl Runner {
     fn report(&self, left: &[(Identity, Presence)]) {
         let sequences = |wanted: Presence| {
             let wanted = left.iter().filter(|(_, presence)| *presence == wanted);
-            wanted.map(|(identity, _)| identity.sequence).collect::<Vec<_>>()
+            wanted
+                .map(|(identity, _)| identity.sequence)
+                .collect::<Vec<_>>()
         };
-        let (stored, lost, unknown) =
-            (sequences(Presence::Stored), sequences(Presence::Removed), sequences(Presence::Unknown));
+        let (stored, lost, unknown) = (
+            sequences(Presence::Stored),
+            sequences(Presence::Removed),
+            sequences(Presence::Unknown),
+        );
         if !stored.is_empty() {
             warn!(
                 count = stored.len(),
@@ -173,9 +188,15 @@ enum Rejections {
 fn ranges(sequences: &[u64]) -> String {
     let mut text = String::new();
     for run in sequences.chunk_by(|one, next| one + 1 == *next) {
-        let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
+        let (Some(first), Some(last)) = (run.first(), run.last()) else {
+            continue;
+        };
         let comma = if text.is_empty() { "" } else { ", " };
-        let run = if first == last { format!("{comma}{first}") } else { format!("{comma}{first}-{last}") };
+        let run = if first == last {
+            format!("{comma}{first}")
+        } else {
+            format!("{comma}{first}-{last}")
+        };
         text.push_str(&run);
     }
     text

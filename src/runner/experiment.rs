@@ -76,7 +76,8 @@ impl Tried {
 
     /// Whether nothing suggests that the record is the cause of its failures. It then goes back to its position in the order.
     fn is_above_suspicion(&self) -> bool {
-        self.history.failures_among_successes == 0 && self.history.cause() != Some(Cause::PartitionDown)
+        self.history.failures_among_successes == 0
+            && self.history.cause() != Some(Cause::PartitionDown)
     }
 }
 
@@ -111,13 +112,16 @@ impl Runner {
 
     /// How many more messages the next trial wants to choose from. `None`: the flow is not narrowed.
     pub(super) fn wanted_for_trial(&self) -> Option<usize> {
-        self.is_narrowed().then(|| self.experiment.lookahead.saturating_sub(self.lanes.len()))
+        self.is_narrowed()
+            .then(|| self.experiment.lookahead.saturating_sub(self.lanes.len()))
     }
 
     /// Whether a narrowed flow needs no further message now.
     pub(super) fn has_enough_for_trial(&self) -> bool {
         self.is_about_to_release()
-            || self.wanted_for_trial().is_some_and(|wanted| self.running > 0 || wanted == 0)
+            || self
+                .wanted_for_trial()
+                .is_some_and(|wanted| self.running > 0 || wanted == 0)
     }
 
     /// Whether waiting messages can only be decided if another message comes.
@@ -126,8 +130,11 @@ impl Runner {
             return false;
         }
         let successes = self.successes();
-        let undecided =
-            || self.retries.iter().filter(|tried| tried.history.cause() != Some(Cause::PartitionDown));
+        let undecided = || {
+            self.retries
+                .iter()
+                .filter(|tried| tried.history.cause() != Some(Cause::PartitionDown))
+        };
         if self.core.settles_together() {
             // Each witness stays unsettled behind the waiting message, so none must be wasted.
             undecided().next().is_some()
@@ -152,12 +159,16 @@ impl Runner {
         }
         let (failures, last_error) = {
             let track_record = self.core.track_record.lock();
-            (track_record.failures_in_a_row, track_record.last_error.clone())
+            (
+                track_record.failures_in_a_row,
+                track_record.last_error.clone(),
+            )
         };
         // A rehearsal is a success too, and then there is no error.
         let experiment = &mut self.experiment;
-        experiment.failed_trials =
-            experiment.failed_trials.saturating_add((was_trial && last_error.is_some()).into());
+        experiment.failed_trials = experiment
+            .failed_trials
+            .saturating_add((was_trial && last_error.is_some()).into());
         if was_trial && outcome.is_unclear && failures >= FAILURES_OF_AN_OUTAGE {
             experiment.lookahead = experiment.lookahead.saturating_mul(2);
         }
@@ -169,9 +180,12 @@ impl Runner {
         {
             // Writes that time out can mean a sink that hangs, and then a hold is right.
             let core = Arc::clone(&self.core);
-            self.questions.spawn(async move { TaskResult::ProbedOutage(probe(&core).await) });
+            self.questions
+                .spawn(async move { TaskResult::ProbedOutage(probe(&core).await) });
         }
-        if failures >= FAILURES_OF_AN_OUTAGE && !std::mem::replace(&mut experiment.is_announced, true) {
+        if failures >= FAILURES_OF_AN_OUTAGE
+            && !std::mem::replace(&mut experiment.is_announced, true)
+        {
             warn!(
                 sink = self.core.ports.sink.name(),
                 detail = last_error.as_deref(),
@@ -196,17 +210,31 @@ impl Runner {
             return;
         }
         if self.experiment.is_announced {
-            info!(sink = self.core.ports.sink.name(), "the sink works again: it has stored a message");
+            info!(
+                sink = self.core.ports.sink.name(),
+                "the sink works again: it has stored a message"
+            );
         }
-        let Experiment { is_trial_running, is_probing, .. } = self.experiment;
-        self.experiment = Experiment { successes, is_trial_running, is_probing, ..Experiment::new(now) };
+        let Experiment {
+            is_trial_running,
+            is_probing,
+            ..
+        } = self.experiment;
+        self.experiment = Experiment {
+            successes,
+            is_trial_running,
+            is_probing,
+            ..Experiment::new(now)
+        };
     }
 
     /// After a hold, every record that only met the outage gets its next try.
     pub(super) fn retry_after_hold(&mut self, now: Instant) {
         self.experiment.next_trial = now;
         if !self.is_narrowed() {
-            let first = self.retries.extract_if(.., |tried| tried.is_above_suspicion() && tried.due <= now);
+            let first = self
+                .retries
+                .extract_if(.., |tried| tried.is_above_suspicion() && tried.due <= now);
             self.lanes.put_first(first.map(Work::Again).collect(), now);
         }
     }
@@ -217,24 +245,41 @@ impl Runner {
             return;
         }
         let (successes, is_narrowed) = (self.successes(), self.is_narrowed());
-        let is_ready = |tried: &Tried| tried.due <= now && tried.has_reason_to_retry(successes, is_narrowed);
+        let is_ready =
+            |tried: &Tried| tried.due <= now && tried.has_reason_to_retry(successes, is_narrowed);
         if !is_narrowed {
-            let first = self.retries.extract_if(.., |tried| is_ready(tried) && tried.is_above_suspicion());
+            let first = self
+                .retries
+                .extract_if(.., |tried| is_ready(tried) && tried.is_above_suspicion());
             self.lanes.put_first(first.map(Work::Again).collect(), now);
         }
         // New messages keep half of the rounds, since the waiting ones can be slow to fail.
         let most = self.core.settings.max_in_flight_batches.div_ceil(2);
         while self.may_start_round() && self.retry_rounds < most {
             let is_wanted = |tried: &Tried| {
-                is_ready(tried) && (!is_narrowed || tried.history.cause() == Some(Cause::PartitionDown))
+                is_ready(tried)
+                    && (!is_narrowed || tried.history.cause() == Some(Cause::PartitionDown))
             };
-            let Some(first) = self.retries.iter().find(|tried| is_wanted(tried)) else { break };
-            let kind = |tried: &Tried| (tried.history.largest_batch, tried.history.is_throttled_alone());
+            let Some(first) = self.retries.iter().find(|tried| is_wanted(tried)) else {
+                break;
+            };
+            let kind = |tried: &Tried| {
+                (
+                    tried.history.largest_batch,
+                    tried.history.is_throttled_alone(),
+                )
+            };
             let wanted = kind(first);
-            let size =
-                self.lanes.batch_size().min(first.history.largest_batch.saturating_mul(WRITES_OF_A_ROUND));
-            let work =
-                self.retries.extract_if(.., |tried| is_wanted(tried) && kind(tried) == wanted).take(size);
+            let size = self.lanes.batch_size().min(
+                first
+                    .history
+                    .largest_batch
+                    .saturating_mul(WRITES_OF_A_ROUND),
+            );
+            let work = self
+                .retries
+                .extract_if(.., |tried| is_wanted(tried) && kind(tried) == wanted)
+                .take(size);
             let work = work.map(Work::Again).collect();
             self.retry_rounds += 1;
             self.start_out_of_turn(work, Purpose::Retry);
@@ -250,7 +295,8 @@ impl Runner {
         self.restart_after_success(now);
         let has_new_message = is_narrowed && !self.lanes.is_empty();
         let experiment = &self.experiment;
-        let is_due = experiment.next_trial <= now || (has_new_message && experiment.next_new_message <= now);
+        let is_due =
+            experiment.next_trial <= now || (has_new_message && experiment.next_new_message <= now);
         if !is_due || experiment.is_trial_running || !self.may_start_round() {
             return;
         }
@@ -259,17 +305,27 @@ impl Runner {
             return;
         }
         let oldest = self.take_waiting(now, |tried| tried.record.identity());
-        let oldest = oldest.or_else(|| has_new_message.then(|| self.lanes.take_one(End::Oldest)).flatten());
-        // The newest message has the least in common with the oldest one.
-        let other = has_new_message.then(|| self.lanes.take_one(End::Newest)).flatten().or_else(|| {
-            self.take_waiting(now, |tried| {
-                let tried_alone_at = tried
-                    .history
-                    .last
-                    .filter(|_| tried.history.largest_batch == 1 || tried.history.is_isolated);
-                (tried_alone_at.map(|last| last.at), Reverse(tried.record.identity()))
-            })
+        let oldest = oldest.or_else(|| {
+            has_new_message
+                .then(|| self.lanes.take_one(End::Oldest))
+                .flatten()
         });
+        // The newest message has the least in common with the oldest one.
+        let other = has_new_message
+            .then(|| self.lanes.take_one(End::Newest))
+            .flatten()
+            .or_else(|| {
+                self.take_waiting(now, |tried| {
+                    let tried_alone_at = tried
+                        .history
+                        .last
+                        .filter(|_| tried.history.largest_batch == 1 || tried.history.is_isolated);
+                    (
+                        tried_alone_at.map(|last| last.at),
+                        Reverse(tried.record.identity()),
+                    )
+                })
+            });
         let work: Vec<_> = oldest.into_iter().chain(other).collect();
         if !work.is_empty() {
             self.experiment.is_trial_running = true;
@@ -278,7 +334,11 @@ impl Runner {
     }
 
     /// Takes the record with the lowest `key` among those that only a trial can move.
-    fn take_waiting<Key: Ord>(&mut self, now: Instant, key: impl Fn(&Tried) -> Key) -> Option<Work> {
+    fn take_waiting<Key: Ord>(
+        &mut self,
+        now: Instant,
+        key: impl Fn(&Tried) -> Key,
+    ) -> Option<Work> {
         let (successes, is_narrowed) = (self.successes(), self.is_narrowed());
         let candidates = self.retries.iter().enumerate().filter(|(_, tried)| {
             tried.due <= now

@@ -26,7 +26,8 @@ impl Runner {
     /// Takes one delivery into memory, unless a copy of the message is there already.
     pub(super) fn take_in(&mut self, received: Received, now: Instant) {
         let (metrics, envelope) = (&self.core.metrics, received.envelope());
-        if envelope.body == Body::Lost && self.core.in_hand.holds_sequence(envelope.stream_sequence) {
+        if envelope.body == Body::Lost && self.core.in_hand.holds_sequence(envelope.stream_sequence)
+        {
             // This delivery reports a lost message. But the message is still in memory, so jetsink drops the report. The
             // server delivers the advisory again, and jetsink then checks again.
             return;
@@ -53,7 +54,8 @@ impl Runner {
             }
         } else if verdict.is_some() || count >= self.core.crash_limit.load(Ordering::Acquire) {
             let core = Arc::clone(&self.core);
-            self.tasks.spawn(async move { TaskResult::Unread(end_unread(&core, received).await) });
+            self.tasks
+                .spawn(async move { TaskResult::Unread(end_unread(&core, received).await) });
         } else if Suspicion::is_suspect(count) {
             self.suspects.push_back(received);
         } else {
@@ -75,9 +77,15 @@ impl Runner {
             self.route(received, now);
         }
         self.start_retries(now);
-        let most = if self.breaker_hold.is_some() { TRIAL } else { usize::MAX };
+        let most = if self.breaker_hold.is_some() {
+            TRIAL
+        } else {
+            usize::MAX
+        };
         while self.may_start_round() && !self.is_narrowed() {
-            let Some(ready) = self.lanes.next_batch(now, self.linger(), most) else { break };
+            let Some(ready) = self.lanes.next_batch(now, self.linger(), most) else {
+                break;
+            };
             self.start(ready, Purpose::Store);
         }
         if self.running == 0
@@ -92,19 +100,32 @@ impl Runner {
     /// How long a batch that is not full waits for more messages. `None`: it does not wait, since no more can come.
     fn linger(&self) -> Option<Duration> {
         let in_hand = self.core.in_hand.usage().batches.messages;
-        let may_come = !self.core.is_draining() && (self.running > 0 || in_hand < self.suspicion.cap());
+        let may_come =
+            !self.core.is_draining() && (self.running > 0 || in_hand < self.suspicion.cap());
         may_come.then_some(self.core.settings.linger)
     }
 
     /// Whether another round can run. The trial of an open breaker is one round, and a second must wait for its result.
     pub(super) fn may_start_round(&self) -> bool {
-        let most = if self.breaker_hold.is_some() { 1 } else { self.core.settings.max_in_flight_batches };
+        let most = if self.breaker_hold.is_some() {
+            1
+        } else {
+            self.core.settings.max_in_flight_batches
+        };
         self.running < most
     }
 
     pub(super) fn start_out_of_turn(&mut self, work: Vec<Work>, purpose: Purpose) {
         let limit = Some(BatchEnd::Recovery);
-        self.start(Ready { work, turn: Turn::now(), first_try: FirstTry::default(), limit }, purpose);
+        self.start(
+            Ready {
+                work,
+                turn: Turn::now(),
+                first_try: FirstTry::default(),
+                limit,
+            },
+            purpose,
+        );
     }
 
     fn start(&mut self, ready: Ready, purpose: Purpose) {
@@ -117,7 +138,9 @@ impl Runner {
         self.running += 1;
         let core = Arc::clone(&self.core);
         self.tasks.spawn(async move {
-            TaskResult::Round(round::run_round(core, ready.work, ready.turn, ready.first_try, purpose).await)
+            TaskResult::Round(
+                round::run_round(core, ready.work, ready.turn, ready.first_try, purpose).await,
+            )
         });
     }
 
@@ -134,7 +157,8 @@ impl Runner {
             && hold.next_probe.take_if(|due| *due <= now).is_some()
         {
             let core = Arc::clone(&self.core);
-            self.questions.spawn(async move { TaskResult::Probed(probe(&core).await) });
+            self.questions
+                .spawn(async move { TaskResult::Probed(probe(&core).await) });
         }
         self.ask_whether_others_pull(now);
         if self.next_watch.take_if(|due| *due <= now).is_some() {
@@ -144,10 +168,16 @@ impl Runner {
 
     /// Asks for the state of the durable. `for_release`: to see whether other daemons pull.
     pub(super) fn ask_facts(&mut self, for_release: bool) {
-        let Some(bound) = self.core.bound() else { return };
+        let Some(bound) = self.core.bound() else {
+            return;
+        };
         self.questions.spawn(async move {
             let facts = bound.watch.facts().await;
-            TaskResult::Facts { facts, for_release, bound }
+            TaskResult::Facts {
+                facts,
+                for_release,
+                bound,
+            }
         });
     }
 
@@ -157,9 +187,17 @@ impl Runner {
         let mut wakes = vec![self.next_watch];
         match (&self.hold, &self.breaker_hold) {
             (Some(hold), _) => wakes.extend([hold.next_probe, self.next_release]),
-            (None, Some(hold)) if !hold.is_on_trial() => wakes.extend([hold.next_trial, self.next_release]),
+            (None, Some(hold)) if !hold.is_on_trial() => {
+                wakes.extend([hold.next_trial, self.next_release])
+            }
             (None, Some(_) | None) => {
-                wakes.push(self.retries.iter().map(|tried| tried.due).filter(|due| *due > now).min());
+                wakes.push(
+                    self.retries
+                        .iter()
+                        .map(|tried| tried.due)
+                        .filter(|due| *due > now)
+                        .min(),
+                );
                 wakes.extend(self.experiment.wakes());
                 wakes.push(self.lanes.next_wake(now, self.linger()));
             }

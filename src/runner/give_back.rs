@@ -33,7 +33,8 @@ impl Core {
     /// Whether a nak can give this message back now.
     pub(super) fn may_give_back(&self, identity: &Identity) -> bool {
         let crash_limit = self.crash_limit.load(Ordering::Acquire);
-        self.returnable(identity).is_some_and(|count| may_be_given_back(count, crash_limit))
+        self.returnable(identity)
+            .is_some_and(|count| may_be_given_back(count, crash_limit))
     }
 
     /// How often the message was delivered; `None` when it cannot be given back to the bound durable.
@@ -54,7 +55,11 @@ impl Runner {
         let core = Arc::clone(&self.core);
         let may_go = |work: &Work| may_go(&core, &work.envelope().identity());
         let mut work = self.lanes.take_if(may_go);
-        let others = self.suspects.drain(..).chain(self.unanswered.drain(..)).map(Work::New);
+        let others = self
+            .suspects
+            .drain(..)
+            .chain(self.unanswered.drain(..))
+            .map(Work::New);
         let others = others.chain(self.retries.drain(..).map(Work::Again));
         let (others, stay): (Vec<_>, Vec<_>) = others.partition(may_go);
         work.extend(others);
@@ -67,8 +72,9 @@ impl Runner {
         let count = work.len();
         if count > 0 {
             let core = Arc::clone(&self.core);
-            self.tasks
-                .spawn(async move { TaskResult::Kept(return_to_server(&core, work, Return::Now).await) });
+            self.tasks.spawn(async move {
+                TaskResult::Kept(return_to_server(&core, work, Return::Now).await)
+            });
         }
         count
     }
@@ -78,7 +84,9 @@ impl Runner {
         let mut first = Vec::new();
         for one in work {
             match one {
-                Work::New(received) if Suspicion::is_suspect(received.envelope().delivery_count) => {
+                Work::New(received)
+                    if Suspicion::is_suspect(received.envelope().delivery_count) =>
+                {
                     self.suspects.push_back(received);
                 }
                 Work::Again(tried) if !self.core.settings.strict && tried.history.failures > 0 => {
@@ -113,7 +121,12 @@ pub(super) async fn return_to_server(core: &Core, work: Vec<Work>, how: Return) 
         }
         // A copy of the message is a delivery too, so it is given back as well.
         let copies = core.in_hand.leave([identity]).into_iter().map(Work::New);
-        naks.extend([one].into_iter().chain(copies).map(|one| one.release(delay)));
+        naks.extend(
+            [one]
+                .into_iter()
+                .chain(copies)
+                .map(|one| one.release(delay)),
+        );
     }
     if how == Return::Silently {
         core.metrics.deliveries_dropped.add(naks.len());

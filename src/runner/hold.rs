@@ -24,7 +24,11 @@ pub(super) struct Hold {
 pub(super) async fn probe(core: &Core) -> Result<(), Fault> {
     let deadline = core.settings.write_timeout;
     let probed = timeout(deadline, core.ports.sink.probe()).await;
-    probed.unwrap_or_else(|_| Err(Fault::transient(format!("the probe did not end within {deadline:?}"))))
+    probed.unwrap_or_else(|_| {
+        Err(Fault::transient(format!(
+            "the probe did not end within {deadline:?}"
+        )))
+    })
 }
 
 impl Runner {
@@ -41,13 +45,21 @@ impl Runner {
         );
         let now = Instant::now();
         let next_probe = Some(now + self.core.delay(self.holds_without_commit));
-        self.hold = Some(Hold { next_probe, failed_probes: 0, is_routine_probe: false });
+        self.hold = Some(Hold {
+            next_probe,
+            failed_probes: 0,
+            is_routine_probe: false,
+        });
         self.next_release = Some(now + self.ack_wait);
     }
 
     /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
     pub(super) fn begin_routine_probe(&mut self, now: Instant) {
-        self.hold = Some(Hold { next_probe: Some(now), failed_probes: 0, is_routine_probe: true });
+        self.hold = Some(Hold {
+            next_probe: Some(now),
+            failed_probes: 0,
+            is_routine_probe: true,
+        });
         self.core.writes.began(now);
     }
 
@@ -58,7 +70,9 @@ impl Runner {
 
     pub(super) fn take_probe(&mut self, probed: Result<(), Fault>) {
         let now = Instant::now();
-        let Some(hold) = self.hold.as_mut() else { return };
+        let Some(hold) = self.hold.as_mut() else {
+            return;
+        };
         match probed {
             probed if hold.is_routine_probe => {
                 self.hold = None;
@@ -83,7 +97,10 @@ impl Runner {
     /// Ends the hold after a passed probe. The records that failed are tried before all newer ones, so an outage does not change
     /// the order.
     fn resume(&mut self, now: Instant) {
-        info!(sink = self.core.ports.sink.name(), "the sink works again: pulling starts again");
+        info!(
+            sink = self.core.ports.sink.name(),
+            "the sink works again: pulling starts again"
+        );
         self.retry_after_hold(now);
         if !self.has_failed_before() {
             self.end_sink_down();
@@ -102,7 +119,11 @@ impl Runner {
     fn why_messages_wait(&self) -> Option<&'static str> {
         if self.hold.is_some() && !self.is_routine_probe() {
             Some("the sink is down")
-        } else if self.breaker_hold.as_ref().is_some_and(|hold| !hold.is_on_trial()) {
+        } else if self
+            .breaker_hold
+            .as_ref()
+            .is_some_and(|hold| !hold.is_on_trial())
+        {
             Some("too many messages are rejected")
         } else if self.nothing_succeeds() {
             Some("no write succeeds")
@@ -133,7 +154,9 @@ impl Runner {
     }
 
     fn may_release_any(&self) -> bool {
-        self.retries.iter().any(|tried| self.core.may_give_back(&tried.record.identity()))
+        self.retries
+            .iter()
+            .any(|tried| self.core.may_give_back(&tried.record.identity()))
             || !self.lanes.is_empty()
     }
 
@@ -141,7 +164,9 @@ impl Runner {
     /// them. If there are no other daemons, jetsink keeps the messages: naks would only raise their delivery counts.
     pub(super) fn release_if_others_pull(&mut self, facts: Option<&ConsumerFacts>) {
         self.next_release = Some(Instant::now() + self.ack_wait);
-        let Some(why) = self.why_messages_wait() else { return };
+        let Some(why) = self.why_messages_wait() else {
+            return;
+        };
         if facts.is_some_and(|facts| facts.waiting_pulls > 0) && self.source.open_pulls() == 0 {
             self.experiment.reset_lookahead();
             let released = self.give_back_where(|core, identity| core.may_give_back(identity));

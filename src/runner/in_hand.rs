@@ -109,11 +109,19 @@ pub(super) struct InHand {
 
 impl InHand {
     pub(super) fn new(spans: Option<Spans>) -> Self {
-        Self { spans, ..Self::default() }
+        Self {
+            spans,
+            ..Self::default()
+        }
     }
 
     /// Sets the limits that the bound durable allows, and whether a stored message gives its permit back before it is acknowledged.
-    pub(super) fn set_bounds(&self, bounds: Load, frees_stored: bool, max_ack_pending: Option<usize>) {
+    pub(super) fn set_bounds(
+        &self,
+        bounds: Load,
+        frees_stored: bool,
+        max_ack_pending: Option<usize>,
+    ) {
         let mut contents = self.lock();
         contents.most_unsettled = max_ack_pending.filter(|limit| frees_stored && *limit > 0);
         contents.binding += 1;
@@ -125,7 +133,13 @@ impl InHand {
     pub(super) fn arrive(&self, received: Received, now: Instant) -> Arrival {
         let weight = received.envelope().weight();
         let mut contents = self.lock();
-        let Contents { entries, usage, binding, unsettled, .. } = &mut *contents;
+        let Contents {
+            entries,
+            usage,
+            binding,
+            unsettled,
+            ..
+        } = &mut *contents;
         match entries.entry(received.identity()) {
             MapEntry::Vacant(vacant) => {
                 vacant.insert(Entry {
@@ -143,7 +157,10 @@ impl InHand {
                     only_copy: false,
                     place: None,
                     copy: None,
-                    span: self.spans.as_ref().and_then(|spans| spans.begin(received.envelope())),
+                    span: self
+                        .spans
+                        .as_ref()
+                        .and_then(|spans| spans.begin(received.envelope())),
                 });
                 *unsettled += 1;
                 usage.batches.messages += 1;
@@ -152,7 +169,8 @@ impl InHand {
             }
             MapEntry::Occupied(mut occupied) => {
                 let entry = occupied.get_mut();
-                *unsettled += usize::from(std::mem::replace(&mut entry.binding, *binding) != *binding);
+                *unsettled +=
+                    usize::from(std::mem::replace(&mut entry.binding, *binding) != *binding);
                 // The server waits for the settlement of its newest delivery.
                 entry.lease = received.lease();
                 (entry.arrived, entry.extended) = (now, now);
@@ -173,7 +191,10 @@ impl InHand {
 
     /// Whether the newest delivery of the message arrived before this time.
     pub(super) fn arrived_before(&self, identity: &Identity, time: Instant) -> bool {
-        self.lock().entries.get(identity).is_some_and(|entry| entry.arrived < time)
+        self.lock()
+            .entries
+            .get(identity)
+            .is_some_and(|entry| entry.arrived < time)
     }
 
     /// Keeps these messages in memory until they are stored.
@@ -187,9 +208,19 @@ impl InHand {
     }
 
     /// Changes the entries of these messages. Returns their bytes.
-    fn mark(&self, identities: impl IntoIterator<Item = Identity>, mark: impl Fn(&mut Entry)) -> usize {
+    fn mark(
+        &self,
+        identities: impl IntoIterator<Item = Identity>,
+        mark: impl Fn(&mut Entry),
+    ) -> usize {
         let mut contents = self.lock();
-        let Contents { entries, usage, frees_stored, waiting, .. } = &mut *contents;
+        let Contents {
+            entries,
+            usage,
+            frees_stored,
+            waiting,
+            ..
+        } = &mut *contents;
         let mut bytes = 0;
         for identity in identities {
             if let Some(entry) = entries.get_mut(&identity) {
@@ -216,7 +247,10 @@ impl InHand {
 
     /// Whether a message with this stream sequence is in memory, whatever its stored time is. Searches all entries.
     pub(super) fn holds_sequence(&self, sequence: u64) -> bool {
-        self.lock().entries.keys().any(|identity| identity.sequence == sequence)
+        self.lock()
+            .entries
+            .keys()
+            .any(|identity| identity.sequence == sequence)
     }
 
     /// Removes messages. Returns the copies that waited for them.
@@ -258,11 +292,24 @@ impl InHand {
     /// Notes that a message waits until its place in the sink can be written.
     pub(super) fn wait_for_place(&self, identity: &Identity, place: &str, detail: &str) {
         let mut contents = self.lock();
-        let Contents { entries, places, .. } = &mut *contents;
-        let Some(entry) = entries.get_mut(identity).filter(|entry| entry.place.is_none()) else { return };
+        let Contents {
+            entries, places, ..
+        } = &mut *contents;
+        let Some(entry) = entries
+            .get_mut(identity)
+            .filter(|entry| entry.place.is_none())
+        else {
+            return;
+        };
         let place: Arc<str> = place.into();
         entry.place = Some(Arc::clone(&place));
-        places.entry(place).or_insert_with(|| Place { waiting: 0, detail: detail.to_owned() }).waiting += 1;
+        places
+            .entry(place)
+            .or_insert_with(|| Place {
+                waiting: 0,
+                detail: detail.to_owned(),
+            })
+            .waiting += 1;
     }
 
     /// The text for readiness about the places for which messages wait; `None` when there is no such place.
@@ -270,7 +317,13 @@ impl InHand {
         let contents = self.lock();
         let (first, Place { waiting, detail }) = contents.places.first_key_value()?;
         let mut text = format!("messages that wait for {first}: {waiting}; {detail}");
-        let others: Vec<_> = contents.places.keys().skip(1).take(NAMED).map(|name| &**name).collect();
+        let others: Vec<_> = contents
+            .places
+            .keys()
+            .skip(1)
+            .take(NAMED)
+            .map(|name| &**name)
+            .collect();
         let more = contents.places.len().saturating_sub(others.len() + 1);
         // Writing into a string cannot fail.
         let _written = match (others.is_empty(), more) {
@@ -290,9 +343,17 @@ impl InHand {
     /// reached.
     pub(super) fn park(&self, identity: Identity, reason: ReasonCode) -> bool {
         let mut contents = self.lock();
-        let Contents { entries, usage, bounds, waiting, .. } = &mut *contents;
+        let Contents {
+            entries,
+            usage,
+            bounds,
+            waiting,
+            ..
+        } = &mut *contents;
         waiting.remove(&identity);
-        let Some(entry) = entries.get_mut(&identity) else { return false };
+        let Some(entry) = entries.get_mut(&identity) else {
+            return false;
+        };
         entry.rejected = Some(reason);
         let fits = usage.parked.messages < bounds.parked.messages
             && usage.parked.bytes.saturating_add(entry.weight) <= bounds.parked.bytes;
@@ -318,10 +379,15 @@ impl InHand {
         let (usage, bounds) = (contents.usage.batches, contents.bounds.batches);
         let reserve = contents.bounds.parked.messages.min(WITNESSES);
         let at_server = contents.most_unsettled.map_or(usize::MAX, |most| {
-            most.saturating_sub(reserve).max(1).saturating_sub(contents.unsettled)
+            most.saturating_sub(reserve)
+                .max(1)
+                .saturating_sub(contents.unsettled)
         });
         Budget {
-            messages: bounds.messages.saturating_sub(usage.messages).min(at_server),
+            messages: bounds
+                .messages
+                .saturating_sub(usage.messages)
+                .min(at_server),
             bytes: bounds.bytes.saturating_sub(usage.bytes),
         }
     }
@@ -330,7 +396,8 @@ impl InHand {
     pub(super) fn has_reserve(&self) -> bool {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.bounds);
-        usage.batches.messages + usage.parked.messages < bounds.batches.messages + bounds.parked.messages
+        usage.batches.messages + usage.parked.messages
+            < bounds.batches.messages + bounds.parked.messages
             && usage.batches.bytes + usage.parked.bytes
                 < bounds.batches.bytes.saturating_add(bounds.parked.bytes)
     }
@@ -351,7 +418,9 @@ impl InHand {
         may_lapse: impl Fn(u64) -> bool,
     ) -> Vec<Lease> {
         let mut due = Vec::new();
-        let Contents { entries, waiting, .. } = &mut *self.lock();
+        let Contents {
+            entries, waiting, ..
+        } = &mut *self.lock();
         for (identity, entry) in entries {
             if now.duration_since(entry.extended) >= period
                 && (entry.rejected.is_some()
@@ -394,7 +463,11 @@ impl Contents {
 
 impl Load {
     fn release(&mut self, entry: &Entry) {
-        let share = if entry.parked { &mut self.parked } else { &mut self.batches };
+        let share = if entry.parked {
+            &mut self.parked
+        } else {
+            &mut self.batches
+        };
         share.messages = share.messages.saturating_sub(1);
         share.bytes = share.bytes.saturating_sub(entry.weight);
     }

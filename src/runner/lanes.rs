@@ -74,7 +74,11 @@ pub(super) struct FirstTry {
 
 impl Lanes {
     pub(super) fn new(settings: &DeliverySettings, limits: SinkLimits) -> Self {
-        let count = if settings.order == Order::Subject { settings.max_in_flight_batches.max(1) } else { 1 };
+        let count = if settings.order == Order::Subject {
+            settings.max_in_flight_batches.max(1)
+        } else {
+            1
+        };
         Self {
             lanes: (0..count).map(|_| Lane::default()).collect(),
             limits: Budget {
@@ -113,7 +117,9 @@ impl Lanes {
         }
         let strict = self.strict;
         for one in work.into_iter().rev() {
-            let Some(lane) = self.lane_of(&one.envelope().subject) else { continue };
+            let Some(lane) = self.lane_of(&one.envelope().subject) else {
+                continue;
+            };
             match &one {
                 Work::Again(tried) if strict && tried.history.failures > 0 => {
                     lane.blocked_until = lane.blocked_until.max(Some(tried.due));
@@ -128,7 +134,9 @@ impl Lanes {
         }
         // Rounds do not end in the order in which they began.
         for lane in &mut self.lanes {
-            lane.queue.make_contiguous().sort_by_key(|work| work.envelope().stream_sequence);
+            lane.queue
+                .make_contiguous()
+                .sort_by_key(|work| work.envelope().stream_sequence);
         }
     }
 
@@ -159,8 +167,14 @@ impl Lanes {
         most: usize,
     ) -> Option<Ready> {
         let (order, strict) = (self.order, self.strict);
-        let limits = Budget { messages: self.limits.messages.min(most), ..self.limits };
-        let lane = self.lanes.iter_mut().find(|lane| lane.may_try(now, linger, order, strict, limits))?;
+        let limits = Budget {
+            messages: self.limits.messages.min(most),
+            ..self.limits
+        };
+        let lane = self
+            .lanes
+            .iter_mut()
+            .find(|lane| lane.may_try(now, linger, order, strict, limits))?;
         let has_enough_bytes = lane.bytes >= limits.bytes;
         let work = lane.take_batch(limits);
         let limit = if work.len() >= self.limits.messages {
@@ -172,7 +186,10 @@ impl Lanes {
         };
         (lane.blocked_until, lane.began) = (None, Some(now));
         let trying = lane.trying();
-        let mut first_try = FirstTry { _trying: Some(Arc::clone(&lane.trying)), ..FirstTry::default() };
+        let mut first_try = FirstTry {
+            _trying: Some(Arc::clone(&lane.trying)),
+            ..FirstTry::default()
+        };
         let turn = match order {
             Order::Any => Turn::now(),
             Order::Stream | Order::Subject => {
@@ -182,15 +199,23 @@ impl Lanes {
                 turn
             }
         };
-        Some(Ready { work, turn, first_try, limit })
+        Some(Ready {
+            work,
+            turn,
+            first_try,
+            limit,
+        })
     }
 
     /// The records in the lanes that have been in a round before.
     pub(super) fn tried(&self) -> impl Iterator<Item = &Tried> {
-        self.lanes.iter().flat_map(|lane| &lane.queue).filter_map(|work| match work {
-            Work::Again(tried) => Some(tried),
-            Work::New(_) => None,
-        })
+        self.lanes
+            .iter()
+            .flat_map(|lane| &lane.queue)
+            .filter_map(|work| match work {
+                Work::Again(tried) => Some(tried),
+                Work::New(_) => None,
+            })
     }
 
     /// How many messages wait.
@@ -225,21 +250,25 @@ impl Lanes {
         }
         let share = (permits / self.lanes.len()).max(1);
         let lane = self.lanes.iter().find(|lane| lane.queue.len() >= share)?;
-        lane.queue.front().map(|work| work.envelope().subject.as_str())
+        lane.queue
+            .front()
+            .map(|work| work.envelope().subject.as_str())
     }
 
     /// Takes the waiting work that is `wanted`.
     pub(super) fn take_if(&mut self, mut wanted: impl FnMut(&Work) -> bool) -> Vec<Work> {
         let mut taken = Vec::new();
         for lane in &mut self.lanes {
-            let (matching, rest): (VecDeque<_>, VecDeque<_>) = lane.queue.drain(..).partition(&mut wanted);
+            let (matching, rest): (VecDeque<_>, VecDeque<_>) =
+                lane.queue.drain(..).partition(&mut wanted);
             lane.queue = rest;
             lane.bytes = lane.queue.iter().map(|work| work.envelope().weight()).sum();
             if lane.queue.is_empty() {
                 lane.reset();
             } else if !matching.is_empty() {
-                lane.blocked_until =
-                    lane.blocked_until.filter(|_| lane.queue.front().is_some_and(has_failed));
+                lane.blocked_until = lane
+                    .blocked_until
+                    .filter(|_| lane.queue.front().is_some_and(has_failed));
             }
             taken.extend(matching);
         }
@@ -289,7 +318,11 @@ impl Lane {
     /// Until when a batch that is not full waits for more messages.
     fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
         let linger = linger.filter(|_| !self.has_lingered)?;
-        if linger.is_zero() { Some(self.began? + PACE) } else { Some(self.oldest? + linger) }
+        if linger.is_zero() {
+            Some(self.began? + PACE)
+        } else {
+            Some(self.oldest? + linger)
+        }
     }
 
     fn take_batch(&mut self, limits: Budget) -> Vec<Work> {

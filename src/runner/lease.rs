@@ -25,11 +25,19 @@ pub(super) async fn extend_leases(core: Arc<Core>) {
         let (now, third) = (Instant::now(), bound.durable.ack_wait / 3);
         let crash_limit = core.crash_limit.load(Ordering::Acquire);
         let may_lapse = |deliveries| {
-            ownership.is_none() && !bound.durable.settles_together && may_lapse(deliveries, crash_limit)
+            ownership.is_none()
+                && !bound.durable.settles_together
+                && may_lapse(deliveries, crash_limit)
         };
         let period = if is_confirmed { third } else { Duration::ZERO };
-        let due = core.in_hand.due_leases(now, period, core.settings.in_progress_cap, may_lapse);
-        let confirm = if ownership.is_some() { Confirm::Last } else { Confirm::Nothing };
+        let due = core
+            .in_hand
+            .due_leases(now, period, core.settings.in_progress_cap, may_lapse);
+        let confirm = if ownership.is_some() {
+            Confirm::Last
+        } else {
+            Confirm::Nothing
+        };
         if !due.is_empty() {
             core.metrics.leases_extended.add(due.len());
             is_confirmed = bound.acker.extend(due, confirm).await || ownership.is_none();

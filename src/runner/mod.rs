@@ -49,7 +49,8 @@ use tracing::{debug, info, warn};
 
 pub use binding::{Binding, Durable};
 pub use settings::{
-    AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings, TemporaryFailureAction,
+    AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
+    TemporaryFailureAction,
 };
 
 use self::attempts::Cause;
@@ -84,7 +85,10 @@ pub struct Ports {
 
 impl std::fmt::Debug for Ports {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Ports").field("sink", &self.sink.name()).finish_non_exhaustive()
+        formatter
+            .debug_struct("Ports")
+            .field("sink", &self.sink.name())
+            .finish_non_exhaustive()
     }
 }
 
@@ -199,7 +203,8 @@ impl Runner {
         let now = Instant::now();
         let lanes = Lanes::new(&settings, ports.sink.limits());
         // A write, its retry after the longest delay, and the time until the next check.
-        let longest_round = 2 * (settings.write_timeout + settings.retry.max) + settings.watch_interval;
+        let longest_round =
+            2 * (settings.write_timeout + settings.retry.max) + settings.watch_interval;
         let suspicion = Suspicion::new(0, settings.crash_limit);
         let abandoned = watch::channel(settings.dead_letter_sequences.clone()).1;
         Self {
@@ -256,7 +261,8 @@ impl Runner {
     async fn step(&mut self) -> Result<(), RunError> {
         let budget = self.look_around();
         let wake = self.next_wake();
-        self.source.stay_pinned(self.is_routine_probe() || (self.hold.is_none() && !self.is_narrowed()));
+        self.source
+            .stay_pinned(self.is_routine_probe() || (self.hold.is_none() && !self.is_narrowed()));
         let taken = tokio::select! {
             biased;
             Some(result) = self.tasks.join_next() => self.take_task_result(result),
@@ -268,7 +274,9 @@ impl Runner {
         };
         match taken {
             // The durable still exists. So the open pulls end first, and their messages need no second delivery.
-            Err(error @ RunError::Ended(SourceError::Changed { .. } | SourceError::Refused { .. })) => {
+            Err(
+                error @ RunError::Ended(SourceError::Changed { .. } | SourceError::Refused { .. }),
+            ) => {
                 self.ending.get_or_insert(error);
             }
             Err(error) => {
@@ -306,11 +314,20 @@ impl Runner {
         let now = Instant::now();
         // Messages that were read from the stream have no consumer sequence. They are not deliveries, so they do not
         // count.
-        let counts = received.iter().filter(|delivery| delivery.envelope().consumer_sequence > 0);
+        let counts = received
+            .iter()
+            .filter(|delivery| delivery.envelope().consumer_sequence > 0);
         let counts = counts.map(|delivery| delivery.envelope().delivery_count);
-        self.suspicion.arrived(counts.clone().max().unwrap_or(0), now);
-        self.core.metrics.messages_received.add(counts.clone().count());
-        self.core.metrics.redeliveries_received.add(counts.filter(|count| *count > 1).count());
+        self.suspicion
+            .arrived(counts.clone().max().unwrap_or(0), now);
+        self.core
+            .metrics
+            .messages_received
+            .add(counts.clone().count());
+        self.core
+            .metrics
+            .redeliveries_received
+            .add(counts.filter(|count| *count > 1).count());
         if !received.is_empty() {
             self.standstill.moved(now);
         }
@@ -341,8 +358,16 @@ impl Runner {
             TaskResult::Probed(probed) => self.take_probe(probed),
             TaskResult::ProbedOutage(probed) => self.take_outage_probe(probed),
             // The state can belong to an earlier binding of the durable. Then jetsink ignores it.
-            TaskResult::Facts { facts, for_release, bound } => {
-                if self.core.bound().is_some_and(|present| Arc::ptr_eq(&present, &bound)) {
+            TaskResult::Facts {
+                facts,
+                for_release,
+                bound,
+            } => {
+                if self
+                    .core
+                    .bound()
+                    .is_some_and(|present| Arc::ptr_eq(&present, &bound))
+                {
                     self.take_facts(facts, for_release, &bound)?;
                 }
             }
@@ -376,16 +401,27 @@ impl Runner {
         match outcome.hold {
             Some(detail) => self.begin_hold(&detail),
             // If writes still fail, readiness now has their error.
-            None if outcome.committed || outcome.failed || !self.has_failed_before() => self.end_sink_down(),
+            None if outcome.committed || outcome.failed || !self.has_failed_before() => {
+                self.end_sink_down()
+            }
             None => {}
         }
     }
 
     /// Whether a record in memory failed at the sink and can fail again.
     fn has_failed_before(&self) -> bool {
-        let has_failed =
-            |tried: &Tried| tried.history.cause().is_some_and(|cause| cause != Cause::PartitionDown);
-        self.running > 0 || self.retries.iter().chain(self.lanes.tried()).any(has_failed)
+        let has_failed = |tried: &Tried| {
+            tried
+                .history
+                .cause()
+                .is_some_and(|cause| cause != Cause::PartitionDown)
+        };
+        self.running > 0
+            || self
+                .retries
+                .iter()
+                .chain(self.lanes.tried())
+                .any(has_failed)
     }
 
     fn take_facts(
@@ -423,10 +459,14 @@ impl Runner {
                     open_pulls: self.source.open_pulls(),
                 };
                 self.standstill.look(facts, at, now);
-                let next = self.standstill.next_look(self.core.settings.watch_interval, at.in_hand);
+                let next = self
+                    .standstill
+                    .next_look(self.core.settings.watch_interval, at.in_hand);
                 self.next_watch = self.next_watch.map(|_| now + next);
             }
-            Err(error @ (SourceError::Gone { .. } | SourceError::Changed { .. })) => return Err(error.into()),
+            Err(error @ (SourceError::Gone { .. } | SourceError::Changed { .. })) => {
+                return Err(error.into());
+            }
             Err(error) => {
                 warn!(%error, "jetsink cannot read the state of the durable; it still stores messages, and asks again later");
             }
@@ -446,7 +486,8 @@ impl Runner {
         if self.running == 0 {
             return !self.retries.is_empty() || self.lanes.is_blocked();
         }
-        pacer.paused_until().is_some() || pacer.last_progress().elapsed() < self.core.settings.write_timeout
+        pacer.paused_until().is_some()
+            || pacer.last_progress().elapsed() < self.core.settings.write_timeout
     }
 
     /// Whether pulling has stopped for a reason outside of the loop.
@@ -461,16 +502,24 @@ impl Runner {
         self.core.health.progress();
         let usage = self.core.in_hand.usage();
         let metrics = &self.core.metrics;
-        metrics.in_hand_messages.set(usage.batches.messages + usage.parked.messages);
-        metrics.in_hand_bytes.set(usage.batches.bytes + usage.parked.bytes);
+        metrics
+            .in_hand_messages
+            .set(usage.batches.messages + usage.parked.messages);
+        metrics
+            .in_hand_bytes
+            .set(usage.batches.bytes + usage.parked.bytes);
         metrics.parked_messages.set(usage.parked.messages);
         metrics.parked_bytes.set(usage.parked.bytes);
         metrics.suspicion_pull_cap.set(self.suspicion.cap());
-        metrics.hold_active.set(i64::from(self.hold.is_some() && !self.is_routine_probe()));
+        metrics
+            .hold_active
+            .set(i64::from(self.hold.is_some() && !self.is_routine_probe()));
         self.report_waiting();
         self.keep_breaker();
         if !self.is_held() || self.is_routine_probe() {
-            self.core.writes.look(self.core.pacer.last_progress(), Instant::now());
+            self.core
+                .writes
+                .look(self.core.pacer.last_progress(), Instant::now());
         }
         self.core.notices.log_suppressed();
         self.ask_what_is_due();
@@ -478,5 +527,8 @@ impl Runner {
 }
 
 fn bug(ended: Result<(), JoinError>) -> RunError {
-    RunError::Bug(ended.map_or_else(|error| error.to_string(), |()| "a background task ended".into()))
+    RunError::Bug(ended.map_or_else(
+        |error| error.to_string(),
+        |()| "a background task ended".into(),
+    ))
 }

@@ -44,8 +44,15 @@ struct LastLine {
 impl Notices {
     /// Logs an event, if no line of its kind was logged within the last second.
     pub(super) fn log(&self, event: Event, envelope: &Envelope, rejection: &Rejection) {
-        let Rejection { stage, reason, detail, .. } = rejection;
-        let Some(left_out) = self.may_log((event, *stage, *reason), Instant::now()) else { return };
+        let Rejection {
+            stage,
+            reason,
+            detail,
+            ..
+        } = rejection;
+        let Some(left_out) = self.may_log((event, *stage, *reason), Instant::now()) else {
+            return;
+        };
         // The detail of a message that was given up can quote a text of another client.
         let detail = (event != Event::GivenUp).then_some(detail.as_str());
         let trace_id = TraceParent::of(&envelope.headers).map(TraceParent::trace_id);
@@ -65,7 +72,10 @@ impl Notices {
             };
         }
         match event {
-            Event::Rejected => line!(info, "a check rejects the message, so it needs a dead letter"),
+            Event::Rejected => line!(
+                info,
+                "a check rejects the message, so it needs a dead letter"
+            ),
             Event::Warned => line!(
                 warn,
                 "the policy would reject the message, but its mode is warn: jetsink stores the message"
@@ -77,10 +87,16 @@ impl Notices {
                 );
             }
             Event::GivenUp if *reason == ReasonCode::MessageTooLarge => {
-                line!(warn, "the message is too large for a pull: jetsink dead-letters it");
+                line!(
+                    warn,
+                    "the message is too large for a pull: jetsink dead-letters it"
+                );
             }
             Event::GivenUp => {
-                line!(warn, "the server will not deliver the message again: jetsink dead-letters it");
+                line!(
+                    warn,
+                    "the server will not deliver the message again: jetsink dead-letters it"
+                );
             }
         }
     }
@@ -98,11 +114,19 @@ impl Notices {
                     "jetsink rejected `count` more messages for this reason, without a log line for each"
                 ),
                 Event::Warned => {
-                    warn!(stage, reason, count, "the policy would reject more messages, but its mode is warn")
+                    warn!(
+                        stage,
+                        reason,
+                        count,
+                        "the policy would reject more messages, but its mode is warn"
+                    )
                 }
                 Event::GivenUp if is_lost => error!(stage, reason, count, "more messages are lost"),
                 Event::GivenUp => {
-                    warn!(stage, reason, count, "jetsink dead-letters more messages for this reason")
+                    warn!(
+                        stage,
+                        reason, count, "jetsink dead-letters more messages for this reason"
+                    )
                 }
             }
         }
@@ -112,7 +136,13 @@ impl Notices {
     fn may_log(&self, kind: Kind, now: Instant) -> Option<u64> {
         let mut kinds = self.last.lock();
         let Some(line) = kinds.get_mut(&kind) else {
-            kinds.insert(kind, LastLine { time: now, left_out: 0 });
+            kinds.insert(
+                kind,
+                LastLine {
+                    time: now,
+                    left_out: 0,
+                },
+            );
             return Some(0);
         };
         if now.duration_since(line.time) < PERIOD {
@@ -125,7 +155,8 @@ impl Notices {
 
     fn overdue(&self, now: Instant) -> Vec<(Kind, u64)> {
         let mut kinds = self.last.lock();
-        let is_overdue = |line: &LastLine| line.left_out > 0 && now.duration_since(line.time) >= PERIOD;
+        let is_overdue =
+            |line: &LastLine| line.left_out > 0 && now.duration_since(line.time) >= PERIOD;
         let overdue = kinds.iter_mut().filter(|(_, line)| is_overdue(line));
         let counts = overdue.map(|(kind, line)| {
             line.time = now;
@@ -148,8 +179,14 @@ mod tests {
         let notices = Notices::default();
         let start = Instant::now();
         assert_eq!(notices.may_log(REJECTED, start), Some(0));
-        assert_eq!(notices.may_log((Event::Warned, REJECTED.1, REJECTED.2), start), Some(0));
-        assert_eq!(notices.may_log((REJECTED.0, Stage::Policy, REJECTED.2), start), Some(0));
+        assert_eq!(
+            notices.may_log((Event::Warned, REJECTED.1, REJECTED.2), start),
+            Some(0)
+        );
+        assert_eq!(
+            notices.may_log((REJECTED.0, Stage::Policy, REJECTED.2), start),
+            Some(0)
+        );
         let soon = start + Duration::from_millis(999);
         assert_eq!(notices.may_log(REJECTED, soon), None);
         assert_eq!(notices.may_log(REJECTED, soon), None);

@@ -32,9 +32,13 @@ pub(super) struct Ownership {
 impl Ownership {
     /// `None` if the sink does not need it, or if jetsink sends no in-progress. The configuration warns of the latter.
     pub(super) fn new(ports: &Ports, settings: &DeliverySettings) -> Option<Self> {
-        let is_needed = ports.sink.guarantee() == Guarantee::OnceWithOneWriter && settings.in_progress;
+        let is_needed =
+            ports.sink.guarantee() == Guarantee::OnceWithOneWriter && settings.in_progress;
         let until = watch::Sender::new(Instant::now());
-        is_needed.then(|| Self { until, lost_before: Mutex::default() })
+        is_needed.then(|| Self {
+            until,
+            lost_before: Mutex::default(),
+        })
     }
 
     /// The server has confirmed in-progress, sent at this time, for all messages in memory whose last one is older than a third of the ack
@@ -78,7 +82,9 @@ impl Ownership {
 /// Returns the messages that jetsink can write. It drops those that the server has perhaps given to another daemon, and
 /// the server delivers them again if no daemon settles them.
 pub(super) async fn keep_owned(core: &Core, work: Vec<Work>) -> Vec<Work> {
-    let Some(ownership) = &core.ownership else { return work };
+    let Some(ownership) = &core.ownership else {
+        return work;
+    };
     while !ownership.is_certain() {
         if core.is_draining() && core.bound().is_none() {
             // jetsink stops without a connection. If the messages come again, the sink recognizes them.
@@ -86,7 +92,9 @@ pub(super) async fn keep_owned(core: &Core, work: Vec<Work>) -> Vec<Work> {
         }
         sleep(CHECK).await;
     }
-    let Some(before) = *ownership.lost_before.lock() else { return work };
+    let Some(before) = *ownership.lost_before.lock() else {
+        return work;
+    };
     let is_lost = |one: &Work| {
         let identity = one.envelope().identity();
         core.in_hand.arrived_before(&identity, before) && core.may_give_back(&identity)

@@ -52,10 +52,15 @@ impl Core {
     pub(super) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
         let rejected = rejected.into();
         let rejection = rejected.rejection();
-        self.metrics.messages_rejected.increment((rejection.stage, rejection.reason));
+        self.metrics
+            .messages_rejected
+            .increment((rejection.stage, rejection.reason));
         let was_open = self.breaker.is_open();
         let withheld = self.breaker.note_rejected(rejection.stage);
-        self.parking.lock().incoming.push_back(Incoming { rejected, withheld });
+        self.parking
+            .lock()
+            .incoming
+            .push_back(Incoming { rejected, withheld });
         self.rejected.notify_one();
         if !was_open && self.breaker.is_open() {
             self.changed.notify_one();
@@ -96,15 +101,30 @@ async fn settle_originals(core: Arc<Core>, confirmed: Vec<DeadLettered>) {
     #[cfg(feature = "testing")]
     crate::failpoint::hit("dead_letter.before_settle");
     let proofs: Vec<DeadLetterProof> = confirmed.iter().map(DeadLettered::proof).collect();
-    let _bytes = core.in_hand.note_stored(proofs.iter().map(DeadLetterProof::identity));
+    let _bytes = core
+        .in_hand
+        .note_stored(proofs.iter().map(DeadLetterProof::identity));
     let end = |letter: DeadLettered| -> Settlement {
-        if core.settings.ack_term_after_publish { letter.terminate() } else { letter.acknowledge() }
+        if core.settings.ack_term_after_publish {
+            letter.terminate()
+        } else {
+            letter.acknowledge()
+        }
     };
-    settle(&core, confirmed.into_iter().map(end).collect(), core.confirm()).await;
-    let copies = core.in_hand.leave(proofs.iter().map(DeadLetterProof::identity));
+    settle(
+        &core,
+        confirmed.into_iter().map(end).collect(),
+        core.confirm(),
+    )
+    .await;
+    let copies = core
+        .in_hand
+        .leave(proofs.iter().map(DeadLetterProof::identity));
     core.changed.notify_one();
     let copies = copies.into_iter().filter_map(|copy| {
-        let proof = proofs.iter().find(|proof| proof.identity() == copy.identity())?;
+        let proof = proofs
+            .iter()
+            .find(|proof| proof.identity() == copy.identity())?;
         proof.share(copy).ok().map(end)
     });
     settle(&core, copies.collect(), core.confirm()).await;

@@ -73,7 +73,11 @@ impl Pace {
 
     /// When a dead letter that is due at `due` can be tried. `None`: the result of another try must come first.
     fn wake(&self, due: Instant) -> Option<Instant> {
-        if self.failures == 0 { Some(due) } else { (self.under_way == 0).then(|| due.max(self.next)) }
+        if self.failures == 0 {
+            Some(due)
+        } else {
+            (self.under_way == 0).then(|| due.max(self.next))
+        }
     }
 
     fn worked(&mut self, now: Instant) {
@@ -107,7 +111,11 @@ pub(super) struct PublishQueue {
 
 impl PublishQueue {
     pub(super) fn new(core: Arc<Core>) -> Self {
-        let pace = || Pace { failures: 0, next: Instant::now(), under_way: 0 };
+        let pace = || Pace {
+            failures: 0,
+            next: Instant::now(),
+            under_way: 0,
+        };
         Self {
             core,
             publishing: FuturesUnordered::new(),
@@ -126,9 +134,16 @@ impl PublishQueue {
     pub(super) fn take_in(&mut self) {
         let (incoming, released) = {
             let mut parking = self.core.parking.lock();
-            (std::mem::take(&mut parking.incoming), std::mem::take(&mut parking.released))
+            (
+                std::mem::take(&mut parking.incoming),
+                std::mem::take(&mut parking.released),
+            )
         };
-        let released = if self.core.breaker.is_open() { released } else { usize::MAX };
+        let released = if self.core.breaker.is_open() {
+            released
+        } else {
+            usize::MAX
+        };
         if incoming.is_empty() && released.min(self.withheld.len()) == 0 {
             return;
         }
@@ -137,17 +152,29 @@ impl PublishQueue {
             if withheld || self.is_stream_failing() {
                 waiting.prepare_for_long_wait();
             }
-            let queue = if withheld { &mut self.withheld } else { &mut self.waiting };
+            let queue = if withheld {
+                &mut self.withheld
+            } else {
+                &mut self.waiting
+            };
             queue.push_back(waiting);
         }
-        self.waiting.extend(self.withheld.drain(..released.min(self.withheld.len())));
+        self.waiting
+            .extend(self.withheld.drain(..released.min(self.withheld.len())));
         self.core.metrics.withheld_messages.set(self.withheld.len());
         self.note_unparked();
     }
 
     fn park(&self, rejected: Box<Rejected>, failures: u32) -> Waiting {
-        let parked = self.core.in_hand.park(rejected.identity(), rejected.rejection().reason);
-        Waiting { rejected, parked, failures }
+        let parked = self
+            .core
+            .in_hand
+            .park(rejected.identity(), rejected.rejection().reason);
+        Waiting {
+            rejected,
+            parked,
+            failures,
+        }
     }
 
     /// Whether the stream has failed more than once in a row, so that new dead letters will wait long.
@@ -175,18 +202,28 @@ impl PublishQueue {
     }
 
     fn publish(&mut self, waiting: Waiting, began: Instant) {
-        let Waiting { rejected, failures, .. } = waiting;
+        let Waiting {
+            rejected, failures, ..
+        } = waiting;
         self.pace(failures).under_way += 1;
         let core = Arc::clone(&self.core);
         self.publishing.push(Box::pin(async move {
             let failed_at = core.ports.clock.now();
             let outcome = rejected.dead_letter(&*core.publisher(), failed_at).await;
-            Published { outcome, failures, began }
+            Published {
+                outcome,
+                failures,
+                began,
+            }
         }));
     }
 
     const fn pace(&mut self, failures: u32) -> &mut Pace {
-        if failures == 0 { &mut self.first_tries } else { &mut self.repeats }
+        if failures == 0 {
+            &mut self.first_tries
+        } else {
+            &mut self.repeats
+        }
     }
 
     /// When the next publish can start, if nothing else happens before.
@@ -194,8 +231,15 @@ impl PublishQueue {
         if self.publishing.len() >= PIPELINE {
             return None;
         }
-        let repeat = self.failed.first_key_value().and_then(|((due, _), _)| self.repeats.wake(*due));
-        let first = if self.waiting.is_empty() { None } else { self.first_tries.wake(self.first_tries.next) };
+        let repeat = self
+            .failed
+            .first_key_value()
+            .and_then(|((due, _), _)| self.repeats.wake(*due));
+        let first = if self.waiting.is_empty() {
+            None
+        } else {
+            self.first_tries.wake(self.first_tries.next)
+        };
         repeat.into_iter().chain(first).min()
     }
 
@@ -203,12 +247,20 @@ impl PublishQueue {
     pub(super) fn note(&mut self, first: Published) {
         let before = self.confirmed.len();
         let mut next = Some(first);
-        while let Some(Published { outcome, failures, began }) = next {
+        while let Some(Published {
+            outcome,
+            failures,
+            began,
+        }) = next
+        {
             let pace = self.pace(failures);
             pace.under_way = pace.under_way.saturating_sub(1);
             match outcome {
                 Ok(dead_lettered) => {
-                    self.core.metrics.dead_letter_seconds.observe(began.elapsed());
+                    self.core
+                        .metrics
+                        .dead_letter_seconds
+                        .observe(began.elapsed());
                     self.confirmed.push(dead_lettered);
                     self.failing = self.failing.saturating_sub(usize::from(failures > 0));
                 }
@@ -220,14 +272,24 @@ impl PublishQueue {
         if confirmed.is_empty() {
             return;
         }
-        self.core.metrics.dead_letters_published.add(confirmed.len());
-        let duplicates = confirmed.iter().filter(|letter| letter.receipt().duplicate).count();
+        self.core
+            .metrics
+            .dead_letters_published
+            .add(confirmed.len());
+        let duplicates = confirmed
+            .iter()
+            .filter(|letter| letter.receipt().duplicate)
+            .count();
         self.core.metrics.dead_letters_duplicate.add(duplicates);
         let now = Instant::now();
         self.first_tries.worked(now);
         self.repeats.worked(now);
         if self.failing == 0 {
-            self.core.parking.lock().troubles.remove(&NotReady::DeadLetterUnavailable);
+            self.core
+                .parking
+                .lock()
+                .troubles
+                .remove(&NotReady::DeadLetterUnavailable);
             self.core.changed.notify_one();
         }
     }
@@ -242,8 +304,15 @@ impl PublishQueue {
         let now = Instant::now();
         let sequence = rejected.identity().sequence;
         let (kind, reason, own_delay) = trouble(error);
-        self.core.metrics.dead_letter_publish_failures.increment(kind);
-        let full = if self.is_parking_full { "; the parking limit is reached: pulling stops" } else { "" };
+        self.core
+            .metrics
+            .dead_letter_publish_failures
+            .increment(kind);
+        let full = if self.is_parking_full {
+            "; the parking limit is reached: pulling stops"
+        } else {
+            ""
+        };
         self.note_trouble(reason, format!("dead_letter_publish_failed: {error}{full}"));
         let was_failing = self.is_stream_failing();
         let failures_now = failures.saturating_add(1);
@@ -267,24 +336,34 @@ impl PublishQueue {
             self.core.delay(failures_now)
         };
         if self.is_stream_failing() && !was_failing {
-            self.waiting.iter_mut().for_each(Waiting::prepare_for_long_wait);
+            self.waiting
+                .iter_mut()
+                .for_each(Waiting::prepare_for_long_wait);
         }
         let mut waiting = self.park(rejected, failures_now);
         waiting.prepare_for_long_wait();
         self.failing += usize::from(failures == 0);
-        self.failed.insert((now + delay, waiting.rejected.identity()), waiting);
+        self.failed
+            .insert((now + delay, waiting.rejected.identity()), waiting);
         self.note_unparked();
     }
 
     fn note_trouble(&self, reason: NotReady, detail: String) {
-        self.core.parking.lock().troubles.insert(reason, detail.into());
+        self.core
+            .parking
+            .lock()
+            .troubles
+            .insert(reason, detail.into());
     }
 
     /// There is room among the parked messages again: waiting messages give their batch permits back.
     pub(super) fn park_again(&mut self) {
         let will_wait_long = self.is_stream_failing();
         let failed = self.failed.values_mut().map(|waiting| (waiting, true));
-        let new = self.waiting.iter_mut().map(|waiting| (waiting, will_wait_long));
+        let new = self
+            .waiting
+            .iter_mut()
+            .map(|waiting| (waiting, will_wait_long));
         let withheld = self.withheld.iter_mut().map(|waiting| (waiting, true));
         for (waiting, will_wait_long) in failed.chain(new).chain(withheld) {
             if self.core.in_hand.is_parking_full() {
@@ -292,7 +371,10 @@ impl PublishQueue {
             }
             if !waiting.parked {
                 let rejected = &waiting.rejected;
-                waiting.parked = self.core.in_hand.park(rejected.identity(), rejected.rejection().reason);
+                waiting.parked = self
+                    .core
+                    .in_hand
+                    .park(rejected.identity(), rejected.rejection().reason);
                 if will_wait_long {
                     waiting.prepare_for_long_wait();
                 }
@@ -347,10 +429,16 @@ impl PublishQueue {
 const fn trouble(error: &DeadLetterError) -> (PublishFailure, NotReady, Option<Duration>) {
     use NotReady::{DeadLetterNotConfigured, DeadLetterUnavailable as Unavailable};
     match error {
-        DeadLetterError::NotConfigured => {
-            (PublishFailure::NotConfigured, DeadLetterNotConfigured, Some(OWN_PROBLEM_DELAY))
-        }
-        DeadLetterError::TooLarge(_) => (PublishFailure::TooLarge, Unavailable, Some(OWN_PROBLEM_DELAY)),
+        DeadLetterError::NotConfigured => (
+            PublishFailure::NotConfigured,
+            DeadLetterNotConfigured,
+            Some(OWN_PROBLEM_DELAY),
+        ),
+        DeadLetterError::TooLarge(_) => (
+            PublishFailure::TooLarge,
+            Unavailable,
+            Some(OWN_PROBLEM_DELAY),
+        ),
         DeadLetterError::ComesBack(_) => (PublishFailure::ComesBack, Unavailable, Some(TURN_DELAY)),
         DeadLetterError::Unavailable(_) => (PublishFailure::Unavailable, Unavailable, None),
         DeadLetterError::Refused(_) => (PublishFailure::Refused, Unavailable, None),

@@ -16,7 +16,10 @@ const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; ch
 
 /// Whether the cause is outside of the loop. Readiness names these causes.
 pub(super) const fn is_outside(pause: Pause) -> bool {
-    matches!(pause, Pause::ProbingSink | Pause::Stopping | Pause::AcksUnconfirmed | Pause::ParkingFull)
+    matches!(
+        pause,
+        Pause::ProbingSink | Pause::Stopping | Pause::AcksUnconfirmed | Pause::ParkingFull
+    )
 }
 
 impl Runner {
@@ -27,7 +30,10 @@ impl Runner {
         self.not_ready = not_ready;
         let now = Instant::now();
         if let Some(pause) = self.pause {
-            self.core.metrics.not_pulling.add(pause, now.duration_since(self.looked_at));
+            self.core
+                .metrics
+                .not_pulling
+                .add(pause, now.duration_since(self.looked_at));
         }
         self.looked_at = now;
         let pause = self.find_pause();
@@ -53,7 +59,10 @@ impl Runner {
             };
         }
         let most = self.wanted_for_trial().unwrap_or(usize::MAX);
-        Budget { messages: free.messages.min(self.room(free.messages)).min(most), ..free }
+        Budget {
+            messages: free.messages.min(self.room(free.messages)).min(most),
+            ..free
+        }
     }
 
     /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them up, and only another message can
@@ -68,17 +77,28 @@ impl Runner {
         let waits_for_trial = self.breaker_hold.is_some() && self.is_waiting_for_trial();
         let free = self.core.in_hand.free();
         let causes = [
-            (self.hold.is_some() || self.has_enough_for_trial(), Pause::ProbingSink),
+            (
+                self.hold.is_some() || self.has_enough_for_trial(),
+                Pause::ProbingSink,
+            ),
             (self.stopping.is_some(), Pause::Stopping),
             (self.are_acks_unconfirmed(), Pause::AcksUnconfirmed),
             (self.core.parking.lock().unparked > 0, Pause::ParkingFull),
             (self.ending.is_some(), Pause::BindingEnds),
             (waits_for_trial, Pause::TooManyRejections),
             (!self.suspects.is_empty(), Pause::Suspect),
-            (self.lanes.subject_over_share(self.permits).is_some(), Pause::LaneFull),
-            (free.messages == 0 && !self.uses_reserve(free), Pause::InHandFull),
+            (
+                self.lanes.subject_over_share(self.permits).is_some(),
+                Pause::LaneFull,
+            ),
+            (
+                free.messages == 0 && !self.uses_reserve(free),
+                Pause::InHandFull,
+            ),
         ];
-        causes.into_iter().find_map(|(holds, pause)| holds.then_some(pause))
+        causes
+            .into_iter()
+            .find_map(|(holds, pause)| holds.then_some(pause))
     }
 
     /// Why the loop is not ready, in words for operators.
@@ -86,15 +106,34 @@ impl Runner {
         let core = &self.core;
         let troubles = core.parking.lock().troubles.clone();
         let others = [
-            (NotReady::SinkDown, self.sink_down.clone().or_else(|| self.outage())),
+            (
+                NotReady::SinkDown,
+                self.sink_down.clone().or_else(|| self.outage()),
+            ),
             (NotReady::MessagesWaiting, self.wait_report.text()),
-            (NotReady::SinkPlaceDown, core.in_hand.places_in_words().map(Into::into)),
-            (NotReady::TooManyRejections, self.breaker_hold.as_ref().map(|hold| Arc::clone(&hold.detail))),
-            (NotReady::AcksUnconfirmed, self.are_acks_unconfirmed().then(|| ACKS_UNCONFIRMED.into())),
-            (NotReady::NoProgress, core.writes.slow().or_else(|| self.standstill.detail())),
+            (
+                NotReady::SinkPlaceDown,
+                core.in_hand.places_in_words().map(Into::into),
+            ),
+            (
+                NotReady::TooManyRejections,
+                self.breaker_hold
+                    .as_ref()
+                    .map(|hold| Arc::clone(&hold.detail)),
+            ),
+            (
+                NotReady::AcksUnconfirmed,
+                self.are_acks_unconfirmed().then(|| ACKS_UNCONFIRMED.into()),
+            ),
+            (
+                NotReady::NoProgress,
+                core.writes.slow().or_else(|| self.standstill.detail()),
+            ),
             (NotReady::Draining, self.stopping.clone()),
         ];
-        let others = others.into_iter().filter_map(|(reason, detail)| Some((reason, detail?)));
+        let others = others
+            .into_iter()
+            .filter_map(|(reason, detail)| Some((reason, detail?)));
         troubles.into_iter().chain(others).collect()
     }
 
@@ -111,8 +150,16 @@ impl Runner {
             return cap.min(TRIAL);
         }
         let is_tight = cap < self.permits || free == 0;
-        let tried = if is_tight { self.retries.len() + self.lanes.tried().count() } else { 0 };
-        self.suspicion.room(self.core.in_hand.usage().batches.messages, tried, Instant::now())
+        let tried = if is_tight {
+            self.retries.len() + self.lanes.tried().count()
+        } else {
+            0
+        };
+        self.suspicion.room(
+            self.core.in_hand.usage().batches.messages,
+            tried,
+            Instant::now(),
+        )
     }
 }
 
@@ -128,7 +175,10 @@ mod tests {
     use crate::telemetry::{Health, Metrics};
     use crate::testing::{Journal, ModelClock, Warehouse, builders};
 
-    const FREE: Budget = Budget { messages: 100, bytes: 1000 };
+    const FREE: Budget = Budget {
+        messages: 100,
+        bytes: 1000,
+    };
 
     /// A loop with permits for 100 messages. It can take one message at the start, and 64 after 6 `arrivals`.
     fn runner(arrivals: usize) -> Runner {
@@ -139,11 +189,21 @@ mod tests {
             clock: Arc::new(clock),
             spans: None,
         };
-        let settings = DeliverySettings { order: Order::Subject, ..DeliverySettings::default() };
+        let settings = DeliverySettings {
+            order: Order::Subject,
+            ..DeliverySettings::default()
+        };
         let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
         let mut runner = Runner::new(ports, settings, telemetry, 1);
         runner.core.health.clear(NotReady::Starting);
-        runner.core.in_hand.set_bounds(Load { batches: FREE, parked: Budget::default() }, false, None);
+        runner.core.in_hand.set_bounds(
+            Load {
+                batches: FREE,
+                parked: Budget::default(),
+            },
+            false,
+            None,
+        );
         runner.permits = FREE.messages;
         runner.suspicion = Suspicion::new(FREE.messages, 10);
         (0..arrivals).for_each(|_| runner.suspicion.arrived(1, Instant::now()));
@@ -151,16 +211,33 @@ mod tests {
     }
 
     fn reasons(runner: &Runner) -> Vec<NotReady> {
-        runner.core.health.reasons().into_iter().map(|(reason, _)| reason).collect()
+        runner
+            .core
+            .health
+            .reasons()
+            .into_iter()
+            .map(|(reason, _)| reason)
+            .collect()
     }
 
     fn breaker_hold(next_trial: Option<Instant>) -> Option<BreakerHold> {
-        Some(BreakerHold { detail: "why".into(), next_trial, is_starved: false, next_room: Instant::now() })
+        Some(BreakerHold {
+            detail: "why".into(),
+            next_trial,
+            is_starved: false,
+            next_room: Instant::now(),
+        })
     }
 
     #[tokio::test]
     async fn a_pull_takes_what_permits_and_suspicion_allow() {
-        assert_eq!(runner(6).look_around(), Budget { messages: 64, ..FREE });
+        assert_eq!(
+            runner(6).look_around(),
+            Budget {
+                messages: 64,
+                ..FREE
+            }
+        );
         let mut runner = runner(10);
         assert_eq!(runner.look_around(), FREE);
         assert_eq!(reasons(&runner), []);
@@ -170,9 +247,21 @@ mod tests {
     async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
         type Cause = fn(&mut Runner);
         let cases: [(Cause, Pause, Option<NotReady>); 9] = [
-            (|own| own.stopping = Some("why".into()), Pause::Stopping, Some(NotReady::Draining)),
-            (|own| own.begin_routine_probe(Instant::now()), Pause::ProbingSink, None),
-            (|own| own.begin_hold("why"), Pause::ProbingSink, Some(NotReady::SinkDown)),
+            (
+                |own| own.stopping = Some("why".into()),
+                Pause::Stopping,
+                Some(NotReady::Draining),
+            ),
+            (
+                |own| own.begin_routine_probe(Instant::now()),
+                Pause::ProbingSink,
+                None,
+            ),
+            (
+                |own| own.begin_hold("why"),
+                Pause::ProbingSink,
+                Some(NotReady::SinkDown),
+            ),
             (
                 |own| own.core.unconfirmed.store(1, Ordering::Release),
                 Pause::AcksUnconfirmed,
@@ -182,7 +271,9 @@ mod tests {
                 |own| {
                     let mut parking = own.core.parking.lock();
                     parking.unparked = 1;
-                    parking.troubles.insert(NotReady::DeadLetterUnavailable, "why".into());
+                    parking
+                        .troubles
+                        .insert(NotReady::DeadLetterUnavailable, "why".into());
                 },
                 Pause::ParkingFull,
                 Some(NotReady::DeadLetterUnavailable),
@@ -192,8 +283,16 @@ mod tests {
                 Pause::TooManyRejections,
                 Some(NotReady::TooManyRejections),
             ),
-            (|own| own.ending = Some(RunError::Bug("why".into())), Pause::BindingEnds, None),
-            (|own| own.suspects.push_back(builders::envelope(1).received()), Pause::Suspect, None),
+            (
+                |own| own.ending = Some(RunError::Bug("why".into())),
+                Pause::BindingEnds,
+                None,
+            ),
+            (
+                |own| own.suspects.push_back(builders::envelope(1).received()),
+                Pause::Suspect,
+                None,
+            ),
             (
                 |own| {
                     let all = (1..=25).map(|sequence| builders::envelope(sequence).received());
@@ -206,7 +305,10 @@ mod tests {
         for (cause, pause, reason) in cases {
             let mut runner = runner(10);
             cause(&mut runner);
-            assert_eq!((runner.look_around(), runner.pause), (Budget::default(), Some(pause)));
+            assert_eq!(
+                (runner.look_around(), runner.pause),
+                (Budget::default(), Some(pause))
+            );
             assert_eq!(reasons(&runner), Vec::from_iter(reason));
         }
     }

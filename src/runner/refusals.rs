@@ -29,7 +29,10 @@ pub(super) struct Refusals {
 
 impl Refusals {
     pub(super) fn new(has_breaker: bool) -> Self {
-        Self { is_off: has_breaker, results: Mutex::default() }
+        Self {
+            is_off: has_breaker,
+            results: Mutex::default(),
+        }
     }
 
     /// Notes a message that the sink has stored.
@@ -48,7 +51,12 @@ impl Refusals {
 
     /// Whether the sink counts as misconfigured after `more` further refusals.
     fn would_blame_sink(&self, more: usize) -> bool {
-        let refused = self.results.lock().iter().filter(|is_refused| **is_refused).count();
+        let refused = self
+            .results
+            .lock()
+            .iter()
+            .filter(|is_refused| **is_refused)
+            .count();
         !self.is_off && refused + more >= MOST
     }
 
@@ -92,12 +100,21 @@ pub(super) async fn sort_out_refusals(
     if *messages_are_wrong {
         core.refusals.forget();
     }
-    let somewhere = failed.iter().filter(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_))).count();
+    let somewhere = failed
+        .iter()
+        .filter(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_)))
+        .count();
     let is_searched = somewhere > 1 && !core.refusals.is_misconfigured();
     let (mut others, mut undecided) = (Vec::new(), Vec::new());
-    let mut stored = committed.iter().map(|record| record.identity().sequence).peekable();
+    let mut stored = committed
+        .iter()
+        .map(|record| record.identity().sequence)
+        .peekable();
     for (record, fault) in failed {
-        while stored.next_if(|sequence| *sequence < record.identity().sequence).is_some() {
+        while stored
+            .next_if(|sequence| *sequence < record.identity().sequence)
+            .is_some()
+        {
             core.refusals.note_stored();
         }
         match fault {

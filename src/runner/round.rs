@@ -124,7 +124,10 @@ pub(super) async fn run_round(
     purpose: Purpose,
 ) -> RoundOutcome {
     let Admission { records, histories } = admit(&core, keep_owned(&core, work).await).await;
-    let outcome = RoundOutcome { purpose, ..RoundOutcome::default() };
+    let outcome = RoundOutcome {
+        purpose,
+        ..RoundOutcome::default()
+    };
     if records.is_empty() {
         turn.wait().await;
         return outcome;
@@ -163,9 +166,9 @@ fn groups(
     let mut limit = 0;
     for record in records {
         let largest_batch = match purpose {
-            Purpose::Store | Purpose::Retry => {
-                histories.get(&record.identity()).map_or(usize::MAX, |history| history.largest_batch)
-            }
+            Purpose::Store | Purpose::Retry => histories
+                .get(&record.identity())
+                .map_or(usize::MAX, |history| history.largest_batch),
             Purpose::Trial => 1,
         };
         limit = limit.min(largest_batch);
@@ -184,9 +187,13 @@ impl Round<'_> {
     /// Writes one group, and decides about each of its records.
     async fn store(&mut self, group: Vec<Admitted>, turn: Turn, ahead: u32) {
         let (core, size) = (self.core, group.len());
-        let WriteOutcome { mut committed, failed } = self.write(group, turn, ahead).await;
-        let (deferred, failed): (Failed, Failed) =
-            failed.into_iter().partition(|(_, fault)| *fault == Fault::Deferred);
+        let WriteOutcome {
+            mut committed,
+            failed,
+        } = self.write(group, turn, ahead).await;
+        let (deferred, failed): (Failed, Failed) = failed
+            .into_iter()
+            .partition(|(_, fault)| *fault == Fault::Deferred);
         let deferred: Vec<_> = deferred.into_iter().map(|(record, _)| record).collect();
         let (mut failed, undecided) =
             sort_out_refusals(core, &committed, failed, &mut self.messages_are_wrong).await;
@@ -195,7 +202,11 @@ impl Round<'_> {
             self.return_untried(failed.drain(1..).map(|(record, _)| record));
         }
         self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
-        let blame = Blame { core, histories: &self.histories, size };
+        let blame = Blame {
+            core,
+            histories: &self.histories,
+            size,
+        };
         let judged = blame.judge_write(&committed, failed).await;
         let has_stored = !committed.is_empty();
         let has_failed = judged.has_failure;
@@ -205,7 +216,10 @@ impl Round<'_> {
         self.take(judged);
 
         let has_deferred = !deferred.is_empty();
-        for group in [deferred].into_iter().chain(halves(undecided).into_iter().rev()) {
+        for group in [deferred]
+            .into_iter()
+            .chain(halves(undecided).into_iter().rev())
+        {
             if !group.is_empty() {
                 self.groups.push_front(group);
             }
@@ -242,14 +256,27 @@ impl Round<'_> {
             Order::Stream | Order::Subject => BatchOrder::Kept,
         };
         let is_throttled_alone = |record: &Admitted| {
-            self.histories.get(&record.identity()).is_some_and(History::is_throttled_alone)
+            self.histories
+                .get(&record.identity())
+                .is_some_and(History::is_throttled_alone)
         };
         let adapts = !group.iter().all(is_throttled_alone);
-        let timeout = if core.ownership.is_some() { LONGEST_WRITE } else { core.settings.write_timeout };
-        let pacing = Arc::new(Pacing::new(Arc::clone(&core.pacer), timeout, Some(SLICE), adapts));
+        let timeout = if core.ownership.is_some() {
+            LONGEST_WRITE
+        } else {
+            core.settings.write_timeout
+        };
+        let pacing = Arc::new(Pacing::new(
+            Arc::clone(&core.pacer),
+            timeout,
+            Some(SLICE),
+            adapts,
+        ));
         let end = async {
             let deadline = pacing.write_deadline(timeout.saturating_mul(ahead.saturating_add(1)));
-            let Some(ownership) = &core.ownership else { return deadline.await };
+            let Some(ownership) = &core.ownership else {
+                return deadline.await;
+            };
             tokio::select! {
                 biased;
                 why = ownership.ended() => why,
@@ -259,8 +286,15 @@ impl Round<'_> {
         let began = Instant::now();
         core.metrics.batch_records.observe(group.len());
         core.writes.began(began);
-        let written =
-            delivery::write_paced(group, &*core.ports.sink, turn, end, order, Arc::clone(&pacing)).await;
+        let written = delivery::write_paced(
+            group,
+            &*core.ports.sink,
+            turn,
+            end,
+            order,
+            Arc::clone(&pacing),
+        )
+        .await;
         core.metrics.write_seconds.observe(began.elapsed());
         let has_timed_out = written.committed.is_empty()
             && began.elapsed() >= timeout
@@ -271,8 +305,11 @@ impl Round<'_> {
 
     fn take(&mut self, mut judged: Judged) {
         self.committed.append(&mut judged.remembered);
-        self.given_back.extend(judged.given_back.into_iter().map(Work::Again));
-        self.outcome.retries.extend(judged.waiting.into_iter().map(Work::Again));
+        self.given_back
+            .extend(judged.given_back.into_iter().map(Work::Again));
+        self.outcome
+            .retries
+            .extend(judged.waiting.into_iter().map(Work::Again));
         self.outcome.hold = self.outcome.hold.take().or(judged.hold);
     }
 
@@ -280,17 +317,32 @@ impl Round<'_> {
     fn return_untried(&mut self, records: impl Iterator<Item = Admitted>) {
         let due = Instant::now();
         for record in records {
-            let history = self.histories.get(&record.identity()).copied().unwrap_or_default();
-            self.outcome.retries.push(Work::Again(Tried { record, history, due }));
+            let history = self
+                .histories
+                .get(&record.identity())
+                .copied()
+                .unwrap_or_default();
+            self.outcome.retries.push(Work::Again(Tried {
+                record,
+                history,
+                due,
+            }));
         }
     }
 
     async fn settle(mut self) -> RoundOutcome {
         let core = self.core;
         if !self.given_back.is_empty() {
-            let is_silent = core.settings.temporary_failure_action == TemporaryFailureAction::LeaveUnacked;
-            let how = if is_silent { Return::Silently } else { Return::WhenDue };
-            self.outcome.retries.extend(return_to_server(core, self.given_back, how).await);
+            let is_silent =
+                core.settings.temporary_failure_action == TemporaryFailureAction::LeaveUnacked;
+            let how = if is_silent {
+                Return::Silently
+            } else {
+                Return::WhenDue
+            };
+            self.outcome
+                .retries
+                .extend(return_to_server(core, self.given_back, how).await);
         }
         if core.settles_together() {
             self.outcome.unacknowledged = self.committed;

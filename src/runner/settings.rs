@@ -154,8 +154,16 @@ impl Default for DeliverySettings {
 impl DeliverySettings {
     /// Finds values that are wrong, or do not fit together.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
-        for (key, bytes) in [("batch_bytes", self.batch_bytes), ("parked_bytes", self.parked_bytes)] {
-            checks.require(bytes > 0, &[key], "0 B is out of range", "write 1 B or more");
+        for (key, bytes) in [
+            ("batch_bytes", self.batch_bytes),
+            ("parked_bytes", self.parked_bytes),
+        ] {
+            checks.require(
+                bytes > 0,
+                &[key],
+                "0 B is out of range",
+                "write 1 B or more",
+            );
         }
         checks.require(
             self.crash_limit >= 2,
@@ -163,7 +171,11 @@ impl DeliverySettings {
             "a message would be called a crash before it had a second chance",
             "write 2 or more",
         );
-        checks.at_least("retry.initial", self.retry.initial, Duration::from_millis(1));
+        checks.at_least(
+            "retry.initial",
+            self.retry.initial,
+            Duration::from_millis(1),
+        );
         checks.require(
             self.retry.initial <= self.retry.max,
             &["retry.initial", "retry.max"],
@@ -213,7 +225,8 @@ impl RejectionSettings {
     /// Finds values that do not fit together.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         checks.require(
-            self.breaker.is_none_or(|breaker| breaker.rejected <= breaker.of),
+            self.breaker
+                .is_none_or(|breaker| breaker.rejected <= breaker.of),
             &["breaker.rejected", "breaker.of"],
             "more rejections than messages",
             "write a number that is not above dead_letter.breaker.of",

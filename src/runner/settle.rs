@@ -11,7 +11,8 @@ use super::core::Core;
 use super::notices::Event;
 use crate::clock::Timestamp;
 use crate::delivery::{
-    CommitProof, Committed, Confirm, Recalled, Received, Rejection, Settled, Settlement, SettlementKind,
+    CommitProof, Committed, Confirm, Recalled, Received, Rejection, Settled, Settlement,
+    SettlementKind,
 };
 use crate::envelope::Body;
 use crate::reason::{ErrorType, ReasonCode, Stage};
@@ -32,13 +33,23 @@ pub(super) async fn acknowledge(core: &Core, committed: Vec<Committed>) {
     core.metrics.messages_committed.add(committed.len());
     let proofs: Vec<CommitProof> = committed.iter().map(Committed::proof).collect();
     note_times(core, proofs.iter().map(|proof| proof.identity().stored_at));
-    core.metrics.bytes_committed.add(core.in_hand.note_stored(proofs.iter().map(CommitProof::identity)));
-    settle(core, committed.into_iter().map(Committed::acknowledge).collect(), core.confirm()).await;
+    core.metrics.bytes_committed.add(
+        core.in_hand
+            .note_stored(proofs.iter().map(CommitProof::identity)),
+    );
+    settle(
+        core,
+        committed.into_iter().map(Committed::acknowledge).collect(),
+        core.confirm(),
+    )
+    .await;
     #[cfg(feature = "testing")]
     crate::failpoint::hit("runner.after_ack");
     let copies = core.in_hand.leave(proofs.iter().map(CommitProof::identity));
     let copies = copies.into_iter().filter_map(|copy| {
-        let proof = proofs.iter().find(|proof| proof.identity() == copy.identity())?;
+        let proof = proofs
+            .iter()
+            .find(|proof| proof.identity() == copy.identity())?;
         proof.share(copy).ok().map(Committed::acknowledge)
     });
     settle(core, copies.collect(), core.confirm()).await;
@@ -48,7 +59,9 @@ pub(super) async fn acknowledge(core: &Core, committed: Vec<Committed>) {
 fn note_times(core: &Core, stored_at: impl Iterator<Item = Timestamp> + Clone) {
     let Timestamp(now) = core.ports.clock.now();
     core.metrics.last_commit.set(now / SECOND);
-    if let (Some(Timestamp(oldest)), Some(Timestamp(newest))) = (stored_at.clone().min(), stored_at.max()) {
+    if let (Some(Timestamp(oldest)), Some(Timestamp(newest))) =
+        (stored_at.clone().min(), stored_at.max())
+    {
         let age = u64::try_from(now.saturating_sub(oldest)).unwrap_or(0);
         core.metrics.message_age.observe(Duration::from_nanos(age));
         core.metrics.stored_up_to.set(newest / SECOND);
@@ -62,7 +75,10 @@ fn note_times(core: &Core, stored_at: impl Iterator<Item = Timestamp> + Clone) {
 /// # Errors
 /// Returns the message if the sink does not say in time whether it has the message.
 pub(super) async fn end_unread(core: &Core, received: Received) -> Result<(), Box<Received>> {
-    let received = match received.recall(&*core.ports.sink, core.settings.write_timeout).await {
+    let received = match received
+        .recall(&*core.ports.sink, core.settings.write_timeout)
+        .await
+    {
         Recalled::Stored(committed) => {
             acknowledge(core, vec![committed]).await;
             return Ok(());
@@ -72,8 +88,11 @@ pub(super) async fn end_unread(core: &Core, received: Received) -> Result<(), Bo
     };
     match received.into_rejected() {
         Ok(rejected) => {
-            core.metrics.messages_lost.add(usize::from(rejected.envelope().body == Body::Lost));
-            core.notices.log(Event::GivenUp, rejected.envelope(), rejected.rejection());
+            core.metrics
+                .messages_lost
+                .add(usize::from(rejected.envelope().body == Body::Lost));
+            core.notices
+                .log(Event::GivenUp, rejected.envelope(), rejected.rejection());
             core.reject(rejected);
         }
         Err(received) => {
@@ -88,7 +107,9 @@ pub(super) async fn end_unread(core: &Core, received: Received) -> Result<(), Bo
                 stage: Stage::Delivery,
                 reason: ReasonCode::SuspectedCrash,
                 error_type: ErrorType::UndeliverableMessage,
-                detail: format!("delivered {deliveries} times and never settled; dead-lettered unread"),
+                detail: format!(
+                    "delivered {deliveries} times and never settled; dead-lettered unread"
+                ),
                 quote: None,
             }));
         }
@@ -105,7 +126,10 @@ pub(super) async fn settle(core: &Core, settlements: Vec<Settlement>, confirm: C
     }
     count_sent(core, &settlements);
     let began = Instant::now();
-    let mut waiting = Waiting { core, announced: false };
+    let mut waiting = Waiting {
+        core,
+        announced: false,
+    };
     let mut rest = settlements;
     let mut tries = 0u32;
     let mut ended = None;
@@ -144,7 +168,11 @@ pub(super) async fn settle(core: &Core, settlements: Vec<Settlement>, confirm: C
 
 /// Drops settlements of a durable that was replaced or restored: they would settle new messages with the same
 /// sequences.
-fn without_earlier_lives(core: &Core, mut settlements: Vec<Settlement>, bound: &Bound) -> Vec<Settlement> {
+fn without_earlier_lives(
+    core: &Core,
+    mut settlements: Vec<Settlement>,
+    bound: &Bound,
+) -> Vec<Settlement> {
     let before = settlements.len();
     settlements.retain(|settlement| settlement.incarnation() == bound.durable.incarnation);
     let dropped = before - settlements.len();
@@ -217,6 +245,8 @@ fn count_sent(core: &Core, settlements: &[Settlement]) {
 
 fn count_unconfirmed(core: &Core, rest: &[Settlement]) {
     core.metrics.settlements_unconfirmed.add(rest.len());
-    let terms = rest.iter().filter(|settlement| matches!(settlement.kind(), SettlementKind::Term { .. }));
+    let terms = rest
+        .iter()
+        .filter(|settlement| matches!(settlement.kind(), SettlementKind::Term { .. }));
     core.metrics.terms_unconfirmed.add(terms.count());
 }

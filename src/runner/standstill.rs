@@ -44,7 +44,13 @@ const SECOND_LOOK: Duration = Duration::from_secs(2);
 
 impl Standstill {
     pub(super) const fn new(longest_round: Duration, now: Instant) -> Self {
-        Self { moved: now, starved: None, longest_round, max_ack_pending: None, detail: None }
+        Self {
+            moved: now,
+            starved: None,
+            longest_round,
+            max_ack_pending: None,
+            detail: None,
+        }
     }
 
     /// A durable is bound.
@@ -140,7 +146,11 @@ mod tests {
         delivered: 5,
         paused: false,
     };
-    const ASKING: Position = Position { in_hand: 0, waits: false, open_pulls: 1 };
+    const ASKING: Position = Position {
+        in_hand: 0,
+        waits: false,
+        open_pulls: 1,
+    };
     const ROUND: Duration = Duration::from_secs(60);
 
     fn standstill() -> Standstill {
@@ -163,11 +173,28 @@ mod tests {
     async fn messages_that_nobody_gets_at_two_looks_are_a_standstill() {
         let mut standstill = standstill();
         let now = Instant::now();
-        assert_eq!(look(&mut standstill, FACTS, ASKING, now), None, "one look alone proves nothing");
-        let said = look(&mut standstill, FACTS, ASKING, now + Duration::from_secs(10)).expect("a standstill");
-        assert!(said.contains("15 messages wait") && said.contains("max_ack_pending is 5"), "{said}");
+        assert_eq!(
+            look(&mut standstill, FACTS, ASKING, now),
+            None,
+            "one look alone proves nothing"
+        );
+        let said = look(
+            &mut standstill,
+            FACTS,
+            ASKING,
+            now + Duration::from_secs(10),
+        )
+        .expect("a standstill");
+        assert!(
+            said.contains("15 messages wait") && said.contains("max_ack_pending is 5"),
+            "{said}"
+        );
         standstill.moved(now);
-        assert_eq!(standstill.detail(), None, "the standstill ends when a message moves");
+        assert_eq!(
+            standstill.detail(),
+            None,
+            "the standstill ends when a message moves"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -175,16 +202,35 @@ mod tests {
         let mut standstill = standstill();
         let now = Instant::now();
         for step in 0..5 {
-            let facts = ConsumerFacts { delivered: 5 + step, ..FACTS };
-            assert_eq!(look(&mut standstill, facts, ASKING, now), None, "another daemon gets the messages");
+            let facts = ConsumerFacts {
+                delivered: 5 + step,
+                ..FACTS
+            };
+            assert_eq!(
+                look(&mut standstill, facts, ASKING, now),
+                None,
+                "another daemon gets the messages"
+            );
         }
-        let none = ConsumerFacts { pending: 0, ..FACTS };
-        let paused = ConsumerFacts { paused: true, ..FACTS };
-        let waiting = Position { waits: true, ..ASKING };
+        let none = ConsumerFacts {
+            pending: 0,
+            ..FACTS
+        };
+        let paused = ConsumerFacts {
+            paused: true,
+            ..FACTS
+        };
+        let waiting = Position {
+            waits: true,
+            ..ASKING
+        };
         for (facts, at) in [(none, ASKING), (paused, ASKING), (FACTS, waiting)] {
             let mut standstill = Standstill::new(ROUND, now);
             assert_eq!(
-                [look(&mut standstill, facts, at, now), look(&mut standstill, facts, at, now)],
+                [
+                    look(&mut standstill, facts, at, now),
+                    look(&mut standstill, facts, at, now)
+                ],
                 [None, None]
             );
         }
@@ -194,7 +240,10 @@ mod tests {
     async fn a_write_that_outlasts_its_deadline_is_one() {
         let mut standstill = standstill();
         let now = Instant::now();
-        let working = Position { in_hand: 3, ..ASKING };
+        let working = Position {
+            in_hand: 3,
+            ..ASKING
+        };
         assert_eq!(look(&mut standstill, FACTS, working, now + ROUND), None);
         let late = now + ROUND + Duration::from_secs(1);
         let said = look(&mut standstill, FACTS, working, late).expect("a standstill");
@@ -207,9 +256,15 @@ mod tests {
     async fn who_may_be_starved_is_looked_at_again_soon() {
         let mut standstill = standstill();
         let usual = Duration::from_secs(10);
-        assert_eq!([0, 3].map(|in_hand| standstill.next_look(usual, in_hand)), [IDLE_LOOK, usual]);
+        assert_eq!(
+            [0, 3].map(|in_hand| standstill.next_look(usual, in_hand)),
+            [IDLE_LOOK, usual]
+        );
         look(&mut standstill, FACTS, ASKING, Instant::now());
         assert_eq!(standstill.next_look(usual, 0), SECOND_LOOK);
-        assert_eq!(standstill.next_look(Duration::from_secs(1), 0), Duration::from_secs(1));
+        assert_eq!(
+            standstill.next_look(Duration::from_secs(1), 0),
+            Duration::from_secs(1)
+        );
     }
 }

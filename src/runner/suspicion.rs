@@ -51,14 +51,23 @@ const LONGEST_PROBATION: Duration = Duration::from_secs(300);
 impl Suspicion {
     /// After a start or a reconnect the first pull asks for one message, since the server sends redeliveries first.
     pub(super) const fn new(ceiling: usize, crash_limit: u64) -> Self {
-        Self { cap: 1, ceiling, crash_limit, probation: None }
+        Self {
+            cap: 1,
+            ceiling,
+            crash_limit,
+            probation: None,
+        }
     }
 
     /// Notes what was unsettled when this process or its client began.
     pub(super) fn left_behind(&mut self, left: LeftBehind, now: Instant) {
         let is_doubtful = match left.death {
-            Death::OfProcess { redelivered } => redelivered > 0 || self.crash_limit <= ARRIVALS_LEFT,
-            Death::OfClient { deliveries } => deliveries.saturating_add(ARRIVALS_LEFT) >= self.crash_limit,
+            Death::OfProcess { redelivered } => {
+                redelivered > 0 || self.crash_limit <= ARRIVALS_LEFT
+            }
+            Death::OfClient { deliveries } => {
+                deliveries.saturating_add(ARRIVALS_LEFT) >= self.crash_limit
+            }
         };
         if is_doubtful {
             let lapsed = now + left.longest_ack_wait.min(LONGEST_PROBATION) + MARGIN;
@@ -68,7 +77,10 @@ impl Suspicion {
                     "earlier crashes or lost connections left messages unsettled: jetsink takes one message at a time for now"
                 );
             }
-            self.probation = Some(Probation { delivered: left.delivered, lapsed });
+            self.probation = Some(Probation {
+                delivered: left.delivered,
+                lapsed,
+            });
             self.cap = 1;
         }
     }
@@ -90,14 +102,16 @@ impl Suspicion {
 
     /// Notes the ack floor of the durable.
     pub(super) fn settled_up_to(&mut self, ack_floor: u64) {
-        self.probation.take_if(|probation| probation.delivered <= ack_floor);
+        self.probation
+            .take_if(|probation| probation.delivered <= ack_floor);
     }
 
     /// Notes the result of one pull: `highest` is the highest delivery count, 0 when the pull was empty. An empty
     /// pull changes nothing. While an ack wait still runs, the suspect can arrive with the next pull, which must not
     /// be larger then.
     pub(super) fn arrived(&mut self, highest: u64, now: Instant) {
-        self.probation.take_if(|probation| highest <= 1 && probation.lapsed <= now);
+        self.probation
+            .take_if(|probation| highest <= 1 && probation.lapsed <= now);
         if highest == 0 || self.is_on_probation() {
             return;
         }
@@ -120,8 +134,15 @@ impl Suspicion {
     /// its next try must not stop all others. But on probation they count until all earlier ack waits have ended: a
     /// message that crashes the process must then be alone.
     pub(super) fn room(&self, in_hand: usize, tried: usize, now: Instant) -> usize {
-        let all_count = self.probation.as_ref().is_some_and(|probation| now < probation.lapsed);
-        self.cap.saturating_sub(if all_count { in_hand } else { in_hand.saturating_sub(tried) })
+        let all_count = self
+            .probation
+            .as_ref()
+            .is_some_and(|probation| now < probation.lapsed);
+        self.cap.saturating_sub(if all_count {
+            in_hand
+        } else {
+            in_hand.saturating_sub(tried)
+        })
     }
 }
 
@@ -167,7 +188,10 @@ mod tests {
     fn pulls_begin_at_one_and_double_up_to_the_ceiling() {
         let mut suspicion = Suspicion::new(100, 10);
         assert_eq!(suspicion.cap(), 1);
-        assert_eq!(arrivals(&mut suspicion, &[1; 8]), [2, 4, 8, 16, 32, 64, 100, 100]);
+        assert_eq!(
+            arrivals(&mut suspicion, &[1; 8]),
+            [2, 4, 8, 16, 32, 64, 100, 100]
+        );
     }
 
     #[test]
@@ -180,7 +204,10 @@ mod tests {
 
     #[test]
     fn one_crash_alone_narrows_nothing_unless_few_arrivals_are_left() {
-        let once = LeftBehind { death: Death::OfProcess { redelivered: 0 }, ..LEFT };
+        let once = LeftBehind {
+            death: Death::OfProcess { redelivered: 0 },
+            ..LEFT
+        };
         assert!(!beginning(10, once).is_on_probation());
         assert!(beginning(3, once).is_on_probation());
         assert!(beginning(10, LEFT).is_on_probation());
@@ -189,10 +216,16 @@ mod tests {
     #[test]
     fn a_client_that_dies_narrows_before_its_deliveries_come_near_the_limit() {
         let died = |crash_limit, deliveries| {
-            let left = LeftBehind { death: Death::OfClient { deliveries }, ..LEFT };
+            let left = LeftBehind {
+                death: Death::OfClient { deliveries },
+                ..LEFT
+            };
             beginning(crash_limit, left).is_on_probation()
         };
-        assert_eq!([5, 6, 7].map(|deliveries| died(10, deliveries)), [false, false, true]);
+        assert_eq!(
+            [5, 6, 7].map(|deliveries| died(10, deliveries)),
+            [false, false, true]
+        );
         assert_eq!([1, 2].map(|deliveries| died(5, deliveries)), [false, true]);
     }
 
@@ -201,7 +234,11 @@ mod tests {
         let mut suspicion = beginning(10, LEFT);
         assert_eq!(arrivals(&mut suspicion, &[1, 2, 1, 0, 1]), [1; 5]);
         tokio::time::advance(Duration::from_secs(3)).await;
-        assert_eq!(arrivals(&mut suspicion, &[2, 3, 2]), [1; 3], "redeliveries still come");
+        assert_eq!(
+            arrivals(&mut suspicion, &[2, 3, 2]),
+            [1; 3],
+            "redeliveries still come"
+        );
         assert_eq!(arrivals(&mut suspicion, &[1, 1]), [2, 4]);
     }
 

@@ -42,7 +42,13 @@ pub(super) struct WaitReport {
 impl Wait {
     pub(super) fn new(history: &History, error: Arc<str>, now: Instant) -> Self {
         let since = history.last.map_or(now, |last| last.waiting_since);
-        Self { since, error, cause: history.cause(), failures: history.failures, is_logged: false }
+        Self {
+            since,
+            error,
+            cause: history.cause(),
+            failures: history.failures,
+            is_logged: false,
+        }
     }
 
     /// Whether an operator should know about the message.
@@ -60,7 +66,10 @@ impl Wait {
 
 impl Waiting {
     pub(super) fn insert(&mut self, identity: Identity, wait: Wait) {
-        let is_logged = self.0.get(&identity).is_some_and(|earlier| earlier.is_logged);
+        let is_logged = self
+            .0
+            .get(&identity)
+            .is_some_and(|earlier| earlier.is_logged);
         self.0.insert(identity, Wait { is_logged, ..wait });
     }
 
@@ -82,8 +91,13 @@ impl Waiting {
 
     /// The text for readiness, and the messages that the log has not named yet.
     fn examine(&mut self, is_paused: bool, now: Instant) -> (Option<String>, Vec<(u64, Arc<str>)>) {
-        let (mut count, mut sequences, mut first_error, mut unlogged) = (0, Vec::new(), None, Vec::new());
-        for (identity, wait) in self.0.iter_mut().filter(|(_, wait)| wait.is_notable(is_paused, now)) {
+        let (mut count, mut sequences, mut first_error, mut unlogged) =
+            (0, Vec::new(), None, Vec::new());
+        for (identity, wait) in self
+            .0
+            .iter_mut()
+            .filter(|(_, wait)| wait.is_notable(is_paused, now))
+        {
             count += 1;
             if count > MOST_NAMED {
                 continue;
@@ -94,11 +108,17 @@ impl Waiting {
                 unlogged.push((identity.sequence, Arc::clone(&wait.error)));
             }
         }
-        let more =
-            if count > MOST_NAMED { format!(" and {} more", count - MOST_NAMED) } else { String::new() };
+        let more = if count > MOST_NAMED {
+            format!(" and {} more", count - MOST_NAMED)
+        } else {
+            String::new()
+        };
         let text = first_error.map(|error| match sequences.as_slice() {
             [sequence] => format!("stream sequence {sequence} waits: {error}"),
-            sequences => format!("stream sequences {}{more} wait; the first: {error}", sequences.join(", ")),
+            sequences => format!(
+                "stream sequences {}{more} wait; the first: {error}",
+                sequences.join(", ")
+            ),
         });
         (text, unlogged)
     }
@@ -106,7 +126,10 @@ impl Waiting {
 
 impl WaitReport {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { text: None, refreshed: now }
+        Self {
+            text: None,
+            refreshed: now,
+        }
     }
 
     pub(super) fn text(&self) -> Option<Arc<str>> {
@@ -127,12 +150,20 @@ impl Runner {
         core.metrics.request_rate_limit.set(core.pacer.whole_rate());
         let is_paused = core.pacer.paused_until().is_some();
         let (oldest, (text, unlogged)) = core.in_hand.with_waiting(|waiting| {
-            (waiting.0.values().map(|wait| wait.since).min(), waiting.examine(is_paused, now))
+            (
+                waiting.0.values().map(|wait| wait.since).min(),
+                waiting.examine(is_paused, now),
+            )
         });
-        core.metrics.waiting_age.set(oldest.map_or(0, |since| now.duration_since(since).as_secs()));
+        core.metrics
+            .waiting_age
+            .set(oldest.map_or(0, |since| now.duration_since(since).as_secs()));
         // While the sink cannot be reached, every message waits for that one reason.
         let is_held = self.sink_down.is_some();
-        self.wait_report = WaitReport { text: text.filter(|_| !is_held).map(Into::into), refreshed: now };
+        self.wait_report = WaitReport {
+            text: text.filter(|_| !is_held).map(Into::into),
+            refreshed: now,
+        };
         for (stream_sequence, error) in unlogged {
             warn!(
                 stream_sequence,

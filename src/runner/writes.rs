@@ -33,7 +33,12 @@ struct State {
 
 impl Writes {
     pub(super) fn new(now: Instant) -> Self {
-        Self(Mutex::new(State { under_way: 0, since: None, slow: None, answered: now }))
+        Self(Mutex::new(State {
+            under_way: 0,
+            since: None,
+            slow: None,
+            answered: now,
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -67,7 +72,12 @@ impl Writes {
     /// Checks whether writes take too long. `progress`: when the destination last accepted a request.
     pub(super) fn look(&self, progress: Instant, now: Instant) {
         let mut state = self.state();
-        let Some(still) = state.since.map(|since| now.duration_since(since.max(progress))) else { return };
+        let Some(still) = state
+            .since
+            .map(|since| now.duration_since(since.max(progress)))
+        else {
+            return;
+        };
         if state.slow.is_none() && still >= SLOW {
             let detail = format!(
                 "no write has succeeded for {} s or longer: is the sink slow, or does it hang?",
@@ -104,7 +114,11 @@ mod tests {
         let late = now + SLOW;
         assert!(slow_at(&writes, late).is_some_and(|said| said.contains("for 8 s")));
         assert!(writes.ended(false, late) && writes.slow().is_none());
-        assert_eq!(slow_at(&writes, late + Duration::from_secs(7)), None, "the time restarts at each end");
+        assert_eq!(
+            slow_at(&writes, late + Duration::from_secs(7)),
+            None,
+            "the time restarts at each end"
+        );
         assert!(!writes.ended(false, late));
         assert_eq!(slow_at(&writes, late + SLOW), None);
     }

@@ -5,8 +5,16 @@
 const SEED: usize = 40;
 
 /// A header or parameter whose name contains one of these words counts as a credential.
-const CREDENTIALS: [&str; 8] =
-    ["authorization", "cookie", "api-key", "api_key", "apikey", "password", "secret", "token"];
+const CREDENTIALS: [&str; 8] = [
+    "authorization",
+    "cookie",
+    "api-key",
+    "api_key",
+    "apikey",
+    "password",
+    "secret",
+    "token",
+];
 
 /// Whether a header or parameter of this name carries a credential.
 pub(crate) fn names_credential(name: &str) -> bool {
@@ -44,11 +52,14 @@ fn is_seed(word: &str) -> bool {
 }
 
 fn is_jwt(word: &str) -> bool {
-    word.split_once("eyJ").is_some_and(|(_, rest)| rest.matches('.').count() >= 2 && rest.len() >= SEED)
+    word.split_once("eyJ")
+        .is_some_and(|(_, rest)| rest.matches('.').count() >= 2 && rest.len() >= SEED)
 }
 
 fn has_user_info(word: &str) -> bool {
-    let authority = word.split_once("://").and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
+    let authority = word
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
     authority.is_some_and(|authority| authority.contains('@'))
 }
 
@@ -72,7 +83,15 @@ mod tests {
         ] {
             assert!(kind_of(text).is_some(), "{text}");
         }
-        for text in ["", "ORDERS", "SUPPLIERS", "orders.>", "/etc/jetsink/a@b", "https://a.b/c@d", "a@b.c"] {
+        for text in [
+            "",
+            "ORDERS",
+            "SUPPLIERS",
+            "orders.>",
+            "/etc/jetsink/a@b",
+            "https://a.b/c@d",
+            "a@b.c",
+        ] {
             assert_eq!(kind_of(text), None, "{text}");
         }
     }

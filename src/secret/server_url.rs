@@ -50,7 +50,10 @@ pub(crate) fn parse(text: &str) -> Result<Server, ServerError> {
     let (scheme, rest) = split_scheme(text);
     match scheme {
         // Otherwise the scheme would be read as a user, and the rest as its password.
-        None if text.split_once(':').is_some_and(|(_, rest)| rest.starts_with('/')) => {
+        None if text
+            .split_once(':')
+            .is_some_and(|(_, rest)| rest.starts_with('/')) =>
+        {
             return Err(ServerError::Slashes);
         }
         None | Some("nats" | "tls" | "ws" | "wss") => {}
@@ -68,7 +71,10 @@ pub(crate) fn parse(text: &str) -> Result<Server, ServerError> {
     }
     check_authority(host)?;
     let authority = if path.is_empty() { host } else { authority };
-    let address = scheme.map_or_else(|| authority.to_owned(), |scheme| format!("{scheme}://{authority}"));
+    let address = scheme.map_or_else(
+        || authority.to_owned(),
+        |scheme| format!("{scheme}://{authority}"),
+    );
     Ok(Server { address, user_info })
 }
 
@@ -85,8 +91,14 @@ pub(crate) fn has_tls(address: &str) -> bool {
 /// The server in the form that jetsink shows.
 pub(crate) fn redact(text: &str) -> String {
     match parse(text) {
-        Ok(Server { address, user_info: None }) => address,
-        Ok(Server { address, user_info: Some(_) }) => match split_scheme(&address) {
+        Ok(Server {
+            address,
+            user_info: None,
+        }) => address,
+        Ok(Server {
+            address,
+            user_info: Some(_),
+        }) => match split_scheme(&address) {
             (Some(scheme), authority) => format!("{scheme}://{REDACTED}@{authority}"),
             (None, authority) => format!("{REDACTED}@{authority}"),
         },
@@ -95,16 +107,24 @@ pub(crate) fn redact(text: &str) -> String {
 }
 
 fn split_scheme(text: &str) -> (Option<&str>, &str) {
-    text.split_once("://").map_or((None, text), |(scheme, rest)| (Some(scheme), rest))
+    text.split_once("://")
+        .map_or((None, text), |(scheme, rest)| (Some(scheme), rest))
 }
 
 fn read_user_info(text: &str) -> Result<UserInfo, ServerError> {
-    let not_empty = |part: String| if part.is_empty() { Err(ServerError::EmptyUserInfo) } else { Ok(part) };
+    let not_empty = |part: String| {
+        if part.is_empty() {
+            Err(ServerError::EmptyUserInfo)
+        } else {
+            Ok(part)
+        }
+    };
     match text.split_once(':') {
         None => Ok(UserInfo::Token(Secret::new(not_empty(decode(text)?)?))),
-        Some((user, password)) => {
-            Ok(UserInfo::UserPassword(not_empty(decode(user)?)?, Secret::new(not_empty(decode(password)?)?)))
-        }
+        Some((user, password)) => Ok(UserInfo::UserPassword(
+            not_empty(decode(user)?)?,
+            Secret::new(not_empty(decode(password)?)?),
+        )),
     }
 }
 
@@ -115,9 +135,15 @@ fn check_authority(text: &str) -> Result<(), ServerError> {
     let port = if let Some(rest) = text.strip_prefix('[') {
         let (host, rest) = rest.split_once(']').ok_or(ServerError::Host)?;
         host.parse::<Ipv6Addr>().map_err(|_| ServerError::Host)?;
-        if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or(ServerError::Port)?) }
+        if rest.is_empty() {
+            None
+        } else {
+            Some(rest.strip_prefix(':').ok_or(ServerError::Port)?)
+        }
     } else {
-        let (host, port) = text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
+        let (host, port) = text
+            .split_once(':')
+            .map_or((text, None), |(host, port)| (host, Some(port)));
         let plain = |other: char| other.is_alphanumeric() || "-._".contains(other);
         if host.is_empty() || !host.chars().all(plain) || kind_of(host).is_some() {
             return Err(ServerError::Host);
@@ -143,8 +169,11 @@ fn decode(text: &str) -> Result<String, ServerError> {
             decoded.push(byte);
             continue;
         }
-        let digit =
-            |byte: Option<u8>| char::from(byte?).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
+        let digit = |byte: Option<u8>| {
+            char::from(byte?)
+                .to_digit(16)
+                .and_then(|digit| u8::try_from(digit).ok())
+        };
         let (Some(high), Some(low)) = (digit(bytes.next()), digit(bytes.next())) else {
             return Err(ServerError::Encoding);
         };
@@ -172,13 +201,22 @@ mod tests {
             ("ws://h:8080/", "ws://h:8080"),
             ("wss://u:p@h/nats/", "wss://h/nats/"),
         ] {
-            assert_eq!(parse(text).ok().map(|server| server.address).as_deref(), Some(address), "{text}");
+            assert_eq!(
+                parse(text).ok().map(|server| server.address).as_deref(),
+                Some(address),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn sign_in_is_percent_decoded() {
-        let info = |text| parse(text).ok().and_then(|server| server.user_info).unwrap();
+        let info = |text| {
+            parse(text)
+                .ok()
+                .and_then(|server| server.user_info)
+                .unwrap()
+        };
         let expected = UserInfo::UserPassword("a@b".into(), Secret::new("p:ä/".into()));
         assert!(info("nats://a%40b:p:%C3%A4%2F@h") == expected);
         assert!(info("nats://s3cr%65t@h") == UserInfo::Token(Secret::new("s3cret".into())));

@@ -30,19 +30,31 @@ impl<'a> Checks<'a> {
     /// For the section of this name, in which these keys and tables are written.
     #[must_use]
     pub fn new(section: &'a str, written: Vec<&'a str>) -> Self {
-        Self { section, written, ..Self::default() }
+        Self {
+            section,
+            written,
+            ..Self::default()
+        }
     }
 
     /// Prepares the checks for a sink. `instance` replaces `{instance}`. `without_bodies`: the durable delivers headers only.
     #[must_use]
     pub fn for_sink(self, instance: Option<&'a str>, without_bodies: bool) -> Self {
-        Self { instance, without_bodies, ..self }
+        Self {
+            instance,
+            without_bodies,
+            ..self
+        }
     }
 
     /// The whole path of a key, for texts that name it.
     #[must_use]
     pub fn path_of(&self, key: &str) -> String {
-        if self.section.is_empty() { key.to_owned() } else { format!("{}.{key}", self.section) }
+        if self.section.is_empty() {
+            key.to_owned()
+        } else {
+            format!("{}.{key}", self.section)
+        }
     }
 
     /// The keys and tables that someone has written.
@@ -55,7 +67,9 @@ impl<'a> Checks<'a> {
     #[must_use]
     pub fn is_written(&self, key: &str) -> bool {
         let is_within = |written: &str| {
-            written.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            written
+                .strip_prefix(key)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
         self.written.iter().any(|written| is_within(written))
     }
@@ -66,9 +80,17 @@ impl<'a> Checks<'a> {
     }
 
     /// Notes that the values of several keys do not fit together. The message names the first one that is written.
-    pub fn refuse_together(&mut self, keys: &[&str], what: impl Into<String>, remedy: impl Into<String>) {
+    pub fn refuse_together(
+        &mut self,
+        keys: &[&str],
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
         let keys = keys.iter().map(|key| self.path_of(key)).collect();
-        self.mistakes.push(Mistake { keys, wrong: Wrong::new(what, remedy) });
+        self.mistakes.push(Mistake {
+            keys,
+            wrong: Wrong::new(what, remedy),
+        });
     }
 
     /// Notes a mistake in the values of these keys, unless the condition holds.
@@ -120,14 +142,22 @@ impl<'a> Checks<'a> {
         let value = value.into();
         if value < least {
             let (value, least) = (duration::format(value), duration::format(least));
-            self.refuse(key, format!("{value} is too short"), format!("write \"{least}\" or more"));
+            self.refuse(
+                key,
+                format!("{value} is too short"),
+                format!("write \"{least}\" or more"),
+            );
         }
     }
 
     /// Requires a text without white space at its ends, since jetsink compares the text with trimmed texts.
     pub fn trimmed(&mut self, key: &str, text: &str) {
         if text.trim() != text {
-            self.refuse(key, "begins or ends with white space: it could never match", "remove it");
+            self.refuse(
+                key,
+                "begins or ends with white space: it could never match",
+                "remove it",
+            );
         }
     }
 

@@ -22,14 +22,23 @@ pub struct DurationError;
 ///
 /// # Errors The text is not a duration, or the duration does not fit into 64 bits of nanoseconds.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    let span = SpanParser::new().parse_span(text.trim()).map_err(|_| DurationError)?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).map_err(|_| DurationError)?;
-    Duration::try_from(duration).ok().filter(|duration| *duration <= LONGEST).ok_or(DurationError)
+    let span = SpanParser::new()
+        .parse_span(text.trim())
+        .map_err(|_| DurationError)?;
+    let duration = span
+        .to_duration(SpanRelativeTo::days_are_24_hours())
+        .map_err(|_| DurationError)?;
+    Duration::try_from(duration)
+        .ok()
+        .filter(|duration| *duration <= LONGEST)
+        .ok_or(DurationError)
 }
 
 /// Writes a duration so that [`parse`] reads it back.
 pub fn format(duration: Duration) -> String {
-    SpanPrinter::new().spacing(Spacing::None).unsigned_duration_to_string(&duration.min(LONGEST))
+    SpanPrinter::new()
+        .spacing(Spacing::None)
+        .unsigned_duration_to_string(&duration.min(LONGEST))
 }
 
 impl Serialize for Span {
@@ -61,7 +70,9 @@ impl Span {
     ///
     /// # Errors
     /// The text is not a duration.
-    pub fn deserialize<'de, T: From<Duration>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    pub fn deserialize<'de, T: From<Duration>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
         let Self(duration) = Deserialize::deserialize(deserializer)?;
         Ok(duration.into())
     }

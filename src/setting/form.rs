@@ -70,7 +70,10 @@ pub struct Wrong {
 impl Wrong {
     /// Says what is wrong, and what to do.
     pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { what: what.into(), remedy: remedy.into() }
+        Self {
+            what: what.into(),
+            remedy: remedy.into(),
+        }
     }
 }
 
@@ -81,7 +84,10 @@ impl Form {
     /// The text does not have this form.
     pub fn check(self, text: &str) -> Result<(), Wrong> {
         if !matches!(self, Self::JsonObject | Self::JsonTexts) && text.contains(char::is_control) {
-            return Err(Wrong::new("holds a control character", "remove it; use one line only"));
+            return Err(Wrong::new(
+                "holds a control character",
+                "remove it; use one line only",
+            ));
         }
         if !matches!(self, Self::JsonObject | Self::TextOrNothing) && text.trim().is_empty() {
             return Err(Wrong::new("is empty", "give it a value, or remove the key"));
@@ -97,11 +103,15 @@ impl Form {
             Self::JsonTexts => (
                 serde_json::from_str::<BTreeMap<String, String>>(text)
                     .err()
-                    .map(|error| format!("is not a JSON object of texts: {}", json::describe(&error))),
+                    .map(|error| {
+                        format!("is not a JSON object of texts: {}", json::describe(&error))
+                    }),
                 "write it as text: '{\"team\": \"billing\"}'",
             ),
             Self::Duration => (
-                duration::parse(text).err().map(|error| quantity(text, &error)),
+                duration::parse(text)
+                    .err()
+                    .map(|error| quantity(text, &error)),
                 "write it as \"30s\", \"500ms\" or \"1h30m\"",
             ),
             Self::Size => (
@@ -109,14 +119,21 @@ impl Form {
                 "write it as \"512 B\", \"64 KiB\" or \"8 MiB\"",
             ),
             Self::Time => (
-                Timestamp::from_rfc3339(text).is_none().then(|| "is not a time of RFC 3339".into()),
+                Timestamp::from_rfc3339(text)
+                    .is_none()
+                    .then(|| "is not a time of RFC 3339".into()),
                 "write date, time and offset: \"2026-12-31T23:59:59Z\"",
             ),
             Self::Subject => (
-                SubjectPattern::parse(text).err().map(|error| format!("is not a subject: {error}")),
+                SubjectPattern::parse(text)
+                    .err()
+                    .map(|error| format!("is not a subject: {error}")),
                 "write tokens separated by dots; * is one whole token, > is the last token",
             ),
-            Self::Name => (fault_of_name(text).map(Into::into), "write a name of letters, digits, - and _"),
+            Self::Name => (
+                fault_of_name(text).map(Into::into),
+                "write a name of letters, digits, - and _",
+            ),
             Self::HeaderName => match fault_of_header(text) {
                 Some((what, remedy)) => (Some(what.into()), remedy),
                 None => return Ok(()),
@@ -126,7 +143,9 @@ impl Form {
                 "write it as \"nats://host:4222\"",
             ),
             Self::Address => (
-                text.parse::<SocketAddr>().err().map(|_| "is not an address and a port".into()),
+                text.parse::<SocketAddr>()
+                    .err()
+                    .map(|_| "is not an address and a port".into()),
                 "write \"127.0.0.1:9464\", \"[::1]:9464\" or \":9464\"; no name but localhost is resolved",
             ),
             Self::VariableName => (
@@ -145,7 +164,10 @@ impl Form {
     fn schema(self) -> Schema {
         let mut schema = json_schema!({ "type": "string", "format": self.as_str() });
         if self == Self::Duration {
-            schema.insert("pattern".into(), r"^ *([0-9]+(\.[0-9]+)? *(d|h|m|s|ms|us|ns) *)+$".into());
+            schema.insert(
+                "pattern".into(),
+                r"^ *([0-9]+(\.[0-9]+)? *(d|h|m|s|ms|us|ns) *)+$".into(),
+            );
         } else if self == Self::Size {
             schema.insert(
                 "pattern".into(),
@@ -173,7 +195,8 @@ fn fault_of_name(name: &str) -> Option<&'static str> {
     } else if name.contains(['.', '*', '>', '/', '\\']) {
         Some("holds one of . * > / \\")
     } else {
-        name.contains(char::is_whitespace).then_some("holds white space or a control character")
+        name.contains(char::is_whitespace)
+            .then_some("holds white space or a control character")
     }
 }
 
@@ -182,7 +205,10 @@ fn fault_of_name(name: &str) -> Option<&'static str> {
 fn fault_of_header(name: &str) -> Option<(&'static str, &'static str)> {
     let is_plain = |other: char| other.is_ascii_graphic() && other != ':';
     if !name.chars().all(is_plain) {
-        return Some(("is not a header name", "write printable ASCII without blanks and colons"));
+        return Some((
+            "is not a header name",
+            "write printable ASCII without blanks and colons",
+        ));
     }
     let name = name.to_ascii_lowercase();
     let of_server = name.starts_with("nats-") && !name.starts_with("nats-sinks-");
@@ -271,13 +297,30 @@ mod tests {
 
     #[test]
     fn names_that_nats_refuses_are_refused_here() {
-        for name in ["", "a.b", "a b", "*", ">", "a/b", "a\\b", "a\tb", &"x".repeat(256)] {
+        for name in [
+            "",
+            "a.b",
+            "a b",
+            "*",
+            ">",
+            "a/b",
+            "a\\b",
+            "a\tb",
+            &"x".repeat(256),
+        ] {
             assert!(Form::Name.check(name).is_err(), "{name:?}");
         }
         for name in ["ORDERS", "orders_dlq-1", "größe"] {
             assert_eq!(Form::Name.check(name), Ok(()));
         }
-        for name in ["A:b", "Nats-Msg-Id", "nats-message-ID", "Message-Id", "Nats-TTL", "Nmqtt-Pub"] {
+        for name in [
+            "A:b",
+            "Nats-Msg-Id",
+            "nats-message-ID",
+            "Message-Id",
+            "Nats-TTL",
+            "Nmqtt-Pub",
+        ] {
             assert!(Form::HeaderName.check(name).is_err(), "{name}");
         }
         for name in ["Nats-Sinks-Labels", "X-Labels", "Message-Ids", "Natsy"] {

@@ -41,13 +41,19 @@ mod tests {
 
     #[test]
     fn the_instance_is_one_plain_part() {
-        assert_eq!(expand("/a/{instance}/b", Some("host-1")), Ok("/a/host-1/b".into()));
+        assert_eq!(
+            expand("/a/{instance}/b", Some("host-1")),
+            Ok("/a/host-1/b".into())
+        );
         assert_eq!(expand("/a", None), Ok("/a".into()));
         let fault = |text, instance| expand(text, instance).unwrap_err().what;
         assert!(fault("/a/{instance}", None).contains("is known"));
         assert!(fault("/a/{Instance}", Some("x")).contains("braces"));
         for instance in ["", "..", "a/b", ".x", "a b", "ü"] {
-            assert!(fault("/{instance}", Some(instance)).contains("its value"), "{instance}");
+            assert!(
+                fault("/{instance}", Some(instance)).contains("its value"),
+                "{instance}"
+            );
         }
     }
 }

@@ -16,8 +16,8 @@ pub use checks::{Checks, Mistake};
 pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
-    Address, CredentialName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name, Server, TextOrNothing,
-    VariableName, Wrong,
+    Address, CredentialName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name, Server,
+    TextOrNothing, VariableName, Wrong,
 };
 pub use secret::Password;
 pub use size::ByteSize;

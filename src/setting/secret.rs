@@ -79,15 +79,34 @@ mod tests {
     #[test]
     fn a_secret_has_three_settings_beside_the_others() {
         let schema = schemars::schema_for!(Settings).to_value();
-        let keys = schema["properties"].as_object().unwrap().keys().cloned().collect::<Vec<_>>();
-        assert_eq!(keys, ["password_credential", "password_env", "password_file", "user"]);
-        assert!(serde_json::from_value::<Settings>(json!({ "user": "a", "pasword_file": "b" })).is_err());
+        let keys = schema["properties"]
+            .as_object()
+            .unwrap()
+            .keys()
+            .cloned()
+            .collect::<Vec<_>>();
+        assert_eq!(
+            keys,
+            [
+                "password_credential",
+                "password_env",
+                "password_file",
+                "user"
+            ]
+        );
+        assert!(
+            serde_json::from_value::<Settings>(json!({ "user": "a", "pasword_file": "b" }))
+                .is_err()
+        );
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("password");
         std::fs::write(&path, "hunter2\n").unwrap();
         let settings: Settings =
             serde_json::from_value(json!({ "user": "a", "password_file": path })).unwrap();
-        assert_eq!(settings.password.source().unwrap().read().unwrap().expose(), "hunter2");
+        assert_eq!(
+            settings.password.source().unwrap().read().unwrap().expose(),
+            "hunter2"
+        );
         assert_eq!(Settings::default().password.source(), None);
         assert_eq!(format!("{:?}", settings.password), "Password { .. }");
     }

@@ -51,9 +51,13 @@ impl ByteSize {
     ///
     /// # Errors
     /// The text is not a size.
-    pub fn deserialize<'de, T: From<usize>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    pub fn deserialize<'de, T: From<usize>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
         let Self(bytes) = Deserialize::deserialize(deserializer)?;
-        usize::try_from(bytes).map(Into::into).map_err(serde::de::Error::custom)
+        usize::try_from(bytes)
+            .map(Into::into)
+            .map_err(serde::de::Error::custom)
     }
 }
 
@@ -73,9 +77,13 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     let unit = unit.trim_start();
     let is_unit = |name: &str| {
         let short = name.strip_suffix('B').filter(|short| short.ends_with('i'));
-        name.eq_ignore_ascii_case(unit) || short.is_some_and(|short| short.eq_ignore_ascii_case(unit))
+        name.eq_ignore_ascii_case(unit)
+            || short.is_some_and(|short| short.eq_ignore_ascii_case(unit))
     };
-    let (_, length) = UNITS.iter().find(|(name, _)| is_unit(name)).ok_or(SizeError)?;
+    let (_, length) = UNITS
+        .iter()
+        .find(|(name, _)| is_unit(name))
+        .ok_or(SizeError)?;
     times(number, *length).ok_or(SizeError)
 }
 
@@ -92,8 +100,10 @@ fn times(number: &str, unit: u64) -> Option<u64> {
 
 /// Writes a size so that [`parse`] reads it back, in the largest unit that divides it.
 pub fn format(bytes: u64) -> String {
-    let (unit, length) =
-        UNITS.iter().find(|(_, length)| bytes != 0 && bytes.is_multiple_of(*length)).unwrap_or(&("B", 1));
+    let (unit, length) = UNITS
+        .iter()
+        .find(|(_, length)| bytes != 0 && bytes.is_multiple_of(*length))
+        .unwrap_or(&("B", 1));
     format!("{} {unit}", bytes / length)
 }
 

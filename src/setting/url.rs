@@ -57,19 +57,31 @@ impl<'url> Shown<'url> {
         let url = url::Url::parse(text).ok()?;
         let has_user_info = !url.username().is_empty() || url.password().is_some();
         let address = address(&url)?;
-        let mut later_parts = [Some(url.path()), url.query(), url.fragment()].into_iter().flatten();
-        if later_parts.any(|part| part.contains('@')) && may_be_credentials(&address, has_user_info) {
+        let mut later_parts = [Some(url.path()), url.query(), url.fragment()]
+            .into_iter()
+            .flatten();
+        if later_parts.any(|part| part.contains('@')) && may_be_credentials(&address, has_user_info)
+        {
             return None;
         }
         let path = if BUCKETS.contains(&url.scheme()) {
             // The sink takes the folder as it is written, without percent-decoding.
-            text.split(['?', '#']).next()?.splitn(4, '/').nth(3).unwrap_or_default()
+            text.split(['?', '#'])
+                .next()?
+                .splitn(4, '/')
+                .nth(3)
+                .unwrap_or_default()
         } else if matches!(url.path(), "" | "/") {
             ""
         } else {
             REDACTED
         };
-        Some(Self { has_user_info, address, path, has_query: url.query().is_some() })
+        Some(Self {
+            has_user_info,
+            address,
+            path,
+            has_query: url.query().is_some(),
+        })
     }
 }
 
@@ -77,7 +89,10 @@ impl<'url> Shown<'url> {
 fn address(url: &url::Url) -> Option<String> {
     let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-._%[]:".contains(sign);
     let host = url.host_str().filter(|host| host.chars().all(is_plain))?;
-    Some(url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")))
+    Some(
+        url.port()
+            .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
+    )
 }
 
 /// For a URL with an `@` after its address. A password with an unescaped `/`, `?` or `#` ends the user information early, and then
@@ -89,13 +104,24 @@ fn may_be_credentials(address: &str, has_user_info: bool) -> bool {
 
 impl fmt::Display for Url {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_name =
-            |scheme: &str| scheme.len() < 16 && scheme.chars().all(|letter| letter.is_ascii_alphanumeric());
-        let Some((scheme, _)) = self.0.split_once("://").filter(|(scheme, _)| is_name(scheme)) else {
+        let is_name = |scheme: &str| {
+            scheme.len() < 16 && scheme.chars().all(|letter| letter.is_ascii_alphanumeric())
+        };
+        let Some((scheme, _)) = self
+            .0
+            .split_once("://")
+            .filter(|(scheme, _)| is_name(scheme))
+        else {
             return formatter.write_str(REDACTED);
         };
         write!(formatter, "{scheme}://")?;
-        let Some(Shown { has_user_info, address, path, has_query }) = Shown::of(&self.0) else {
+        let Some(Shown {
+            has_user_info,
+            address,
+            path,
+            has_query,
+        }) = Shown::of(&self.0)
+        else {
             return formatter.write_str(REDACTED);
         };
         if has_user_info {
@@ -147,11 +173,23 @@ mod tests {
             ("mqtts://[::1]:8883", "mqtts://[::1]:8883"),
             ("https://hunter2@host", "https://[redacted]@host"),
             ("https://:hun@ter2@host#hunter2", "https://[redacted]@host"),
-            ("https://host/hook?key=hunter2", "https://host/[redacted]?[redacted]"),
+            (
+                "https://host/hook?key=hunter2",
+                "https://host/[redacted]?[redacted]",
+            ),
             ("https://host\\hunter2", "https://host/[redacted]"),
-            ("wss://host/mqtt?token=hunter2", "wss://host/[redacted]?[redacted]"),
-            ("https://a.example/hun@ter2/{payload.id}", "https://a.example/[redacted]"),
-            ("http://localhost:8123/?user=me@shop&password=hunter2", "http://localhost:8123?[redacted]"),
+            (
+                "wss://host/mqtt?token=hunter2",
+                "wss://host/[redacted]?[redacted]",
+            ),
+            (
+                "https://a.example/hun@ter2/{payload.id}",
+                "https://a.example/[redacted]",
+            ),
+            (
+                "http://localhost:8123/?user=me@shop&password=hunter2",
+                "http://localhost:8123?[redacted]",
+            ),
         ]);
     }
 
@@ -159,12 +197,30 @@ mod tests {
     fn a_database_and_the_folder_of_a_bucket_are_shown() {
         assert_shown(&[
             ("postgres://db:5432/app", "postgres://db:5432/app"),
-            ("postgres://me:hun@ter#2@db/app", "postgres://[redacted]@db/app"),
-            ("postgresql://me@a:1,[::1]:2,c/app", "postgresql://[redacted]@a:1,[::1]:2,c/app"),
-            ("postgres://%2Frun%2Fpostgresql/app", "postgres://%2Frun%2Fpostgresql/app"),
-            ("postgres://me@/app?host=/run/postgresql", "postgres://[redacted]@/app?[redacted]"),
-            ("postgres://db.example/app?user=a@b&password=hunter2", "postgres://db.example/app?[redacted]"),
-            ("postgres://db/app&password=hunter2", "postgres://db/[redacted]"),
+            (
+                "postgres://me:hun@ter#2@db/app",
+                "postgres://[redacted]@db/app",
+            ),
+            (
+                "postgresql://me@a:1,[::1]:2,c/app",
+                "postgresql://[redacted]@a:1,[::1]:2,c/app",
+            ),
+            (
+                "postgres://%2Frun%2Fpostgresql/app",
+                "postgres://%2Frun%2Fpostgresql/app",
+            ),
+            (
+                "postgres://me@/app?host=/run/postgresql",
+                "postgres://[redacted]@/app?[redacted]",
+            ),
+            (
+                "postgres://db.example/app?user=a@b&password=hunter2",
+                "postgres://db.example/app?[redacted]",
+            ),
+            (
+                "postgres://db/app&password=hunter2",
+                "postgres://db/[redacted]",
+            ),
             ("s3://events/größe/dt=1", "s3://events/größe/dt=1"),
             ("az://events?sig=hunter2", "az://events?[redacted]"),
         ]);

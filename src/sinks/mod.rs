@@ -50,7 +50,12 @@ pub mod tls;
 ))]
 mod url;
 mod version_0_1;
-#[cfg(any(feature = "clickhouse", feature = "http", feature = "object_store", feature = "otlp"))]
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "http",
+    feature = "object_store",
+    feature = "otlp"
+))]
 mod web;
 
 pub use disk::Partition;

@@ -56,12 +56,18 @@ pub trait SinkSettings: Send + Sync {
 
     /// Looks at the destination and changes no records: at each start of the daemon, and for `jetsink check --connect`.
     /// The method must return within seconds, also when the destination is down.
-    fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(std::future::ready(DestinationCheck::default()))
     }
 
     /// Opens the sink for the messages of this durable. This can take long, as long as it makes progress.
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
 }
 
 /// Defaults of `[delivery]` that suit a sink. `None` = the default of jetsink.
@@ -94,14 +100,24 @@ impl DestinationCheck {
     /// The sink cannot start before a person changes something.
     #[must_use]
     pub fn refused(detail: &str) -> Self {
-        Self { findings: vec![Finding::refusal(Code::CannotStart, detail, "")], ..Self::default() }
+        Self {
+            findings: vec![Finding::refusal(Code::CannotStart, detail, "")],
+            ..Self::default()
+        }
     }
 
     /// The destination does not work now, for this reason. jetsink tries again.
     #[must_use]
     pub fn down(detail: &str) -> Self {
-        let finding = Finding::warning(Code::SinkDown, detail, "jetsink tries again until the sink works");
-        Self { findings: vec![finding], ..Self::default() }
+        let finding = Finding::warning(
+            Code::SinkDown,
+            detail,
+            "jetsink tries again until the sink works",
+        );
+        Self {
+            findings: vec![finding],
+            ..Self::default()
+        }
     }
 }
 

@@ -2,7 +2,10 @@
 
 #![cfg_attr(
     not(feature = "postgres"),
-    allow(dead_code, reason = "only PostgreSQL accepts less than the host's own certificate")
+    allow(
+        dead_code,
+        reason = "only PostgreSQL accepts less than the host's own certificate"
+    )
 )]
 
 use std::path::{Path, PathBuf};
@@ -13,7 +16,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -64,13 +69,26 @@ impl TlsFiles {
             !self.has_half_certificate(),
             &["certificate_file", "key_file"],
             "is one half of a client certificate",
-            &format!("set both {} and {}", checks.path_of("certificate_file"), checks.path_of("key_file")),
+            &format!(
+                "set both {} and {}",
+                checks.path_of("certificate_file"),
+                checks.path_of("key_file")
+            ),
         );
     }
 
     /// Refuses the files for a URL without TLS, over which the secrets would travel in the clear. `remedy`: how to write a URL with TLS.
-    pub(in crate::sinks) fn check_scheme(&self, has_tls: bool, remedy: &str, checks: &mut Checks<'_>) {
-        let key = if self.ca_file.is_some() { "ca_file" } else { "certificate_file" };
+    pub(in crate::sinks) fn check_scheme(
+        &self,
+        has_tls: bool,
+        remedy: &str,
+        checks: &mut Checks<'_>,
+    ) {
+        let key = if self.ca_file.is_some() {
+            "ca_file"
+        } else {
+            "certificate_file"
+        };
         checks.require(
             has_tls || (self.ca_file.is_none() && self.certificate_file.is_none()),
             &[key, "url"],
@@ -83,15 +101,25 @@ impl TlsFiles {
     ///
     /// # Errors
     /// A file cannot be used. The text names it.
-    pub(in crate::sinks) fn client(&self, sink: &str, proof: Proof) -> Result<ClientConfig, String> {
+    pub(in crate::sinks) fn client(
+        &self,
+        sink: &str,
+        proof: Proof,
+    ) -> Result<ClientConfig, String> {
         let wrong = |key: &str, file: &Path, fault: &str| {
-            format!("sink.{sink}.{key}: {} {fault}", SecretSource::File(file.to_owned()).place())
+            format!(
+                "sink.{sink}.{key}: {} {fault}",
+                SecretSource::File(file.to_owned()).place()
+            )
         };
         let unreadable =
             |key: &str, file: &Path, error| wrong(key, file, &format!("cannot be read: {error}"));
         let certificates = |key: &str, file: &Path| {
-            let pem = Input::File(file).text(CERTIFICATES).map_err(|error| unreadable(key, file, error))?;
-            let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+            let pem = Input::File(file)
+                .text(CERTIFICATES)
+                .map_err(|error| unreadable(key, file, error))?;
+            let found =
+                CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
             let found = found.ok().filter(|found| !found.is_empty());
             found.ok_or_else(|| wrong(key, file, "holds no certificate (PEM)"))
         };
@@ -109,18 +137,31 @@ impl TlsFiles {
             client.with_root_certificates(roots)
         } else {
             let verifier = Lenient::new(proof, roots, trusted, provider)?;
-            client.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+            client
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(verifier))
         };
         let (Some(certificate), Some(key)) = (&self.certificate_file, &self.key_file) else {
             return Ok(client.with_no_client_auth());
         };
         let own = certificates("certificate_file", certificate)?;
-        let pem = Input::File(key).secret().map_err(|error| unreadable("key_file", key, error))?;
-        let secret = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-            .map_err(|_| wrong("key_file", key, "holds no private key (PEM, without a password)"))?;
-        client
-            .with_client_auth_cert(own, secret)
-            .map_err(|_| wrong("key_file", key, "is not the key of the certificate in certificate_file"))
+        let pem = Input::File(key)
+            .secret()
+            .map_err(|error| unreadable("key_file", key, error))?;
+        let secret = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+            wrong(
+                "key_file",
+                key,
+                "holds no private key (PEM, without a password)",
+            )
+        })?;
+        client.with_client_auth_cert(own, secret).map_err(|_| {
+            wrong(
+                "key_file",
+                key,
+                "is not the key of the certificate in certificate_file",
+            )
+        })
     }
 }
 
@@ -149,7 +190,8 @@ impl Lenient {
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         let authorities = (proof != Proof::Nothing).then(|| {
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+                .build()
         });
         Ok(Self {
             authorities: authorities.transpose().map_err(|error| error.to_string())?,
@@ -168,7 +210,9 @@ impl ServerCertVerifier for Lenient {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
+        let Some(authorities) = &self.authorities else {
+            return Ok(ServerCertVerified::assertion());
+        };
         match authorities.verify_server_cert(certificate, intermediates, host, ocsp, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -213,6 +257,8 @@ impl ServerCertVerifier for Lenient {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

@@ -35,13 +35,21 @@ pub(in crate::sinks) trait UrlSettings {
         };
         let key = key_of(&source);
         if !written.is_not_set() {
-            let what = format!("both {} and {} give the URL", checks.path_of("url"), checks.path_of(key));
+            let what = format!(
+                "both {} and {} give the URL",
+                checks.path_of("url"),
+                checks.path_of(key)
+            );
             return checks.refuse_together(&[key, "url"], what, "keep one of them");
         }
         if let Ok(url) = read(&source) {
             let (mistakes, warnings) = check_secret_url(self, &url, &source);
-            mistakes.into_iter().for_each(|Wrong { what, remedy }| checks.refuse(key, what, remedy));
-            warnings.into_iter().for_each(|warning| checks.warn(warning));
+            mistakes
+                .into_iter()
+                .for_each(|Wrong { what, remedy }| checks.refuse(key, what, remedy));
+            warnings
+                .into_iter()
+                .for_each(|warning| checks.warn(warning));
         }
     }
 
@@ -51,7 +59,9 @@ pub(in crate::sinks) trait UrlSettings {
     /// It cannot be read or used. The text names the key and the cause.
     fn current_url(&self) -> Result<Url, String> {
         let (written, source) = self.url_keys();
-        let Some(source) = source.source() else { return Ok(written.clone()) };
+        let Some(source) = source.source() else {
+            return Ok(written.clone());
+        };
         let with_key = |cause: String| format!("{}.{}: {cause}", Self::SECTION, key_of(&source));
         let url = read(&source).map_err(with_key)?;
         match check_secret_url(self, &url, &source).0.first() {
@@ -63,8 +73,13 @@ pub(in crate::sinks) trait UrlSettings {
     /// The URL without its secrets, or where it is if it cannot be read.
     fn shown_url(&self) -> String {
         let (written, source) = self.url_keys();
-        let Some(source) = source.source() else { return written.to_string() };
-        self.current_url().map_or_else(|_| format!("the URL in {}", source.place()), |url| url.to_string())
+        let Some(source) = source.source() else {
+            return written.to_string();
+        };
+        self.current_url().map_or_else(
+            |_| format!("the URL in {}", source.place()),
+            |url| url.to_string(),
+        )
     }
 }
 
@@ -79,7 +94,13 @@ const fn key_of(source: &SecretSource) -> &'static str {
 
 /// Unlike a password, a URL never begins or ends with white space.
 fn read(source: &SecretSource) -> Result<Url, String> {
-    Ok(source.read().map_err(|error| chain(&error))?.expose().trim().to_owned().into())
+    Ok(source
+        .read()
+        .map_err(|error| chain(&error))?
+        .expose()
+        .trim()
+        .to_owned()
+        .into())
 }
 
 /// The mistakes and the warnings of a URL that is kept outside the configuration.
@@ -91,16 +112,26 @@ fn check_secret_url<S: UrlSettings + ?Sized>(
     let place = source.place();
     // A URL parser would drop the line breaks and join the lines.
     if url.is_not_set() || url.expose().contains(char::is_control) {
-        let what = if url.is_not_set() { "is empty" } else { "has several lines or a control character" };
+        let what = if url.is_not_set() {
+            "is empty"
+        } else {
+            "has several lines or a control character"
+        };
         let remedy = format!("write only the URL there, like {}", S::EXAMPLE);
-        return (vec![Wrong::new(format!("{place} {what}"), remedy)], Vec::new());
+        return (
+            vec![Wrong::new(format!("{place} {what}"), remedy)],
+            Vec::new(),
+        );
     }
     let mut checks = Checks::new(S::SECTION, Vec::new());
     settings.check_url(url, &mut checks);
     let (mistakes, warnings) = checks.into_findings();
     let with_place = |Mistake { keys, wrong }| {
         let key = keys.into_iter().next().unwrap_or_default();
-        Wrong::new(format!("with the URL in {place}, {key}: {}", wrong.what), wrong.remedy)
+        Wrong::new(
+            format!("with the URL in {place}, {key}: {}", wrong.what),
+            wrong.remedy,
+        )
     };
     (mistakes.into_iter().map(with_place).collect(), warnings)
 }

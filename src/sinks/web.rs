@@ -19,12 +19,23 @@ const DEAD: Duration = Duration::from_secs(30);
 const LONGEST_ANSWER: usize = 256 << 10;
 
 /// Refuses what is no URL of HTTP. Returns whether it is one.
-pub(in crate::sinks) fn check_url(key: &str, url: &Url, example: &str, checks: &mut Checks<'_>) -> bool {
+pub(in crate::sinks) fn check_url(
+    key: &str,
+    url: &Url,
+    example: &str,
+    checks: &mut Checks<'_>,
+) -> bool {
     let text = url.expose();
     let is_url = url::Url::parse(text).is_ok()
-        && ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme));
+        && ["http://", "https://"]
+            .iter()
+            .any(|scheme| text.starts_with(scheme));
     if !is_url {
-        checks.refuse(key, "is not a URL of HTTP", format!("write it like \"{example}\""));
+        checks.refuse(
+            key,
+            "is not a URL of HTTP",
+            format!("write it like \"{example}\""),
+        );
     }
     is_url
 }
@@ -42,7 +53,11 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 ///
 /// # Errors
 /// A file for TLS cannot be used.
-pub(in crate::sinks) fn client(sink: &str, tls: &TlsFiles, proxy: Option<&Url>) -> Result<Client, String> {
+pub(in crate::sinks) fn client(
+    sink: &str,
+    tls: &TlsFiles,
+    proxy: Option<&Url>,
+) -> Result<Client, String> {
     client_with_version(sink, tls, proxy, false)
 }
 
@@ -70,9 +85,9 @@ pub(in crate::sinks) fn client_with_version(
         .tcp_user_timeout(DEAD)
         .user_agent(concat!("jetsink/", env!("CARGO_PKG_VERSION")));
     let builder = match proxy {
-        Some(proxy) => {
-            builder.proxy(Proxy::all(proxy.expose()).map_err(|_| format!("sink.{sink}.proxy is not a URL"))?)
-        }
+        Some(proxy) => builder.proxy(
+            Proxy::all(proxy.expose()).map_err(|_| format!("sink.{sink}.proxy is not a URL"))?,
+        ),
         None => builder.no_proxy(),
     };
     builder.build().map_err(|error| error.to_string())
@@ -88,7 +103,9 @@ pub(in crate::sinks) fn no_answer(error: reqwest::Error) -> Fault {
     if error.is_connect() || cause.starts_with("received fatal alert") {
         Fault::sink_down(format!("cannot connect: {cause}"))
     } else {
-        Fault::transient(format!("the connection was lost before the answer: {cause}"))
+        Fault::transient(format!(
+            "the connection was lost before the answer: {cause}"
+        ))
     }
 }
 
@@ -101,7 +118,10 @@ pub(in crate::sinks) async fn body(answer: Response) -> Result<Vec<u8>, Fault> {
 }
 
 /// As [`body`], up to about `limit` bytes.
-pub(in crate::sinks) async fn body_up_to(mut answer: Response, limit: usize) -> Result<Vec<u8>, Fault> {
+pub(in crate::sinks) async fn body_up_to(
+    mut answer: Response,
+    limit: usize,
+) -> Result<Vec<u8>, Fault> {
     let mut body = Vec::new();
     while body.len() < limit
         && let Some(chunk) = answer.chunk().await.map_err(no_answer)?

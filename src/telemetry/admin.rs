@@ -40,7 +40,9 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// The listener cannot use the address.
-    #[error("cannot listen on {listen}: {source}; set admin.listen to a free address of this machine")]
+    #[error(
+        "cannot listen on {listen}: {source}; set admin.listen to a free address of this machine"
+    )]
     Bind {
         /// The address.
         listen: SocketAddr,
@@ -94,7 +96,11 @@ pub async fn serve(
     let tcp = TcpListener::bind(listen).await.map_err(bind_error)?;
     let address = tcp.local_addr().map_err(bind_error)?;
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let listener = Narrow { tcp, permits, open: VecDeque::new() };
+    let listener = Narrow {
+        tcp,
+        permits,
+        open: VecDeque::new(),
+    };
     let (history, pipeline) = (Arc::new(History::default()), Arc::new(pipeline));
     let routes = Router::new()
         .route("/", get(show_page))
@@ -104,7 +110,12 @@ pub async fn serve(
         .route("/livez", get(show_liveness))
         .route("/readyz", get(show_readiness))
         .layer(map_response(close_after))
-        .with_state(Shown { metrics: Arc::clone(&metrics), health, history: Arc::clone(&history), pipeline });
+        .with_state(Shown {
+            metrics: Arc::clone(&metrics),
+            health,
+            history: Arc::clone(&history),
+            pipeline,
+        });
     let serving = axum::serve(listener, routes).with_graceful_shutdown(shutdown.cancelled_owned());
     let task = tokio::spawn(async move {
         tokio::select! {
@@ -122,16 +133,25 @@ async fn show_metrics(State(shown): State<Shown>) -> Response {
         Ok(text) => answer(StatusCode::OK, prometheus::TEXT_FORMAT, text),
         Err(error) => {
             tracing::error!(%error, "the metrics cannot be shown; jetsink still stores messages");
-            plain(StatusCode::INTERNAL_SERVER_ERROR, "the metrics cannot be shown\n")
+            plain(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the metrics cannot be shown\n",
+            )
         }
     }
 }
 
 /// Also for browsers: no other site may show the page in a frame, and the page loads and runs nothing.
 async fn show_page(State(shown): State<Shown>) -> Response {
-    let mut response = answer(StatusCode::OK, "text/html; charset=utf-8", page(&shown.status()));
+    let mut response = answer(
+        StatusCode::OK,
+        "text/html; charset=utf-8",
+        page(&shown.status()),
+    );
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
-    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
+    response
+        .headers_mut()
+        .insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
     response
 }
 
@@ -154,18 +174,26 @@ impl Shown {
 
 /// Refuses requests by a name.
 async fn only_by_address(request: Request, next: Next) -> Response {
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = request
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default();
     if is_address(host) {
         return next.run(request).await;
     }
-    plain(StatusCode::FORBIDDEN, "ask by an IP address or as localhost\n")
+    plain(
+        StatusCode::FORBIDDEN,
+        "ask by an IP address or as localhost\n",
+    )
 }
 
 /// Whether the client asked for an address and not for a name. A web site can give its own name the address of this listener, and then
 /// read the answer in the browser of an operator.
 fn is_address(host: &str) -> bool {
-    let is_this_machine =
-        host.strip_prefix("localhost").is_some_and(|port| port.is_empty() || port.starts_with(':'));
+    let is_this_machine = host
+        .strip_prefix("localhost")
+        .is_some_and(|port| port.is_empty() || port.starts_with(':'));
     is_this_machine
         || host.parse::<SocketAddr>().is_ok()
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
@@ -175,7 +203,10 @@ async fn show_liveness(State(shown): State<Shown>) -> Response {
     if shown.health.is_alive() {
         plain(StatusCode::OK, "alive\n")
     } else {
-        plain(StatusCode::SERVICE_UNAVAILABLE, "the main loop has made no progress for 30 seconds\n")
+        plain(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the main loop has made no progress for 30 seconds\n",
+        )
     }
 }
 
@@ -192,14 +223,20 @@ async fn show_readiness(State(shown): State<Shown>, RawQuery(query): RawQuery) -
     if status == StatusCode::OK && !query.is_some_and(|query| query.split('&').any(is_verbose)) {
         return plain(status, text);
     }
-    let reasons = reasons.into_iter().map(|(reason, detail)| (reason.as_str().to_owned(), detail));
+    let reasons = reasons
+        .into_iter()
+        .map(|(reason, detail)| (reason.as_str().to_owned(), detail));
     let warnings = shown.health.warnings().into_iter();
     let warnings = warnings.map(|(warning, why)| (format!("warning {warning}"), why.detail));
     for (name, detail) in reasons.chain(warnings) {
         text.push_str(&name);
         if !detail.is_empty() {
             text.push_str(": ");
-            text.extend(detail.chars().map(|own| if own.is_control() { ' ' } else { own }));
+            text.extend(
+                detail
+                    .chars()
+                    .map(|own| if own.is_control() { ' ' } else { own }),
+            );
         }
         text.push('\n');
     }
@@ -208,7 +245,9 @@ async fn show_readiness(State(shown): State<Shown>, RawQuery(query): RawQuery) -
 
 /// Closes the connection after one request, also if the path does not exist.
 async fn close_after(mut response: Response) -> Response {
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+        .headers_mut()
+        .insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
@@ -245,7 +284,15 @@ impl Listener for Narrow {
         let (sender, replaced) = oneshot::channel();
         self.open.push_back(sender);
         let end = Box::pin(tokio::time::sleep(CONNECTION_LIFETIME));
-        (Connection { stream, end, replaced, _permit: permit }, peer)
+        (
+            Connection {
+                stream,
+                end,
+                replaced,
+                _permit: permit,
+            },
+            peer,
+        )
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -265,8 +312,13 @@ struct Connection {
 impl Connection {
     fn poll_end(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let is_over = self.end.as_mut().poll(context).is_ready()
-            || (!self.replaced.is_terminated() && Pin::new(&mut self.replaced).poll(context).is_ready());
-        if is_over { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+            || (!self.replaced.is_terminated()
+                && Pin::new(&mut self.replaced).poll(context).is_ready());
+        if is_over {
+            Err(io::ErrorKind::TimedOut.into())
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -315,8 +367,15 @@ mod tests {
         let shutdown = CancellationToken::new();
         let metrics = Arc::new(Metrics::new().unwrap());
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let admin =
-            serve(listen, metrics, health.clone(), Pipeline::default(), shutdown.clone()).await.unwrap();
+        let admin = serve(
+            listen,
+            metrics,
+            health.clone(),
+            Pipeline::default(),
+            shutdown.clone(),
+        )
+        .await
+        .unwrap();
         (admin, health, shutdown)
     }
 
@@ -329,7 +388,11 @@ mod tests {
     }
 
     async fn get_path(address: SocketAddr, path: &str) -> String {
-        ask(address, &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")).await
+        ask(
+            address,
+            &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+        )
+        .await
     }
 
     #[tokio::test]
@@ -338,18 +401,28 @@ mod tests {
         health.not_ready(NotReady::SinkDown, "disk\r\nfull");
         let answer = get_path(admin.address(), "/readyz").await;
         assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
-        assert!(answer.ends_with("\r\n\r\nstarting\nsink_down: disk  full\n"), "{answer}");
+        assert!(
+            answer.ends_with("\r\n\r\nstarting\nsink_down: disk  full\n"),
+            "{answer}"
+        );
         health.clear(NotReady::Starting);
         health.clear(NotReady::SinkDown);
         let answer = get_path(admin.address(), "/readyz").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
         assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
-        health.warn(Warning::DurablePaused, "for 5 s".into(), CONNECTION_LIFETIME);
+        health.warn(
+            Warning::DurablePaused,
+            "for 5 s".into(),
+            CONNECTION_LIFETIME,
+        );
         let answer = get_path(admin.address(), "/readyz").await;
         assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
         let answer = get_path(admin.address(), "/readyz?verbose").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-        assert!(answer.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"), "{answer}");
+        assert!(
+            answer.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"),
+            "{answer}"
+        );
         shutdown.cancel();
         admin.closed().await;
     }
@@ -359,12 +432,30 @@ mod tests {
         let (admin, _health, shutdown) = started().await;
         let answer = get_path(admin.address(), "/metrics").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-        assert!(answer.contains("content-type: text/plain; version=0.0.4"), "{answer}");
-        assert!(answer.contains("\njetsink_messages_committed_total 0\n"), "{answer}");
-        assert!(get_path(admin.address(), "/livez").await.ends_with("\r\n\r\nalive\n"));
-        assert!(get_path(admin.address(), "/other").await.starts_with("HTTP/1.1 404 "));
+        assert!(
+            answer.contains("content-type: text/plain; version=0.0.4"),
+            "{answer}"
+        );
+        assert!(
+            answer.contains("\njetsink_messages_committed_total 0\n"),
+            "{answer}"
+        );
+        assert!(
+            get_path(admin.address(), "/livez")
+                .await
+                .ends_with("\r\n\r\nalive\n")
+        );
+        assert!(
+            get_path(admin.address(), "/other")
+                .await
+                .starts_with("HTTP/1.1 404 ")
+        );
         let post = "POST /readyz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
-        assert!(ask(admin.address(), post).await.starts_with("HTTP/1.1 405 "));
+        assert!(
+            ask(admin.address(), post)
+                .await
+                .starts_with("HTTP/1.1 405 ")
+        );
         shutdown.cancel();
         admin.closed().await;
     }
@@ -380,8 +471,15 @@ mod tests {
             ("localhost.example", 403),
             ("evil.example", 403),
         ] {
-            let answer = ask(address, &format!("GET /status HTTP/1.1\r\nHost: {host}\r\n\r\n")).await;
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{host}: {answer}");
+            let answer = ask(
+                address,
+                &format!("GET /status HTTP/1.1\r\nHost: {host}\r\n\r\n"),
+            )
+            .await;
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {status} ")),
+                "{host}: {answer}"
+            );
         }
         shutdown.cancel();
         admin.closed().await;
@@ -394,7 +492,8 @@ mod tests {
         for _ in 0..2 * MAX_CONNECTIONS {
             silent.push(TcpStream::connect(admin.address()).await.unwrap());
         }
-        let probe = tokio::time::timeout(CONNECTION_LIFETIME / 2, get_path(admin.address(), "/livez"));
+        let probe =
+            tokio::time::timeout(CONNECTION_LIFETIME / 2, get_path(admin.address(), "/livez"));
         assert!(probe.await.unwrap().ends_with("\r\n\r\nalive\n"));
         drop(silent);
         shutdown.cancel();
@@ -405,11 +504,19 @@ mod tests {
     async fn an_address_in_use_is_named() {
         let (admin, _health, shutdown) = started().await;
         let metrics = Arc::new(Metrics::new().unwrap());
-        let error =
-            serve(admin.address(), metrics, Health::new(), Pipeline::default(), CancellationToken::new())
-                .await
-                .unwrap_err();
-        assert!(error.to_string().contains(&admin.address().to_string()), "{error}");
+        let error = serve(
+            admin.address(),
+            metrics,
+            Health::new(),
+            Pipeline::default(),
+            CancellationToken::new(),
+        )
+        .await
+        .unwrap_err();
+        assert!(
+            error.to_string().contains(&admin.address().to_string()),
+            "{error}"
+        );
         shutdown.cancel();
         admin.closed().await;
     }

@@ -86,7 +86,9 @@ impl NotReady {
             }
             Self::DeadLetterNotConfigured => "Set dead_letter.subject.",
             Self::TooManyRejections => "Fix the producer, or fix the policy and restart.",
-            Self::AcksUnconfirmed => "Check the leader of the durable, and the permission for $JS.ACK.",
+            Self::AcksUnconfirmed => {
+                "Check the leader of the durable, and the permission for $JS.ACK."
+            }
             Self::PullRefused => "Change the limit of the durable that the line names.",
             Self::UndeliverableMessage => {
                 "Wait. If this takes long, grant publishing to $JS.API.STREAM.MSG.GET.<stream>."
@@ -131,7 +133,10 @@ impl Health {
     #[must_use]
     pub fn new() -> Self {
         let now = SystemClock.now();
-        let starting = Standing { detail: String::new(), since: now };
+        let starting = Standing {
+            detail: String::new(),
+            since: now,
+        };
         Self {
             shared: Arc::new(Shared {
                 reasons: Mutex::new(BTreeMap::from([(NotReady::Starting, starting)])),
@@ -155,11 +160,15 @@ impl Health {
                 *self.shared.since.lock() = now;
             }
             match reasons.entry(reason) {
-                Entry::Occupied(mut known) => {
-                    Some(std::mem::replace(&mut known.get_mut().detail, detail.clone()))
-                }
+                Entry::Occupied(mut known) => Some(std::mem::replace(
+                    &mut known.get_mut().detail,
+                    detail.clone(),
+                )),
                 Entry::Vacant(new) => {
-                    new.insert(Standing { detail: detail.clone(), since: now });
+                    new.insert(Standing {
+                        detail: detail.clone(),
+                        since: now,
+                    });
                     None
                 }
             }
@@ -209,7 +218,10 @@ impl Health {
         for (reason, detail) in now {
             self.not_ready(*reason, &**detail);
         }
-        for (reason, _) in before.iter().filter(|(gone, _)| now.iter().all(|(reason, _)| reason != gone)) {
+        for (reason, _) in before
+            .iter()
+            .filter(|(gone, _)| now.iter().all(|(reason, _)| reason != gone))
+        {
             self.clear(*reason);
         }
     }
@@ -223,7 +235,10 @@ impl Health {
     /// The reasons and their details, in a fixed order.
     #[must_use]
     pub fn reasons(&self) -> Vec<(NotReady, String)> {
-        self.standing().into_iter().map(|(reason, standing)| (reason, standing.detail)).collect()
+        self.standing()
+            .into_iter()
+            .map(|(reason, standing)| (reason, standing.detail))
+            .collect()
     }
 
     /// The reasons with the time since when each one stands.
@@ -250,9 +265,15 @@ impl Health {
 
     /// Adds a warning for some time, or renews it. It does not make the daemon less ready.
     pub fn warn(&self, warning: Warning, detail: String, lasts: Duration) {
-        let since = self.warnings().get(&warning).map_or_else(|| SystemClock.now(), |known| known.since);
+        let since = self
+            .warnings()
+            .get(&warning)
+            .map_or_else(|| SystemClock.now(), |known| known.since);
         let until = Instant::now() + lasts;
-        self.shared.warnings.lock().insert(warning, (Standing { detail, since }, until));
+        self.shared
+            .warnings
+            .lock()
+            .insert(warning, (Standing { detail, since }, until));
     }
 
     /// Ends a warning.
@@ -264,12 +285,17 @@ impl Health {
     pub(super) fn warnings(&self) -> BTreeMap<Warning, Standing> {
         let mut warnings = self.shared.warnings.lock();
         warnings.retain(|_, (_, until)| *until > Instant::now());
-        warnings.iter().map(|(warning, (standing, _))| (*warning, standing.clone())).collect()
+        warnings
+            .iter()
+            .map(|(warning, (standing, _))| (*warning, standing.clone()))
+            .collect()
     }
 
     /// Notes progress of the loop. An idle loop makes progress too.
     pub fn progress(&self) {
-        self.shared.progressed.store(millis(self.shared.born.elapsed()), Ordering::Relaxed);
+        self.shared
+            .progressed
+            .store(millis(self.shared.born.elapsed()), Ordering::Relaxed);
     }
 
     /// Whether the loop has made progress within 30 seconds. The start counts as progress.
@@ -314,7 +340,10 @@ mod tests {
         health.not_ready(NotReady::SinkDown, "disk full, 3 tries");
         health.clear(NotReady::Starting);
         assert!(!health.is_ready());
-        assert_eq!(health.reasons(), [(NotReady::SinkDown, "disk full, 3 tries".to_owned())]);
+        assert_eq!(
+            health.reasons(),
+            [(NotReady::SinkDown, "disk full, 3 tries".to_owned())]
+        );
         health.clone().clear(NotReady::SinkDown);
         health.clear(NotReady::SinkDown);
         assert!(health.is_ready());
@@ -330,7 +359,13 @@ mod tests {
         assert_eq!(health.reasons().len(), 2);
         health.replace(&down, &[]);
         health.replace(&[], &[]);
-        assert_eq!(health.reasons(), [(NotReady::DeadLetterUnavailable, "the stream is full".to_owned())]);
+        assert_eq!(
+            health.reasons(),
+            [(
+                NotReady::DeadLetterUnavailable,
+                "the stream is full".to_owned()
+            )]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -374,7 +409,10 @@ mod tests {
     fn the_page_has_every_remedy() {
         let page = include_str!("../../docs/guides/troubleshooting.md").replace('`', "");
         for reason in NotReady::ALL {
-            let row = page.lines().find(|line| line.starts_with(&format!("| {reason} |"))).unwrap();
+            let row = page
+                .lines()
+                .find(|line| line.starts_with(&format!("| {reason} |")))
+                .unwrap();
             assert!(row.contains(reason.remedy()), "{reason}: {row}");
         }
     }
@@ -383,7 +421,10 @@ mod tests {
     fn reasons_are_listed_once_in_their_own_order() {
         assert!(NotReady::ALL.is_sorted());
         let mut texts: Vec<_> = NotReady::ALL.iter().map(|reason| reason.as_str()).collect();
-        assert!(texts.iter().all(|text| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')));
+        assert!(texts.iter().all(|text| {
+            text.bytes()
+                .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        }));
         texts.sort_unstable();
         texts.dedup();
         assert_eq!(texts.len(), NotReady::ALL.len());

@@ -32,7 +32,10 @@ pub(super) struct Sample {
 
 impl Sample {
     pub(super) fn now(metrics: &Metrics) -> Self {
-        let waiting = metrics.consumer_pending.value().saturating_add(metrics.consumer_ack_pending.value());
+        let waiting = metrics
+            .consumer_pending
+            .value()
+            .saturating_add(metrics.consumer_ack_pending.value());
         // The numbers of the server can be older than the messages in memory.
         let waiting = waiting.max(metrics.in_hand_messages.value());
         Self {

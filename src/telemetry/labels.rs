@@ -182,7 +182,11 @@ impl Label for ReasonCode {
     const NAMES: &'static [&'static str] = &["reason"];
 
     fn all() -> Vec<Self> {
-        Self::ALL.iter().copied().filter(|reason| usual_stage(*reason) == Stage::Policy).collect()
+        Self::ALL
+            .iter()
+            .copied()
+            .filter(|reason| usual_stage(*reason) == Stage::Policy)
+            .collect()
     }
 
     fn values(self) -> Vec<&'static str> {
@@ -195,7 +199,10 @@ impl Label for (Stage, ReasonCode) {
     const NAMES: &'static [&'static str] = &["stage", "reason"];
 
     fn all() -> Vec<Self> {
-        ReasonCode::ALL.iter().map(|reason| (usual_stage(*reason), *reason)).collect()
+        ReasonCode::ALL
+            .iter()
+            .map(|reason| (usual_stage(*reason), *reason))
+            .collect()
     }
 
     fn values(self) -> Vec<&'static str> {
@@ -206,12 +213,18 @@ impl Label for (Stage, ReasonCode) {
 /// The usual stage of a reason code. The codes are declared stage by stage, so the last code of each stage is enough to know.
 fn usual_stage(reason: ReasonCode) -> Stage {
     let last_of_stage = [
-        (ReasonCode::SubjectNotCoveredByAuthenticityPolicy, Stage::Authenticity),
+        (
+            ReasonCode::SubjectNotCoveredByAuthenticityPolicy,
+            Stage::Authenticity,
+        ),
         (ReasonCode::NormalizedRecordTooLarge, Stage::Size),
         (ReasonCode::SubjectNotCoveredByPolicy, Stage::Policy),
         (ReasonCode::SinkRefused, Stage::Sink),
     ];
-    last_of_stage.iter().find(|(last, _)| reason <= *last).map_or(Stage::Delivery, |(_, stage)| *stage)
+    last_of_stage
+        .iter()
+        .find(|(last, _)| reason <= *last)
+        .map_or(Stage::Delivery, |(_, stage)| *stage)
 }
 
 #[cfg(test)]
@@ -250,12 +263,32 @@ mod tests {
                 ReasonCode::SubjectNotCoveredByAuthenticityPolicy,
                 Stage::Authenticity,
             ),
-            (ReasonCode::PayloadTooLarge, ReasonCode::NormalizedRecordTooLarge, Stage::Size),
-            (ReasonCode::PriorityRequired, ReasonCode::SubjectNotCoveredByPolicy, Stage::Policy),
-            (ReasonCode::PayloadNotJson, ReasonCode::SinkRefused, Stage::Sink),
-            (ReasonCode::AttemptsExhausted, ReasonCode::MessageLost, Stage::Delivery),
+            (
+                ReasonCode::PayloadTooLarge,
+                ReasonCode::NormalizedRecordTooLarge,
+                Stage::Size,
+            ),
+            (
+                ReasonCode::PriorityRequired,
+                ReasonCode::SubjectNotCoveredByPolicy,
+                Stage::Policy,
+            ),
+            (
+                ReasonCode::PayloadNotJson,
+                ReasonCode::SinkRefused,
+                Stage::Sink,
+            ),
+            (
+                ReasonCode::AttemptsExhausted,
+                ReasonCode::MessageLost,
+                Stage::Delivery,
+            ),
         ] {
-            assert_eq!([usual_stage(first), usual_stage(last)], [stage; 2], "{first} to {last}");
+            assert_eq!(
+                [usual_stage(first), usual_stage(last)],
+                [stage; 2],
+                "{first} to {last}"
+            );
         }
     }
 }

@@ -34,13 +34,23 @@ struct Outlet<W> {
 
 impl<W> Clone for LogWriter<W> {
     fn clone(&self) -> Self {
-        Self { outlet: Arc::clone(&self.outlet), left_out: self.left_out.clone() }
+        Self {
+            outlet: Arc::clone(&self.outlet),
+            left_out: self.left_out.clone(),
+        }
     }
 }
 
 impl<W: Write + AsFd> LogWriter<W> {
     pub(super) fn new(to: W, left_out: Counter) -> Self {
-        Self { outlet: Arc::new(Mutex::new(Outlet { to, left_out: 0, is_torn: false })), left_out }
+        Self {
+            outlet: Arc::new(Mutex::new(Outlet {
+                to,
+                left_out: 0,
+                is_torn: false,
+            })),
+            left_out,
+        }
     }
 
     /// Writes the line. Returns how many were dropped before it.
@@ -58,9 +68,17 @@ impl<W: Write + AsFd> LogWriter<W> {
 impl<W: Write + AsFd> Outlet<W> {
     /// Returns whether the whole line was written.
     fn write(&mut self, line: &[u8]) -> io::Result<bool> {
-        let patience = if self.left_out == 0 { PATIENCE } else { Duration::ZERO };
+        let patience = if self.left_out == 0 {
+            PATIENCE
+        } else {
+            Duration::ZERO
+        };
         let end_of_torn: &[u8] = if self.is_torn { b"\n" } else { b"" };
-        for (number, part) in end_of_torn.chunks(1).chain(line.chunks(AT_ONCE)).enumerate() {
+        for (number, part) in end_of_torn
+            .chunks(1)
+            .chain(line.chunks(AT_ONCE))
+            .enumerate()
+        {
             if !self.takes_more(patience) {
                 self.is_torn |= number > 0;
                 return Ok(false);
@@ -74,7 +92,11 @@ impl<W: Write + AsFd> Outlet<W> {
     /// Whether the reader takes more. If `poll` fails, the write itself will return the error.
     fn takes_more(&self, patience: Duration) -> bool {
         let patience = Timespec::try_from(patience).ok();
-        poll(&mut [PollFd::new(&self.to, PollFlags::OUT)], patience.as_ref()).map_or(true, |ready| ready > 0)
+        poll(
+            &mut [PollFd::new(&self.to, PollFlags::OUT)],
+            patience.as_ref(),
+        )
+        .map_or(true, |ready| ready > 0)
     }
 }
 
@@ -121,7 +143,11 @@ mod tests {
         for _ in 0..1_000 {
             writer.write_all(&line).unwrap();
         }
-        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() < Duration::from_secs(5),
+            "{:?}",
+            began.elapsed()
+        );
         let missing = left_out.value();
         assert!((900..1_000).contains(&missing), "{missing}");
         let mut taken = vec![0; 64 * 1024];
@@ -139,6 +165,9 @@ mod tests {
         let (reader, to) = pipe().unwrap();
         let mut writer = LogWriter::new(to, Metrics::new().unwrap().log_lines_left_out);
         drop(reader);
-        assert_eq!(writer.write_all(b"x\n").unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(
+            writer.write_all(b"x\n").unwrap_err().kind(),
+            io::ErrorKind::BrokenPipe
+        );
     }
 }

@@ -36,7 +36,9 @@ pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsErr
         // Otherwise the subscriber reports a failed write with a macro that panics if standard error is closed.
         .log_internal_errors(false);
     let done = match settings.format {
-        LogFormat::Text => builder.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).try_init(),
+        LogFormat::Text => builder
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .try_init(),
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
     };
     done.map_err(|_| LogsError::AlreadySetUp)?;
@@ -54,16 +56,24 @@ pub fn check_filter(text: &str) -> Result<(), LogsError> {
 
 /// A word that is not a level would count as a target and silence everything else, so it is refused.
 fn filter(text: &str) -> Result<EnvFilter, LogsError> {
-    let directives: Vec<_> = text.split(',').map(str::trim).map(with_short_level).collect();
+    let directives: Vec<_> = text
+        .split(',')
+        .map(str::trim)
+        .map(with_short_level)
+        .collect();
     for directive in &directives {
-        let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
+        let level = directive
+            .rsplit_once('=')
+            .map_or(*directive, |(_, level)| level);
         if level.parse::<LevelFilter>().is_err() || level.is_empty() {
             return Err(LogsError::Filter(format!(
                 "'{level}' is not a level (off, error, warn, info, debug, trace); write a level or target=level"
             )));
         }
         if directive.contains(['[', '{', '"', '/']) {
-            return Err(LogsError::Filter(format!("'{directive}' is not of the form target=level")));
+            return Err(LogsError::Filter(format!(
+                "'{directive}' is not of the form target=level"
+            )));
         }
     }
     EnvFilter::builder()
@@ -74,20 +84,37 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
 /// Other programs call the level `warn` `warning`.
 fn with_short_level(directive: &str) -> &str {
     let level = directive.rsplit('=').next().unwrap_or(directive);
-    let extra = if level.eq_ignore_ascii_case("warning") { "ing".len() } else { 0 };
-    directive.get(..directive.len() - extra).unwrap_or(directive)
+    let extra = if level.eq_ignore_ascii_case("warning") {
+        "ing".len()
+    } else {
+        0
+    };
+    directive
+        .get(..directive.len() - extra)
+        .unwrap_or(directive)
 }
 
 /// At `trace` the NATS client logs whole messages. So jetsink lowers its level to `debug` if the filter asks for more.
 fn without_messages(directives: &[&str]) -> Vec<String> {
     const CLIENT: &str = "async_nats";
-    let mut changed: Vec<_> = directives.iter().map(|directive| (*directive).to_owned()).collect();
-    let names_client = directives.iter().any(|directive| directive.starts_with("async_nats="));
+    let mut changed: Vec<_> = directives
+        .iter()
+        .map(|directive| (*directive).to_owned())
+        .collect();
+    let names_client = directives
+        .iter()
+        .any(|directive| directive.starts_with("async_nats="));
     for (index, directive) in directives.iter().enumerate() {
         let (target, level) = directive.rsplit_once('=').unwrap_or(("", directive));
-        if level.parse::<LevelFilter>().is_ok_and(|level| level == LevelFilter::TRACE) {
+        if level
+            .parse::<LevelFilter>()
+            .is_ok_and(|level| level == LevelFilter::TRACE)
+        {
             if target.starts_with(CLIENT) {
-                changed.get_mut(index).into_iter().for_each(|own| *own = format!("{target}=debug"));
+                changed
+                    .get_mut(index)
+                    .into_iter()
+                    .for_each(|own| *own = format!("{target}=debug"));
             } else if CLIENT.starts_with(target) && !names_client {
                 changed.push(format!("{CLIENT}=debug"));
             }
@@ -99,7 +126,9 @@ fn without_messages(directives: &[&str]) -> Vec<String> {
 /// A panic message can quote data. Only messages that were fixed at build time are logged.
 fn log_panic(panic: &PanicHookInfo<'_>, mut writer: LogWriter<Stderr>) {
     let message = fixed_text(panic.payload());
-    let place = panic.location().map_or_else(|| String::from("unknown"), ToString::to_string);
+    let place = panic
+        .location()
+        .map_or_else(|| String::from("unknown"), ToString::to_string);
     let thread = std::thread::current();
     let thread = thread.name().unwrap_or("unnamed");
     if tracing::enabled!(tracing::Level::ERROR) {
@@ -117,7 +146,10 @@ fn log_panic(panic: &PanicHookInfo<'_>, mut writer: LogWriter<Stderr>) {
 }
 
 fn fixed_text(payload: &dyn Any) -> &'static str {
-    payload.downcast_ref::<&'static str>().copied().unwrap_or("[text withheld]")
+    payload
+        .downcast_ref::<&'static str>()
+        .copied()
+        .unwrap_or("[text withheld]")
 }
 
 #[cfg(test)]
@@ -143,7 +175,10 @@ mod tests {
     fn the_nats_client_never_logs_messages() {
         let cases = [
             ("trace", vec!["trace", "async_nats=debug"]),
-            ("info,async_nats::connection=TRACE", vec!["info", "async_nats::connection=debug"]),
+            (
+                "info,async_nats::connection=TRACE",
+                vec!["info", "async_nats::connection=debug"],
+            ),
             ("trace,async_nats=warn", vec!["trace", "async_nats=warn"]),
             ("info,jetsink=trace", vec!["info", "jetsink=trace"]),
         ];
@@ -155,15 +190,29 @@ mod tests {
 
     #[test]
     fn what_would_silence_the_logs_by_mistake_is_refused() {
-        for text in ["", "inof", "info,", "jetsink", "jetsink=", "jetsink=loud", "info,[span{a=b}]=debug"] {
+        for text in [
+            "",
+            "inof",
+            "info,",
+            "jetsink",
+            "jetsink=",
+            "jetsink=loud",
+            "info,[span{a=b}]=debug",
+        ] {
             let error = check_filter(text).unwrap_err();
-            assert!(error.to_string().contains("logging.filter"), "{text}: {error}");
+            assert!(
+                error.to_string().contains("logging.filter"),
+                "{text}: {error}"
+            );
         }
     }
 
     #[test]
     fn a_panic_shows_no_text_that_was_made_at_run_time() {
-        assert_eq!(fixed_text(&String::from("CANARY is bad")), "[text withheld]");
+        assert_eq!(
+            fixed_text(&String::from("CANARY is bad")),
+            "[text withheld]"
+        );
         assert_eq!(fixed_text(&"a broken invariant"), "a broken invariant");
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use prometheus::core::Collector;
 use prometheus::{
-    CounterVec, Error, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts,
-    Registry,
+    CounterVec, Error, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
+    Opts, Registry,
 };
 
 /// A closed set of label values.
@@ -76,7 +76,10 @@ pub struct CounterBy<L>(IntCounterVec, PhantomData<L>);
 
 impl<L: Label> CounterBy<L> {
     pub(super) fn register(registry: &Registry, name: &str, help: &str) -> Result<Self, Error> {
-        let counters = registered(registry, IntCounterVec::new(Opts::new(name, help), L::NAMES)?)?;
+        let counters = registered(
+            registry,
+            IntCounterVec::new(Opts::new(name, help), L::NAMES)?,
+        )?;
         for label in L::all() {
             counters.with_label_values(&label.values());
         }
@@ -129,7 +132,9 @@ impl<L: Label> SecondsBy<L> {
 
     /// Adds a duration to this label.
     pub fn add(&self, label: L, duration: Duration) {
-        self.0.with_label_values(&label.values()).inc_by(duration.as_secs_f64());
+        self.0
+            .with_label_values(&label.values())
+            .inc_by(duration.as_secs_f64());
     }
 }
 
@@ -159,7 +164,10 @@ impl<L: Label> GaugeBy<L> {
 
     /// Sets the value in hundredths.
     pub fn set_hundredths(&self, label: L, hundredths: u64) {
-        self.set(label, f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0);
+        self.set(
+            label,
+            f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0,
+        );
     }
 }
 
@@ -170,8 +178,10 @@ pub struct DurationHistogram(Histogram);
 impl DurationHistogram {
     /// The buckets go from a fast device to a write that is about to time out.
     pub(super) fn register(registry: &Registry, name: &str, help: &str) -> Result<Self, Error> {
-        let buckets =
-            [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0];
+        let buckets = [
+            0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0,
+            30.0, 60.0,
+        ];
         histogram(registry, name, help, &buckets).map(Self)
     }
 
@@ -188,19 +198,29 @@ pub struct SizeHistogram(Histogram);
 impl SizeHistogram {
     /// The buckets go up to the largest batch that can be configured.
     pub(super) fn register(registry: &Registry, name: &str, help: &str) -> Result<Self, Error> {
-        let buckets =
-            [1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0, 1000.0, 2000.0, 5000.0, 10_000.0];
+        let buckets = [
+            1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0, 1000.0, 2000.0, 5000.0, 10_000.0,
+        ];
         histogram(registry, name, help, &buckets).map(Self)
     }
 
     /// Records one size.
     pub fn observe(&self, size: usize) {
-        self.0.observe(f64::from(u32::try_from(size).unwrap_or(u32::MAX)));
+        self.0
+            .observe(f64::from(u32::try_from(size).unwrap_or(u32::MAX)));
     }
 }
 
-fn histogram(registry: &Registry, name: &str, help: &str, buckets: &[f64]) -> Result<Histogram, Error> {
-    registered(registry, Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec()))?)
+fn histogram(
+    registry: &Registry,
+    name: &str,
+    help: &str,
+    buckets: &[f64],
+) -> Result<Histogram, Error> {
+    registered(
+        registry,
+        Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec()))?,
+    )
 }
 
 fn registered<C: Collector + Clone + 'static>(registry: &Registry, metric: C) -> Result<C, Error> {

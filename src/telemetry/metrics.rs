@@ -5,8 +5,12 @@ use prometheus::{IntGauge, Opts, Registry, TextEncoder};
 
 use super::build::COMMIT;
 use super::health::{Health, NotReady};
-use super::labels::{AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit};
-use super::measures::{Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram};
+use super::labels::{
+    AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
+};
+use super::measures::{
+    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram,
+};
 use super::warning::Warning;
 use crate::reason::{ReasonCode, Stage};
 
@@ -234,11 +238,15 @@ impl Metrics {
         let reasons = health.reasons();
         self.ready.set(i32::from(reasons.is_empty()));
         for reason in NotReady::ALL {
-            self.not_ready.set(*reason, i32::from(reasons.iter().any(|(own, _)| own == reason)));
+            self.not_ready.set(
+                *reason,
+                i32::from(reasons.iter().any(|(own, _)| own == reason)),
+            );
         }
         let warnings = health.warnings();
         for warning in Warning::ALL {
-            self.warning.set(*warning, i32::from(warnings.contains_key(warning)));
+            self.warning
+                .set(*warning, i32::from(warnings.contains_key(warning)));
         }
         Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?)
     }
@@ -254,11 +262,17 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         let health = Health::new();
         metrics.messages_received.add(3_usize);
-        metrics.messages_rejected.increment((Stage::Size, ReasonCode::PayloadTooLarge));
-        metrics.messages_rejected.increment((Stage::Policy, ReasonCode::PayloadTooLarge));
+        metrics
+            .messages_rejected
+            .increment((Stage::Size, ReasonCode::PayloadTooLarge));
+        metrics
+            .messages_rejected
+            .increment((Stage::Policy, ReasonCode::PayloadTooLarge));
         metrics.consumer_pending.set(2_000_000_u64);
         metrics.batch_records.observe(500);
-        metrics.write_seconds.observe(std::time::Duration::from_millis(3));
+        metrics
+            .write_seconds
+            .observe(std::time::Duration::from_millis(3));
         let text = metrics.encode(&health).unwrap();
         for line in [
             "jetsink_messages_received_total 3",
@@ -275,13 +289,19 @@ mod tests {
             "jetsink_not_ready{reason=\"starting\"} 1",
             "jetsink_not_ready{reason=\"draining\"} 0",
         ] {
-            assert!(text.lines().any(|own| own == line), "{line} is missing in\n{text}");
+            assert!(
+                text.lines().any(|own| own == line),
+                "{line} is missing in\n{text}"
+            );
         }
         assert!(text.contains("jetsink_build_info{commit=\""));
         health.clear(NotReady::Starting);
         let text = metrics.encode(&health).unwrap();
         assert!(text.lines().any(|own| own == "jetsink_ready 1"));
-        assert!(text.lines().any(|own| own == "jetsink_not_ready{reason=\"starting\"} 0"));
+        assert!(
+            text.lines()
+                .any(|own| own == "jetsink_not_ready{reason=\"starting\"} 0")
+        );
     }
 
     #[test]
@@ -299,18 +319,34 @@ mod tests {
                     .map(|label| format!("`{}`", label.name()))
                     .collect();
                 let kind = format!("{:?}", family.get_field_type()).to_lowercase();
-                format!("| `{}` | {kind} | {} | {} |", family.name(), labels.join(", "), family.help())
+                format!(
+                    "| `{}` | {kind} | {} | {} |",
+                    family.name(),
+                    labels.join(", "),
+                    family.help()
+                )
             })
             .collect();
         let shown: Vec<_> = page
             .lines()
             .filter(|line| line.starts_with("| `jetsink_") || line.starts_with("| `process_"))
             .collect();
-        assert_eq!(shown, rows, "docs/reference/metrics.md should hold these rows:\n{}", rows.join("\n"));
+        assert_eq!(
+            shown,
+            rows,
+            "docs/reference/metrics.md should hold these rows:\n{}",
+            rows.join("\n")
+        );
         let reasons = include_str!("../../docs/guides/troubleshooting.md");
         for values in [
-            PublishFailure::all().into_iter().flat_map(PublishFailure::values).collect::<Vec<_>>(),
-            PullStatus::all().into_iter().flat_map(PullStatus::values).collect(),
+            PublishFailure::all()
+                .into_iter()
+                .flat_map(PublishFailure::values)
+                .collect::<Vec<_>>(),
+            PullStatus::all()
+                .into_iter()
+                .flat_map(PullStatus::values)
+                .collect(),
             NotReady::ALL.iter().map(|reason| reason.as_str()).collect(),
         ] {
             for value in values {

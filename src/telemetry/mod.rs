@@ -18,8 +18,12 @@ mod warning;
 
 pub use build::VERSION;
 pub use health::{Health, NotReady};
-pub use labels::{AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit};
-pub use measures::{Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label, SecondsBy, SizeHistogram};
+pub use labels::{
+    AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
+};
+pub use measures::{
+    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label, SecondsBy, SizeHistogram,
+};
 pub use metrics::{Metrics, MetricsError};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};

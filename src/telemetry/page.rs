@@ -25,7 +25,11 @@ pub(super) fn page(status: &Status) -> String {
     );
     for (place, reason) in status.reasons.iter().chain(&status.warnings).enumerate() {
         // The headline has the first detail.
-        let detail = if place == 0 { String::new() } else { text(&reason.detail) };
+        let detail = if place == 0 {
+            String::new()
+        } else {
+            text(&reason.detail)
+        };
         let remedy = text(&reason.remedy);
         push(
             &mut page,
@@ -39,18 +43,43 @@ pub(super) fn page(status: &Status) -> String {
     let facts = [
         ("stored", format!("{}/s", flow.stored_per_second)),
         ("published", format!("{}/s", flow.published_per_second)),
-        ("waiting", if status.knows_waiting() { flow.waiting.to_string() } else { "not known now".into() }),
-        ("rejected in the last hour", letters.last_hour.values().sum::<u64>().to_string()),
-        ("wait for the dead-letter stream", letters.waiting.to_string()),
+        (
+            "waiting",
+            if status.knows_waiting() {
+                flow.waiting.to_string()
+            } else {
+                "not known now".into()
+            },
+        ),
+        (
+            "rejected in the last hour",
+            letters.last_hour.values().sum::<u64>().to_string(),
+        ),
+        (
+            "wait for the dead-letter stream",
+            letters.waiting.to_string(),
+        ),
     ];
     page.push_str("<dl>");
     for (name, value) in facts {
         push(&mut page, format_args!("<div><dt>{name}<dd>{value}</div>"));
     }
     page.push_str("</dl>");
-    let Series { stored, waiting, rejected, .. } = &status.history;
-    for (name, values) in [("stored", stored), ("waiting", waiting), ("rejected", rejected)] {
-        push(&mut page, format_args!("<h2>{name}, last hour</h2>{}", chart(values)));
+    let Series {
+        stored,
+        waiting,
+        rejected,
+        ..
+    } = &status.history;
+    for (name, values) in [
+        ("stored", stored),
+        ("waiting", waiting),
+        ("rejected", rejected),
+    ] {
+        push(
+            &mut page,
+            format_args!("<h2>{name}, last hour</h2>{}", chart(values)),
+        );
     }
     if !letters.last_hour.is_empty() {
         page.push_str("<h2>Rejected messages</h2><table>");
@@ -68,7 +97,10 @@ fn write_changes(status: &Status, page: &mut String) {
     let (flow, stream) = (&status.flow, &status.stream);
     page.push_str("<h2>What changed</h2><table>");
     for change in &status.changes {
-        push(page, format_args!("<tr><td>{}<td>{}", change.at, text(&change.what)));
+        push(
+            page,
+            format_args!("<tr><td>{}<td>{}", change.at, text(&change.what)),
+        );
     }
     let pipeline = &status.pipeline;
     push(
@@ -101,7 +133,10 @@ fn chart(values: &[u64]) -> String {
     let mut bars = String::new();
     for (place, value) in (first..).zip(values).filter(|(_, value)| **value > 0) {
         let height = (value.saturating_mul(HEIGHT) / most.max(1)).max(2);
-        push(&mut bars, format_args!("M{place} {HEIGHT}v-{height}h1v{height}z"));
+        push(
+            &mut bars,
+            format_args!("M{place} {HEIGHT}v-{height}h1v{height}z"),
+        );
     }
     format!(
         "<svg viewBox=\"0 0 360 {HEIGHT}\" preserveAspectRatio=\"none\" role=\"img\" aria-label=\"up to {most}\"><path d=\"{bars}\"/></svg>\
@@ -111,7 +146,10 @@ fn chart(values: &[u64]) -> String {
 
 /// A text within HTML.
 fn text(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }
 
 #[cfg(test)]
@@ -120,7 +158,10 @@ mod tests {
 
     #[test]
     fn strangers_write_text_and_no_html() {
-        assert_eq!(text("<b onload=\"x\">&"), "&lt;b onload=&quot;x&quot;&gt;&amp;");
+        assert_eq!(
+            text("<b onload=\"x\">&"),
+            "&lt;b onload=&quot;x&quot;&gt;&amp;"
+        );
         assert!(chart(&[0, 5, 10]).contains("M358 100v-50h1v50zM359 100v-100h1v100z"));
     }
 }

@@ -40,7 +40,10 @@ pub struct AdminSettings {
 
 impl Default for LoggingSettings {
     fn default() -> Self {
-        Self { format: LogFormat::default(), filter: "info".into() }
+        Self {
+            format: LogFormat::default(),
+            filter: "info".into(),
+        }
     }
 }
 
@@ -67,7 +70,10 @@ impl LoggingSettings {
 impl AdminSettings {
     /// Warns about a listener that other machines reach.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
-        if self.listen.is_some_and(|address| !address.ip().is_loopback()) {
+        if self
+            .listen
+            .is_some_and(|address| !address.ip().is_loopback())
+        {
             checks.warn(
                 "admin.listen: other machines can read metrics and health, since the listener has no authentication",
             );

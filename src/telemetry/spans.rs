@@ -77,7 +77,15 @@ impl Spans {
 
     /// Ends the span of a message.
     pub fn end(&self, span: Span, end: SpanEnd) {
-        if self.queue.try_send(EndedSpan { span, end, ended: SystemClock.now() }).is_err() {
+        if self
+            .queue
+            .try_send(EndedSpan {
+                span,
+                end,
+                ended: SystemClock.now(),
+            })
+            .is_err()
+        {
             self.left_out.increment();
         }
     }

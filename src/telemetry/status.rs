@@ -134,15 +134,22 @@ impl Status {
     }
 
     /// The state now.
-    pub(super) fn now(metrics: &Metrics, health: &Health, history: &History, pipeline: &Pipeline) -> Self {
+    pub(super) fn now(
+        metrics: &Metrics,
+        health: &Health,
+        history: &History,
+        pipeline: &Pipeline,
+    ) -> Self {
         let samples = history.samples();
         let now = Sample::now(metrics);
         let reasons = health.standing().into_iter();
-        let mut reasons: Vec<_> =
-            reasons.map(|(reason, why)| Reason::new(reason.as_str(), why, reason.remedy())).collect();
+        let mut reasons: Vec<_> = reasons
+            .map(|(reason, why)| Reason::new(reason.as_str(), why, reason.remedy()))
+            .collect();
         let warnings = health.warnings().into_iter();
-        let warnings: Vec<_> =
-            warnings.map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy())).collect();
+        let warnings: Vec<_> = warnings
+            .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
+            .collect();
         // The first one is often the cause of the others, and the start waits for them.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
         let flow = Flow::between(since(&samples, RECENT), &now, metrics);
@@ -155,7 +162,10 @@ impl Status {
             pipeline: pipeline.clone(),
             flow,
             dead_letters: DeadLetters {
-                last_hour: more(samples.first().map(|sample| &sample.rejected), &now.rejected),
+                last_hour: more(
+                    samples.first().map(|sample| &sample.rejected),
+                    &now.rejected,
+                ),
                 waiting: whole(metrics.parked_messages.value()),
             },
             stream: Stream {
@@ -168,7 +178,10 @@ impl Status {
                 .changes()
                 .into_iter()
                 .rev()
-                .map(|(at, what)| Change { at: brief(at), what })
+                .map(|(at, what)| Change {
+                    at: brief(at),
+                    what,
+                })
                 .collect(),
             history: Series::of(&samples),
             version: VERSION.clone(),
@@ -183,13 +196,22 @@ impl Reason {
 
     /// Whether the daemon cannot read how many messages wait.
     fn hides_waiting(&self) -> bool {
-        let blind =
-            [NotReady::Starting, NotReady::Disconnected, NotReady::ConsumerUnbound, NotReady::ConsumerGone];
+        let blind = [
+            NotReady::Starting,
+            NotReady::Disconnected,
+            NotReady::ConsumerUnbound,
+            NotReady::ConsumerGone,
+        ];
         blind.iter().any(|reason| self.reason == reason.as_str())
     }
 
     fn new(code: &str, why: Standing, remedy: &str) -> Self {
-        Self { reason: code.into(), since: brief(why.since), detail: why.detail, remedy: remedy.into() }
+        Self {
+            reason: code.into(),
+            since: brief(why.since),
+            detail: why.detail,
+            remedy: remedy.into(),
+        }
     }
 }
 
@@ -200,7 +222,10 @@ impl Flow {
         let done = |sample: &Sample| sample.stored + sample.all_rejected();
         let per_second = |before: u64, now: u64| (now as f64 - before as f64) / seconds;
         let in_tenths = |rate: f64| (rate.max(0.0) * 10.0).round() / 10.0;
-        let (settled, grows) = (per_second(done(before), done(now)), per_second(before.waiting, now.waiting));
+        let (settled, grows) = (
+            per_second(done(before), done(now)),
+            per_second(before.waiting, now.waiting),
+        );
         let until_done = Duration::try_from_secs_f64(now.waiting as f64 / -grows).ok();
         let until_done = until_done.filter(|_| settled > 0.0 && now.waiting > 0);
         let Timestamp(present) = SystemClock.now();
@@ -221,7 +246,9 @@ impl Series {
         let pairs = || samples.iter().zip(samples.iter().skip(1));
         Self {
             every_seconds: EVERY.as_secs(),
-            stored: pairs().map(|(before, now)| now.stored.saturating_sub(before.stored)).collect(),
+            stored: pairs()
+                .map(|(before, now)| now.stored.saturating_sub(before.stored))
+                .collect(),
             rejected: pairs()
                 .map(|(before, now)| now.all_rejected().saturating_sub(before.all_rejected()))
                 .collect(),
@@ -236,8 +263,12 @@ fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flo
     let lasts = in_words(Duration::from_nanos(whole(now - since.0)));
     // Shorter times say nothing.
     let about = |words: &str, seconds: Option<u64>| {
-        let seconds = seconds.filter(|seconds| *seconds >= 10).map(Duration::from_secs);
-        seconds.map(|time| format!("{words} {}", in_words(time))).unwrap_or_default()
+        let seconds = seconds
+            .filter(|seconds| *seconds >= 10)
+            .map(Duration::from_secs);
+        seconds
+            .map(|time| format!("{words} {}", in_words(time)))
+            .unwrap_or_default()
     };
     let waiting = match flow.waiting {
         _ if reasons.iter().any(Reason::hides_waiting) => String::new(),
@@ -245,29 +276,46 @@ fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flo
         count => {
             let verb = if count == 1 { "waits" } else { "wait" };
             let age = about(", for at most", flow.behind_seconds);
-            let end = about("; done in about", flow.caught_up_in_seconds.filter(|_| reasons.is_empty()));
+            let end = about(
+                "; done in about",
+                flow.caught_up_in_seconds.filter(|_| reasons.is_empty()),
+            );
             format!("{} {verb}{age}{end}.", counted(count, "message"))
         }
     };
     let why = |reason: &Reason| {
-        let detail = if reason.detail.is_empty() { String::new() } else { format!(": {}", reason.detail) };
+        let detail = if reason.detail.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", reason.detail)
+        };
         format!("{}{detail}", reason.reason)
     };
     match (reasons.first(), warnings.first()) {
-        (Some(reason), _) => {
-            format!("Not ready for {lasts}, {}. {waiting}", why(reason)).trim_end().to_owned()
-        }
+        (Some(reason), _) => format!("Not ready for {lasts}, {}. {waiting}", why(reason))
+            .trim_end()
+            .to_owned(),
         (None, Some(warning)) => format!("Ready for {lasts}, but {}. {waiting}", why(warning)),
         (None, None) => format!("Ready for {lasts}. {waiting}"),
     }
 }
 
 /// What was counted since `before`.
-fn more(before: Option<&BTreeMap<String, u64>>, now: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
+fn more(
+    before: Option<&BTreeMap<String, u64>>,
+    now: &BTreeMap<String, u64>,
+) -> BTreeMap<String, u64> {
     let since = |reason: &String, count: u64| {
-        count - before.and_then(|before| before.get(reason)).copied().unwrap_or_default().min(count)
+        count
+            - before
+                .and_then(|before| before.get(reason))
+                .copied()
+                .unwrap_or_default()
+                .min(count)
     };
-    let counts = now.iter().map(|(reason, count)| (reason.clone(), since(reason, *count)));
+    let counts = now
+        .iter()
+        .map(|(reason, count)| (reason.clone(), since(reason, *count)));
     counts.filter(|(_, count)| *count > 0).collect()
 }
 

@@ -56,13 +56,17 @@ impl Warning {
     #[must_use]
     pub const fn remedy(self) -> &'static str {
         match self {
-            Self::PublishesVanish => "Create the missing consumer, or change the filter of the durable.",
+            Self::PublishesVanish => {
+                "Create the missing consumer, or change the filter of the durable."
+            }
             Self::MessagesLost => "Find them with jetsink dlq ls, and set max_deliver = -1.",
             Self::RemovedUnread | Self::DeletedInFlight => {
                 "Look for them in the sink. If they are missing, raise the limits of the stream."
             }
             Self::LimitFill => "Raise the limit, or find out why the messages stay.",
-            Self::DeadLettersFill => "Discard the dead letters that nobody needs, or raise the limit.",
+            Self::DeadLettersFill => {
+                "Discard the dead letters that nobody needs, or raise the limit."
+            }
             Self::MessagesExhausted => "Set dead_letter.remove_exhausted, or delete them.",
             Self::FirstSequenceStands => {
                 "Find the consumer that has not settled it: nats consumer report STREAM."
@@ -72,7 +76,9 @@ impl Warning {
             Self::DurablePaused => {
                 "Run nats consumer resume STREAM DURABLE when the pause has served its purpose."
             }
-            Self::DurableReset => "Nothing, if it was on purpose. The sink recognises repeated messages.",
+            Self::DurableReset => {
+                "Nothing, if it was on purpose. The sink recognises repeated messages."
+            }
             Self::StreamUnseen => "Grant the permission that the line names.",
         }
     }
@@ -119,24 +125,41 @@ pub(super) fn look(metrics: &Metrics, samples: &[Sample], health: &Health) {
 fn lost(now: &Sample, samples: &[Sample]) -> Option<String> {
     let lost = now.lost - since(samples, NEWS)?.lost;
     (lost > 0).then(|| {
-        format!("in the last hour the server gave up on {} whose bodies are gone", counted(lost, "message"))
+        format!(
+            "in the last hour the server gave up on {} whose bodies are gone",
+            counted(lost, "message")
+        )
     })
 }
 
 fn dead_letters_fill(metrics: &Metrics) -> Option<String> {
-    let limits = [StreamLimit::DeadLetterMessages, StreamLimit::DeadLetterBytes];
-    let most = limits.into_iter().map(|limit| metrics.stream_limit_fill.value(limit)).fold(0.0, f64::max);
+    let limits = [
+        StreamLimit::DeadLetterMessages,
+        StreamLimit::DeadLetterBytes,
+    ];
+    let most = limits
+        .into_iter()
+        .map(|limit| metrics.stream_limit_fill.value(limit))
+        .fold(0.0, f64::max);
     (most >= NEARLY_FULL).then(|| format!("the dead-letter stream is {:.0} % full", most * 100.0))
 }
 
 fn exhausted(metrics: &Metrics) -> Option<String> {
-    let count = u64::try_from(metrics.exhausted_messages.value()).ok().filter(|count| *count > 0)?;
-    Some(format!("the work queue keeps {} that exceeded max_deliver", counted(count, "message")))
+    let count = u64::try_from(metrics.exhausted_messages.value())
+        .ok()
+        .filter(|count| *count > 0)?;
+    Some(format!(
+        "the work queue keeps {} that exceeded max_deliver",
+        counted(count, "message")
+    ))
 }
 
 fn many_rejected(now: &Sample, samples: &[Sample]) -> Option<String> {
     let before = since(samples, LATELY)?;
-    let (rejected, stored) = (now.all_rejected() - before.all_rejected(), now.stored - before.stored);
+    let (rejected, stored) = (
+        now.all_rejected() - before.all_rejected(),
+        now.stored - before.stored,
+    );
     // More than one in a hundred.
     let is_storm = rejected >= FEW_REJECTED && rejected.saturating_mul(100) > rejected + stored;
     is_storm.then(|| {
@@ -152,8 +175,8 @@ fn falls_behind(now: &Sample, samples: &[Sample]) -> Option<String> {
     let last = samples.last_chunk::<4>()?;
     let [first, .., newest] = last;
     let stored = now.stored - first.stored;
-    let grows =
-        last.is_sorted_by(|before, after| before.waiting < after.waiting) && newest.waiting <= now.waiting;
+    let grows = last.is_sorted_by(|before, after| before.waiting < after.waiting)
+        && newest.waiting <= now.waiting;
     let seconds = now.at.duration_since(first.at).as_secs().max(1);
     let is_much = now.waiting.saturating_mul(seconds) > stored.saturating_mul(10);
     (grows && is_much && stored > 0).then(|| {
@@ -175,7 +198,12 @@ mod tests {
     async fn a_backlog_that_grows_is_named_and_a_burst_is_not() {
         let metrics = Metrics::new().unwrap();
         let mut samples = Vec::new();
-        for (waiting, warns) in [(10_000, false), (20_000, false), (30_000, false), (40_000, true)] {
+        for (waiting, warns) in [
+            (10_000, false),
+            (20_000, false),
+            (30_000, false),
+            (40_000, true),
+        ] {
             metrics.consumer_pending.set(waiting);
             metrics.messages_committed.add(1_000_u64);
             samples.push(Sample::now(&metrics));
@@ -196,7 +224,10 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         let samples = [Sample::now(&metrics)];
         let reject = |count: usize| {
-            let reason = (crate::reason::Stage::Size, crate::reason::ReasonCode::PayloadTooLarge);
+            let reason = (
+                crate::reason::Stage::Size,
+                crate::reason::ReasonCode::PayloadTooLarge,
+            );
             (0..count).for_each(|_| metrics.messages_rejected.increment(reason));
             many_rejected(&Sample::now(&metrics), &samples)
         };
@@ -213,7 +244,10 @@ mod tests {
     fn the_page_has_every_remedy() {
         let page = include_str!("../../docs/guides/troubleshooting.md").replace('`', "");
         for warning in Warning::ALL {
-            let row = page.lines().find(|line| line.starts_with(&format!("| {warning} |"))).unwrap();
+            let row = page
+                .lines()
+                .find(|line| line.starts_with(&format!("| {warning} |")))
+                .unwrap();
             assert!(row.contains(warning.remedy()), "{warning}: {row}");
         }
     }

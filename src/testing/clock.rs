@@ -17,7 +17,9 @@ impl ModelClock {
     /// Starts now.
     #[must_use]
     pub fn start() -> Self {
-        Self { start: Instant::now() }
+        Self {
+            start: Instant::now(),
+        }
     }
 
     /// When it was started.

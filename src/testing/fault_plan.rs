@@ -58,7 +58,10 @@ impl FaultPlan {
     #[must_use]
     pub fn seeded(rng: &mut Rng, horizon: Duration, count: u64) -> Self {
         let mut faults: Vec<_> = (0..count)
-            .map(|_| PlannedFault { at: horizon.mul_f64(rng.fraction()), disturbance: disturbance(rng) })
+            .map(|_| PlannedFault {
+                at: horizon.mul_f64(rng.fraction()),
+                disturbance: disturbance(rng),
+            })
             .collect();
         faults.sort_by_key(|fault| fault.at);
         Self { faults }
@@ -87,7 +90,9 @@ fn conduct(rng: &mut Rng) -> Conduct {
     match rng.below(12) {
         0..5 => Conduct::Works,
         5 => Conduct::Transient { probe_passes: true },
-        6 => Conduct::Transient { probe_passes: false },
+        6 => Conduct::Transient {
+            probe_passes: false,
+        },
         7 => Conduct::Down,
         8 => Conduct::Hangs,
         9 => Conduct::StoresHalf,

@@ -145,40 +145,91 @@ impl fmt::Display for Entry {
         match &self.step {
             Step::Stored { identity } => write!(formatter, "stored        {}", identity.sequence),
             Step::Removed { identity } => write!(formatter, "removed       {}", identity.sequence),
-            Step::Delivered { identity, count, daemon, .. } => {
-                write!(formatter, "delivered     {} ×{count} to daemon {daemon}", identity.sequence)
+            Step::Delivered {
+                identity,
+                count,
+                daemon,
+                ..
+            } => {
+                write!(
+                    formatter,
+                    "delivered     {} ×{count} to daemon {daemon}",
+                    identity.sequence
+                )
             }
             Step::TakenIn { identity, daemon } => {
-                write!(formatter, "taken in      {} by daemon {daemon}", identity.sequence)
+                write!(
+                    formatter,
+                    "taken in      {} by daemon {daemon}",
+                    identity.sequence
+                )
             }
             Step::StillStored { identity, daemon } => {
-                write!(formatter, "still stored  {}, as daemon {daemon} is told", identity.sequence)
+                write!(
+                    formatter,
+                    "still stored  {}, as daemon {daemon} is told",
+                    identity.sequence
+                )
             }
             Step::Stopped { daemon, unfinished } => {
-                write!(formatter, "stopped       daemon {daemon}, {unfinished} unfinished")
+                write!(
+                    formatter,
+                    "stopped       daemon {daemon}, {unfinished} unfinished"
+                )
             }
-            Step::Settled { identity, kind, daemon, .. } => {
-                write!(formatter, "settled       {} {kind:?} by daemon {daemon}", identity.sequence)
+            Step::Settled {
+                identity,
+                kind,
+                daemon,
+                ..
+            } => {
+                write!(
+                    formatter,
+                    "settled       {} {kind:?} by daemon {daemon}",
+                    identity.sequence
+                )
             }
             Step::Exhausted { identity, count } => {
                 write!(formatter, "exhausted     {} ×{count}", identity.sequence)
             }
-            Step::Wrote { sequences, committed } => {
-                write!(formatter, "wrote         {committed} of {} {sequences:?}", sequences.len())
+            Step::Wrote {
+                sequences,
+                committed,
+            } => {
+                write!(
+                    formatter,
+                    "wrote         {committed} of {} {sequences:?}",
+                    sequences.len()
+                )
             }
-            Step::Committed { identity } => write!(formatter, "committed     {}", identity.sequence),
+            Step::Committed { identity } => {
+                write!(formatter, "committed     {}", identity.sequence)
+            }
             Step::DeadLettered { identity, reason } => {
                 write!(formatter, "dead letter   {} {reason}", identity.sequence)
             }
-            Step::Started { daemon, in_hand_limit } => {
-                write!(formatter, "started       daemon {daemon}, at most {in_hand_limit} in memory")
+            Step::Started {
+                daemon,
+                in_hand_limit,
+            } => {
+                write!(
+                    formatter,
+                    "started       daemon {daemon}, at most {in_hand_limit} in memory"
+                )
             }
             Step::Ended { daemon } => write!(formatter, "ended         daemon {daemon}"),
             Step::InHand { daemon, deliveries } => {
                 write!(formatter, "in memory     {deliveries} with daemon {daemon}")
             }
-            Step::Readiness { daemon, ready, backlog } => {
-                write!(formatter, "readiness     daemon {daemon}: {ready}, backlog {backlog}")
+            Step::Readiness {
+                daemon,
+                ready,
+                backlog,
+            } => {
+                write!(
+                    formatter,
+                    "readiness     daemon {daemon}: {ready}, backlog {backlog}"
+                )
             }
             Step::Note(text) => write!(formatter, "note          {text}"),
         }
@@ -196,7 +247,10 @@ impl Journal {
     /// An empty journal; its time starts now.
     #[must_use]
     pub fn open() -> Self {
-        Self { start: Instant::now(), entries: Arc::new(Mutex::new(Vec::new())) }
+        Self {
+            start: Instant::now(),
+            entries: Arc::new(Mutex::new(Vec::new())),
+        }
     }
 
     /// Writes an event with the current time.

@@ -130,7 +130,10 @@ impl Warehouse {
             rng: Rng::seeded(1),
             second: (Instant::now(), 0),
         };
-        let limits = SinkLimits { max_records: 10_000, max_bytes: 64 << 20 };
+        let limits = SinkLimits {
+            max_records: 10_000,
+            max_bytes: 64 << 20,
+        };
         Self {
             contents: Arc::new(Mutex::new(contents)),
             changed: Arc::new(Notify::new()),
@@ -150,7 +153,10 @@ impl Warehouse {
     /// One daemon's sink.
     #[must_use]
     pub fn open(&self) -> Arc<ScriptedSink> {
-        Arc::new(ScriptedSink { warehouse: self.clone(), dead: AtomicBool::new(false) })
+        Arc::new(ScriptedSink {
+            warehouse: self.clone(),
+            dead: AtomicBool::new(false),
+        })
     }
 
     /// Changes how the sink behaves.
@@ -244,7 +250,9 @@ pub struct ScriptedSink {
 
 impl fmt::Debug for ScriptedSink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("ScriptedSink").finish_non_exhaustive()
+        formatter
+            .debug_struct("ScriptedSink")
+            .finish_non_exhaustive()
     }
 }
 
@@ -272,21 +280,34 @@ impl ScriptedSink {
             let mut contents = self.warehouse.lock();
             contents.writes += 1;
             let identities = batch.envelopes().map(Envelope::identity);
-            (contents.latency, identities.filter(|own| contents.identities.contains(own)).collect())
+            (
+                contents.latency,
+                identities
+                    .filter(|own| contents.identities.contains(own))
+                    .collect(),
+            )
         };
         // A write that is dropped half-way may or may not have stored its records.
         tokio::time::sleep(latency / 2).await;
         self.hang_if_dead().await;
         let (ending, committed) = self.store_now(batch, &known);
-        let sequences = batch.envelopes().map(|envelope| envelope.stream_sequence).collect();
-        self.warehouse.journal.write(Step::Wrote { sequences, committed });
+        let sequences = batch
+            .envelopes()
+            .map(|envelope| envelope.stream_sequence)
+            .collect();
+        self.warehouse.journal.write(Step::Wrote {
+            sequences,
+            committed,
+        });
         tokio::time::sleep(latency / 2).await;
         self.hang_if_dead().await;
         match ending {
             Ending::Answer(report) => report,
             // jetsink gives up no write of this kind. Its connection breaks when the sink is repaired.
             Ending::Hang if self.warehouse.guarantee == Guarantee::OnceWithOneWriter => {
-                self.warehouse.changes_from(&[Conduct::Hangs, Conduct::HangsAfterStoring]).await;
+                self.warehouse
+                    .changes_from(&[Conduct::Hangs, Conduct::HangsAfterStoring])
+                    .await;
                 WriteReport::all(batch, &Fault::transient("scripted: connection lost"))
             }
             Ending::Hang => std::future::pending().await,
@@ -312,10 +333,17 @@ impl ScriptedSink {
         for (index, (envelope, fault)) in batch.envelopes().zip(faults).enumerate() {
             let cut = contents.conduct == Conduct::StoresHalf && index >= half;
             let is_individual = fault == Some(RecordFault::Individual)
-                || matches!(contents.conduct, Conduct::FailsAtRandom { is_individual: true, .. });
+                || matches!(
+                    contents.conduct,
+                    Conduct::FailsAtRandom {
+                        is_individual: true,
+                        ..
+                    }
+                );
             let own = contents.fault_of_any_record();
-            let own =
-                own.or_else(|| fault.and_then(|fault| contents.own_fault(envelope.stream_sequence, fault)));
+            let own = own.or_else(|| {
+                fault.and_then(|fault| contents.own_fault(envelope.stream_sequence, fault))
+            });
             let failed = match own {
                 Some(Fault::Refused(refusal)) => {
                     report.refuse(index, refusal);
@@ -399,7 +427,9 @@ impl ScriptedSink {
             | Conduct::FailsAtRandom { .. }
             | Conduct::Throttles { .. }
             | Conduct::HangsAfterStoring => Ok(()),
-            Conduct::Transient { probe_passes: false } => Err(Fault::transient("scripted: no connection")),
+            Conduct::Transient {
+                probe_passes: false,
+            } => Err(Fault::transient("scripted: no connection")),
             Conduct::Down => Err(Fault::sink_down("scripted: disk full")),
             Conduct::Hangs => std::future::pending().await,
         }
@@ -412,9 +442,10 @@ impl Contents {
         match self.conduct {
             Conduct::Transient { .. } => Some(Fault::transient("scripted: connection lost")),
             Conduct::Down | Conduct::DownToWrites => Some(Fault::sink_down("scripted: disk full")),
-            Conduct::FailsAtRandom { percent, is_individual: false } => {
-                self.fails_at_random(percent).or_else(|| spoiled(faults))
-            }
+            Conduct::FailsAtRandom {
+                percent,
+                is_individual: false,
+            } => self.fails_at_random(percent).or_else(|| spoiled(faults)),
             Conduct::Works
             | Conduct::Hangs
             | Conduct::StoresHalf
@@ -431,18 +462,30 @@ impl Contents {
 
     /// The fault that the next record gets, whichever it is.
     fn fault_of_any_record(&mut self) -> Option<Fault> {
-        if let Conduct::FailsAtRandom { percent, is_individual: true } = self.conduct {
+        if let Conduct::FailsAtRandom {
+            percent,
+            is_individual: true,
+        } = self.conduct
+        {
             return self.fails_at_random(percent);
         }
-        let Conduct::Throttles { per_second, asks_for_pause } = self.conduct else { return None };
+        let Conduct::Throttles {
+            per_second,
+            asks_for_pause,
+        } = self.conduct
+        else {
+            return None;
+        };
         let second = Duration::from_secs(1);
         if self.second.0.elapsed() >= second {
             self.second = (Instant::now(), 0);
         }
         self.second.1 += 1;
         let retry_after = asks_for_pause.then_some(second);
-        (self.second.1 > per_second)
-            .then(|| Fault::Throttled { detail: "scripted: too many".into(), retry_after })
+        (self.second.1 > per_second).then(|| Fault::Throttled {
+            detail: "scripted: too many".into(),
+            retry_after,
+        })
     }
 
     /// The fault of this record in this write.
@@ -454,7 +497,8 @@ impl Contents {
             }
             RecordFault::TransientTimes(0) => None,
             RecordFault::TransientTimes(times) => {
-                self.faults.insert(sequence, RecordFault::TransientTimes(times - 1));
+                self.faults
+                    .insert(sequence, RecordFault::TransientTimes(times - 1));
                 Some(Fault::transient("scripted: this record, for a while"))
             }
             RecordFault::Down => Some(Fault::sink_down("scripted: no table for this record")),
@@ -477,7 +521,10 @@ fn spoiled(faults: &[Option<RecordFault>]) -> Option<Fault> {
 }
 
 fn refusal() -> Refusal {
-    Refusal { reason: ReasonCode::SinkRefused, detail: "scripted: data error".into() }
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail: "scripted: data error".into(),
+    }
 }
 
 impl Sink for ScriptedSink {
@@ -502,7 +549,8 @@ impl Sink for ScriptedSink {
     }
 
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
-        let remembers = self.warehouse.guarantee != Guarantee::AtLeastOnce && self.warehouse.holds(identity);
+        let remembers =
+            self.warehouse.guarantee != Guarantee::AtLeastOnce && self.warehouse.holds(identity);
         Box::pin(async move {
             self.hang_if_dead().await;
             self.warehouse.answers().await;
@@ -525,13 +573,29 @@ mod tests {
     use crate::delivery::{BatchOrder, WriteOutcome, write};
     use crate::testing::builders;
 
-    async fn outcome(warehouse: &Warehouse, sequences: std::ops::RangeInclusive<u64>) -> WriteOutcome {
-        let records = sequences.map(|sequence| builders::envelope(sequence).admitted()).collect();
-        write(records, &*warehouse.open(), Turn::now(), Duration::from_secs(5), BatchOrder::Kept).await
+    async fn outcome(
+        warehouse: &Warehouse,
+        sequences: std::ops::RangeInclusive<u64>,
+    ) -> WriteOutcome {
+        let records = sequences
+            .map(|sequence| builders::envelope(sequence).admitted())
+            .collect();
+        write(
+            records,
+            &*warehouse.open(),
+            Turn::now(),
+            Duration::from_secs(5),
+            BatchOrder::Kept,
+        )
+        .await
     }
 
     fn failed(outcome: &WriteOutcome) -> Vec<u64> {
-        outcome.failed.iter().map(|(record, _)| record.identity().sequence).collect()
+        outcome
+            .failed
+            .iter()
+            .map(|(record, _)| record.identity().sequence)
+            .collect()
     }
 
     #[tokio::test(start_paused = true)]
@@ -541,7 +605,11 @@ mod tests {
         warehouse.set_record_fault(3, Some(RecordFault::Refused));
         assert_eq!(failed(&outcome(&warehouse, 1..=4).await), [2, 3]);
         assert_eq!(failed(&outcome(&warehouse, 1..=4).await), [3]);
-        assert_eq!(warehouse.len(), 3, "a record that is there already is not stored again");
+        assert_eq!(
+            warehouse.len(),
+            3,
+            "a record that is there already is not stored again"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -550,7 +618,12 @@ mod tests {
         warehouse.set_record_fault(2, Some(RecordFault::RefusedSomewhere));
         let outcome = outcome(&warehouse, 1..=3).await;
         assert_eq!(failed(&outcome), [1, 2, 3]);
-        assert!(outcome.failed.iter().all(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_))));
+        assert!(
+            outcome
+                .failed
+                .iter()
+                .all(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_)))
+        );
         assert!(warehouse.is_empty());
     }
 
@@ -572,7 +645,14 @@ mod tests {
         let sink = warehouse.open();
         sink.kill();
         let records = vec![builders::envelope(1).admitted()];
-        let outcome = write(records, &*sink, Turn::now(), Duration::from_secs(5), BatchOrder::Kept).await;
+        let outcome = write(
+            records,
+            &*sink,
+            Turn::now(),
+            Duration::from_secs(5),
+            BatchOrder::Kept,
+        )
+        .await;
         assert_eq!((outcome.committed.len(), warehouse.len()), (0, 0));
     }
 
@@ -583,7 +663,12 @@ mod tests {
         for (conduct, passes) in [
             (Conduct::Works, true),
             (Conduct::Transient { probe_passes: true }, true),
-            (Conduct::Transient { probe_passes: false }, false),
+            (
+                Conduct::Transient {
+                    probe_passes: false,
+                },
+                false,
+            ),
             (Conduct::Down, false),
         ] {
             warehouse.set_conduct(conduct);

@@ -30,20 +30,48 @@ fn fills(look: &Look) -> [Fill; 3] {
     let config = &look.stream.config;
     let fill = |owner: &str, (name, limit, used): (_, Option<u64>, _), refuses| {
         let limit = limit.unwrap_or(0);
-        Fill { owner: owner.to_owned(), name, limit, used, percent: percent(used, limit), refuses }
+        Fill {
+            owner: owner.to_owned(),
+            name,
+            limit,
+            used,
+            percent: percent(used, limit),
+            refuses,
+        }
     };
     let stream = format!("stream {}", config.name);
     // A stream that discards old messages is normally full. `preflight` reports where that is a risk.
-    let [messages, bytes] = look.stream.fills().map(|own| fill(&stream, own, config.discard == "new"));
-    let account = look.account.as_ref().map_or(("", None, 0), |account| account.fill_for(config));
+    let [messages, bytes] = look
+        .stream
+        .fills()
+        .map(|own| fill(&stream, own, config.discard == "new"));
+    let account = look
+        .account
+        .as_ref()
+        .map_or(("", None, 0), |account| account.fill_for(config));
     [messages, bytes, fill("the account", account, true)]
 }
 
 pub(super) fn limits(look: &Look, reported: &mut [u64; 3], report: &mut Report) {
     let fills = fills(look);
     report.fill = fills.each_ref().map(|fill| fill.percent);
-    for (Fill { owner, name, limit, used, percent, refuses }, reported) in fills.into_iter().zip(reported) {
-        let step = STEPS.into_iter().rev().find(|step| percent >= *step).unwrap_or(0);
+    for (
+        Fill {
+            owner,
+            name,
+            limit,
+            used,
+            percent,
+            refuses,
+        },
+        reported,
+    ) in fills.into_iter().zip(reported)
+    {
+        let step = STEPS
+            .into_iter()
+            .rev()
+            .find(|step| percent >= *step)
+            .unwrap_or(0);
         if refuses && percent >= EASED && step.max(*reported) > 0 {
             let text = format!(
                 "{owner} is {percent} % full: {used} of {name} {limit}; when it is full, the server refuses new messages"
@@ -53,22 +81,32 @@ pub(super) fn limits(look: &Look, reported: &mut [u64; 3], report: &mut Report) 
         } else if *reported > 0 {
             *reported = 0;
             let text = format!("{owner} is {percent} % full again: {used} of {name} {limit}");
-            report.notices.push(Notice::fact(Warning::LimitFill.as_str(), text));
+            report
+                .notices
+                .push(Notice::fact(Warning::LimitFill.as_str(), text));
         }
     }
 }
 
 pub(super) fn ack_pending(look: &Look, reported: &mut bool, report: &mut Report) {
-    let (pending, limit) = (look.durable.num_ack_pending, look.durable.config.max_ack_pending);
+    let (pending, limit) = (
+        look.durable.num_ack_pending,
+        look.durable.config.max_ack_pending,
+    );
     let is_at_limit = u64::try_from(limit).is_ok_and(|limit| limit > 0 && pending >= limit);
     if is_at_limit && !*reported {
         let text = format!(
             "{pending} deliveries are not settled, max_ack_pending is {limit}: the server delivers nothing new until some are settled"
         );
-        report.notices.push(Notice::warning("ack_pending_at_limit", text));
+        report
+            .notices
+            .push(Notice::warning("ack_pending_at_limit", text));
     } else if !is_at_limit && *reported {
-        let text = format!("{pending} deliveries are not settled, below max_ack_pending {limit} again");
-        report.notices.push(Notice::fact("ack_pending_at_limit", text));
+        let text =
+            format!("{pending} deliveries are not settled, below max_ack_pending {limit} again");
+        report
+            .notices
+            .push(Notice::fact("ack_pending_at_limit", text));
     }
     *reported = is_at_limit;
 }
@@ -77,8 +115,10 @@ pub(super) fn ack_pending(look: &Look, reported: &mut bool, report: &mut Report)
 pub(super) fn clogged(look: &Look, stands: Duration, reported: &mut bool, report: &mut Report) {
     let (config, state) = (&look.stream.config, &look.stream.state);
     let floor = look.durable.ack_floor.stream_seq;
-    let is_clogged =
-        config.retention != "limits" && state.messages > 0 && state.first_seq <= floor && stands >= CLOGGED;
+    let is_clogged = config.retention != "limits"
+        && state.messages > 0
+        && state.first_seq <= floor
+        && stands >= CLOGGED;
     if is_clogged {
         let text = format!(
             "first sequence {} of stream {} has not advanced for {stands:?}, although the durable has settled everything up \
@@ -96,10 +136,16 @@ pub(super) fn clogged(look: &Look, stands: Duration, reported: &mut bool, report
 }
 
 pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
-    let (old, new) = (before.stream.state.consumer_count, look.stream.state.consumer_count);
+    let (old, new) = (
+        before.stream.state.consumer_count,
+        look.stream.state.consumer_count,
+    );
     if old != new {
-        let text =
-            format!("stream {} has {}, before {old}", look.stream.config.name, counted(new, "consumer"));
+        let text = format!(
+            "stream {} has {}, before {old}",
+            look.stream.config.name,
+            counted(new, "consumer")
+        );
         report.notices.push(Notice::fact("consumer_count", text));
     }
     let pairs = [
@@ -111,7 +157,10 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
             && old.leader != new.leader
         {
             report.leader_changes += 1;
-            let text = format!("the {what} has a new leader: {:?}, before {:?}", new.leader, old.leader);
+            let text = format!(
+                "the {what} has a new leader: {:?}, before {:?}",
+                new.leader, old.leader
+            );
             report.notices.push(Notice::fact("leader_change", text));
         }
     }
@@ -120,14 +169,18 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
             "somebody changed the configuration of durable {}: jetsink checks it again",
             look.durable.name
         );
-        report.notices.push(Notice::warning("durable_changed", text));
+        report
+            .notices
+            .push(Notice::warning("durable_changed", text));
     }
     if before.durable.paused && !look.durable.paused {
         let text = format!(
             "durable {} is resumed, {} messages pending",
             look.durable.name, look.durable.num_pending
         );
-        report.notices.push(Notice::fact(Warning::DurablePaused.as_str(), text));
+        report
+            .notices
+            .push(Notice::fact(Warning::DurablePaused.as_str(), text));
     }
 }
 
@@ -135,7 +188,9 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
 pub(super) fn paused(look: &Look, before: bool, report: &mut Report) {
     let durable = &look.durable;
     if durable.paused {
-        let minutes = Duration::from_nanos(durable.pause_remaining).as_secs().div_ceil(60);
+        let minutes = Duration::from_nanos(durable.pause_remaining)
+            .as_secs()
+            .div_ceil(60);
         let text = format!(
             "durable {} is paused for another {minutes} min: nothing is delivered, {} messages pending; nats consumer resume {} {} ends it",
             durable.name, durable.num_pending, look.stream.config.name, durable.name
@@ -163,13 +218,24 @@ pub(super) fn reset(before: &Look, look: &Look, reported: &mut bool, report: &mu
         && (counts_anew || (look.reset_to > 0 && !*reported));
     *reported = is_reset;
     if is_reset {
-        let start =
-            if new.delivered.consumer_seq == 0 { new.delivered.stream_seq + 1 } else { look.reset_to };
-        let start = if start > 0 { format!("it went on at {start}, ") } else { String::new() };
+        let start = if new.delivered.consumer_seq == 0 {
+            new.delivered.stream_seq + 1
+        } else {
+            look.reset_to
+        };
+        let start = if start > 0 {
+            format!("it went on at {start}, ")
+        } else {
+            String::new()
+        };
         let text = format!(
             "durable {} was reset (nats consumer reset), or its store was set back: it had delivered up to sequence {}, {} \
              pending; {start}now it has delivered up to {}, {} pending",
-            new.name, old.delivered.stream_seq, old.num_pending, new.delivered.stream_seq, new.num_pending
+            new.name,
+            old.delivered.stream_seq,
+            old.num_pending,
+            new.delivered.stream_seq,
+            new.num_pending
         );
         report.warn(Warning::DurableReset, text, true);
     }

@@ -23,13 +23,21 @@ fn vanished(before: &Look, look: &Look, reported: &mut bool, report: &mut Report
         return;
     }
     // The requests were sent in this order, so that a message published between two of them does not count as lost.
-    let delivered = look.durable.delivered.consumer_seq.saturating_sub(before.delivered_before);
+    let delivered = look
+        .durable
+        .delivered
+        .consumer_seq
+        .saturating_sub(before.delivered_before);
     report.vanished = published.saturating_sub(delivered + look.durable.num_pending);
     if report.vanished > 0 {
         let text = format!(
             "interest stream {} discarded {} of {published} new messages (up to sequence {}): the filter of durable {} does not \
              match them, and no other consumer wants them; {} consumers. If you need these messages, change the filter",
-            look.stream.config.name, report.vanished, new.last_seq, look.durable.name, new.consumer_count
+            look.stream.config.name,
+            report.vanished,
+            new.last_seq,
+            look.durable.name,
+            new.consumer_count
         );
         report.warn(Warning::PublishesVanish, text, !*reported);
     }
@@ -43,12 +51,20 @@ fn deleted_in_flight(before: &Look, look: &Look, report: &mut Report) {
     if look.stream.config.retention != "limits" || before.durable.num_ack_pending == 0 {
         return;
     }
-    let (floor, delivered) = (before.durable.ack_floor.stream_seq, before.durable.delivered.stream_seq);
+    let (floor, delivered) = (
+        before.durable.ack_floor.stream_seq,
+        before.durable.delivered.stream_seq,
+    );
     let was_in_flight = |sequence: &u64| *sequence > floor && *sequence <= delivered;
-    let is_new =
-        |sequence: &u64| *sequence >= before.stream.state.first_seq && !before.deleted.contains(sequence);
+    let is_new = |sequence: &u64| {
+        *sequence >= before.stream.state.first_seq && !before.deleted.contains(sequence)
+    };
     let mut gone: Vec<u64> = if look.stream.state.num_deleted > before.stream.state.num_deleted {
-        look.deleted.iter().copied().filter(|sequence| was_in_flight(sequence) && is_new(sequence)).collect()
+        look.deleted
+            .iter()
+            .copied()
+            .filter(|sequence| was_in_flight(sequence) && is_new(sequence))
+            .collect()
     } else {
         Vec::new()
     };
@@ -78,7 +94,9 @@ fn deleted_in_flight(before: &Look, look: &Look, report: &mut Report) {
 
 /// Messages that were removed before the durable delivered them: by a limit, by `max_age`, or by a person.
 fn removed_unread(before: &Look, look: &Look, report: &mut Report) {
-    if before.durable.created != look.durable.created || before.durable.config != look.durable.config {
+    if before.durable.created != look.durable.created
+        || before.durable.config != look.durable.config
+    {
         return;
     }
     // A reset of the durable can lower `num_pending` too. So jetsink reports a loss only if the stream has removed messages.
@@ -122,8 +140,11 @@ fn passed_over(before: &Look, look: &Look) -> u64 {
         return 0;
     }
     let first = look.stream.state.first_seq;
-    let read_before =
-        before.durable.delivered.stream_seq.max(before.stream.state.first_seq.saturating_sub(1));
+    let read_before = before
+        .durable
+        .delivered
+        .stream_seq
+        .max(before.stream.state.first_seq.saturating_sub(1));
     let went = first.saturating_sub(1).saturating_sub(read_before);
     went.saturating_sub(deliveries(before, look))
 }
@@ -139,10 +160,16 @@ fn no_longer_pending(before: &Look, look: &Look) -> u64 {
     if look.durable.config.replays_at_its_pace() {
         return 0;
     }
-    let fewer = before.durable.num_pending.saturating_sub(look.durable.num_pending);
+    let fewer = before
+        .durable
+        .num_pending
+        .saturating_sub(look.durable.num_pending);
     fewer.saturating_sub(deliveries(before, look))
 }
 
 fn deliveries(before: &Look, look: &Look) -> u64 {
-    look.durable.delivered.consumer_seq.saturating_sub(before.durable.delivered.consumer_seq)
+    look.durable
+        .delivered
+        .consumer_seq
+        .saturating_sub(before.durable.delivered.consumer_seq)
 }

@@ -26,11 +26,19 @@ pub struct Notice {
 
 impl Notice {
     fn warning(code: &'static str, text: String) -> Self {
-        Self { code, warns: true, text }
+        Self {
+            code,
+            warns: true,
+            text,
+        }
     }
 
     fn fact(code: &'static str, text: String) -> Self {
-        Self { code, warns: false, text }
+        Self {
+            code,
+            warns: false,
+            text,
+        }
     }
 }
 
@@ -59,7 +67,8 @@ impl Report {
     /// Adds a warning. The log has it only when it `is_new`.
     fn warn(&mut self, warning: Warning, text: String, is_new: bool) {
         if is_new {
-            self.notices.push(Notice::warning(warning.as_str(), text.clone()));
+            self.notices
+                .push(Notice::warning(warning.as_str(), text.clone()));
         }
         self.warnings.push((warning, text));
     }
@@ -88,7 +97,9 @@ impl Watch {
     /// The number of deleted messages at the last look. If it has grown, the deleted sequences are read.
     #[must_use]
     pub fn deleted_before(&self) -> Option<u64> {
-        self.before.as_ref().map(|before| before.stream.state.num_deleted)
+        self.before
+            .as_ref()
+            .map(|before| before.stream.state.num_deleted)
     }
 
     /// Takes the look from before the first pull. It also shows what was deleted while no daemon ran. `in_sink`: how many of the
@@ -113,8 +124,9 @@ impl Watch {
         if look.durable.open() > 0 {
             report.ack_floor_age = look.at.saturating_sub(self.floor_since);
         }
-        if let Some(before) =
-            before.as_ref().filter(|before| look.stream.is_same_as(before.stream.created_at()))
+        if let Some(before) = before
+            .as_ref()
+            .filter(|before| look.stream.is_same_as(before.stream.created_at()))
         {
             if !changes::reset(before, &look, &mut self.reported.reset, &mut report) {
                 lost::compare(before, &look, &mut self.reported.vanishing, &mut report);
@@ -140,7 +152,9 @@ impl Watch {
         {
             self.floor_since = look.at;
         }
-        if before.stream.state.first_seq != look.stream.state.first_seq || before.stream.state.messages == 0 {
+        if before.stream.state.first_seq != look.stream.state.first_seq
+            || before.stream.state.messages == 0
+        {
             self.first_since = look.at;
         }
     }

@@ -38,7 +38,10 @@ fn publishes_that_vanish_are_counted_at_every_look_and_said_once() {
     now.stream.state.last_seq = 5;
     now.stream.state.first_seq = 6;
     let report = watch.take(now.clone());
-    assert_eq!((report.vanished, codes(&report)), (5, vec!["publishes_vanish"]));
+    assert_eq!(
+        (report.vanished, codes(&report)),
+        (5, vec!["publishes_vanish"])
+    );
     now.stream.state.last_seq = 7;
     let report = watch.take(now.clone());
     assert_eq!((report.vanished, codes(&report)), (2, vec![]));
@@ -55,15 +58,24 @@ fn what_vanishes_beside_wanted_traffic_is_counted() {
         |look| {
             look.stream.state.last_seq = 760;
             // Ten were published and delivered between the two requests of the first look.
-            (look.durable.delivered.consumer_seq, look.durable.num_pending) = (115, 5);
+            (
+                look.durable.delivered.consumer_seq,
+                look.durable.num_pending,
+            ) = (115, 5);
         },
     );
-    assert_eq!((report.vanished, codes(&report)), (590, vec!["publishes_vanish"]));
+    assert_eq!(
+        (report.vanished, codes(&report)),
+        (590, vec!["publishes_vanish"])
+    );
     let report = second(
         "interest",
         |look| (look.stream.state.last_seq, look.delivered_before) = (100, 50),
         |look| {
-            (look.stream.state.last_seq, look.durable.delivered.consumer_seq) = (125, 75);
+            (
+                look.stream.state.last_seq,
+                look.durable.delivered.consumer_seq,
+            ) = (125, 75);
         },
     );
     assert_eq!(report.vanished, 0);
@@ -80,7 +92,18 @@ fn limits_are_said_at_steps_and_forgotten_when_they_ease() {
         (codes(&report).len(), report.fill[0])
     };
     let seen: Vec<_> = [10, 85, 86, 95, 75, 60, 81].map(&mut at).to_vec();
-    assert_eq!(seen, [(0, 10), (1, 85), (0, 86), (1, 95), (0, 75), (1, 60), (1, 81)]);
+    assert_eq!(
+        seen,
+        [
+            (0, 10),
+            (1, 85),
+            (0, 86),
+            (1, 95),
+            (0, 75),
+            (1, 60),
+            (1, 81)
+        ]
+    );
 }
 
 #[test]
@@ -95,16 +118,28 @@ fn an_account_that_fills_is_said_whatever_the_stream_discards() {
     };
     let limits = json!({ "max_storage": 100, "max_memory": 10 });
     assert_eq!(at(Value::Null), (0, 0, 0));
-    assert_eq!(at(json!({ "storage": 85, "memory": 1, "limits": limits })), (1, 1, 85));
+    assert_eq!(
+        at(json!({ "storage": 85, "memory": 1, "limits": limits })),
+        (1, 1, 85)
+    );
     assert_eq!(at(Value::Null), (0, 1, 85), "no answer is no news");
-    assert_eq!(at(json!({ "storage": 9, "memory": 9, "limits": limits })), (1, 0, 9));
+    assert_eq!(
+        at(json!({ "storage": 9, "memory": 9, "limits": limits })),
+        (1, 0, 9)
+    );
     let tier = json!({ "storage": 270, "limits": limits });
     now.stream.config.num_replicas = 3;
-    now.account = serde_json::from_value(json!({ "storage": 270, "tiers": { "R3": tier } })).unwrap();
-    assert_eq!(watch.take(now.clone()).fill[2], 90, "the limit of a tier is for each of the replicas");
+    now.account =
+        serde_json::from_value(json!({ "storage": 270, "tiers": { "R3": tier } })).unwrap();
+    assert_eq!(
+        watch.take(now.clone()).fill[2],
+        90,
+        "the limit of a tier is for each of the replicas"
+    );
     now.stream.config.storage = "memory".into();
     now.stream.config.num_replicas = 1;
-    now.account = serde_json::from_value(json!({ "storage": 85, "memory": 1, "limits": limits })).unwrap();
+    now.account =
+        serde_json::from_value(json!({ "storage": 85, "memory": 1, "limits": limits })).unwrap();
     assert_eq!(watch.take(now).fill[2], 10);
 }
 
@@ -134,16 +169,37 @@ fn messages_deleted_in_flight_are_named() {
         look.stream.state.num_deleted = 2;
         look.deleted = vec![1, 4];
     });
-    assert_eq!((report.deleted_in_flight, codes(&report)), (1, vec!["deleted_in_flight"]));
-    assert!(report.notices[0].text.ends_with(": 4"), "{:?}", report.notices);
+    assert_eq!(
+        (report.deleted_in_flight, codes(&report)),
+        (1, vec!["deleted_in_flight"])
+    );
+    assert!(
+        report.notices[0].text.ends_with(": 4"),
+        "{:?}",
+        report.notices
+    );
     let report = second("limits", in_flight, |look| look.stream.state.first_seq = 5);
-    assert_eq!(report.deleted_in_flight, 2, "messages 3 and 4 were removed from the front");
+    assert_eq!(
+        report.deleted_in_flight, 2,
+        "messages 3 and 4 were removed from the front"
+    );
     let report = second("limits", in_flight, |look| {
-        (look.stream.state.first_seq, look.durable.delivered.consumer_seq) = (5, 30);
+        (
+            look.stream.state.first_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (5, 30);
     });
-    assert_eq!(report.deleted_in_flight, 0, "the durable works, and a full stream removes old messages");
-    let report = second("workqueue", in_flight, |look| look.stream.state.first_seq = 5);
-    assert_eq!(report.deleted_in_flight, 0, "a work queue deletes settled messages");
+    assert_eq!(
+        report.deleted_in_flight, 0,
+        "the durable works, and a full stream removes old messages"
+    );
+    let report = second("workqueue", in_flight, |look| {
+        look.stream.state.first_seq = 5
+    });
+    assert_eq!(
+        report.deleted_in_flight, 0,
+        "a work queue deletes settled messages"
+    );
 }
 
 #[test]
@@ -154,16 +210,28 @@ fn messages_removed_before_they_were_read_are_counted() {
         look.durable.delivered.stream_seq = 10;
     };
     let report = second("limits", behind, |look| look.stream.state.first_seq = 31);
-    assert_eq!((report.removed_unread, codes(&report)), (20, vec!["removed_unread"]));
+    assert_eq!(
+        (report.removed_unread, codes(&report)),
+        (20, vec!["removed_unread"])
+    );
     let report = second("workqueue", behind, |look| {
         // All pending messages have expired. Two new ones were published and delivered.
         (look.stream.state.first_seq, look.durable.num_pending) = (111, 0);
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (112, 2);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (112, 2);
     });
-    assert_eq!((report.removed_unread, codes(&report)), (98, vec!["removed_unread"]));
+    assert_eq!(
+        (report.removed_unread, codes(&report)),
+        (98, vec!["removed_unread"])
+    );
     let report = second("workqueue", behind, |look| {
         (look.stream.state.first_seq, look.durable.num_pending) = (111, 0);
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (110, 100);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (110, 100);
     });
     assert_eq!(report.removed_unread, 0, "all were read");
     let slow = |look: &mut Look| {
@@ -171,15 +239,27 @@ fn messages_removed_before_they_were_read_are_counted() {
         look.durable.config.replay_policy = "original".into();
     };
     let report = second("limits", slow, |look| look.durable.num_pending = 99);
-    assert_eq!(report.removed_unread, 0, "the durable waits until it is time for the next one");
+    assert_eq!(
+        report.removed_unread, 0,
+        "the durable waits until it is time for the next one"
+    );
     // A stream that keeps ten messages, and a durable that reads what it can.
     let report = second("limits", behind, |look| {
         look.stream.state.first_seq = 991;
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (1000, 300);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (1000, 300);
     });
-    assert_eq!(report.removed_unread, 680, "redeliveries can hide some removed messages");
+    assert_eq!(
+        report.removed_unread, 680,
+        "redeliveries can hide some removed messages"
+    );
     let report = second("limits", behind, |look| {
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (110, 100);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (110, 100);
         look.stream.state.first_seq = 111;
     });
     assert_eq!(report.removed_unread, 0, "read in time");
@@ -190,7 +270,10 @@ fn messages_removed_while_no_daemon_was_there_are_counted() {
     let first = |retention: &str, then: fn(&mut Look)| {
         let mut look = look(retention);
         look.stream.state.first_seq = 61;
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (10, 12);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (10, 12);
         then(&mut look);
         let report = Watch::default().take_first(look, 0);
         (report.removed_unread, codes(&report))
@@ -198,14 +281,37 @@ fn messages_removed_while_no_daemon_was_there_are_counted() {
     assert_eq!(first("limits", |_| {}), (50, vec!["removed_unread"]));
     assert_eq!(first("workqueue", |_| {}), (50, vec!["removed_unread"]));
     let mut forgotten = look("workqueue");
-    (forgotten.stream.state.first_seq, forgotten.durable.delivered.consumer_seq) = (51, 1);
-    assert_eq!(Watch::default().take_first(forgotten, 50).removed_unread, 0, "the sink has them");
+    (
+        forgotten.stream.state.first_seq,
+        forgotten.durable.delivered.consumer_seq,
+    ) = (51, 1);
+    assert_eq!(
+        Watch::default().take_first(forgotten, 50).removed_unread,
+        0,
+        "the sink has them"
+    );
     let nothing = (0, vec![]);
-    assert_eq!(first("interest", |_| {}), nothing, "dropped at once, since nobody was interested");
-    assert_eq!(first("limits", |look| look.stream.state.first_seq = 11), nothing, "all were delivered");
-    assert_eq!(first("limits", |look| look.durable.delivered.consumer_seq = 0), nothing, "a new durable");
+    assert_eq!(
+        first("interest", |_| {}),
+        nothing,
+        "dropped at once, since nobody was interested"
+    );
+    assert_eq!(
+        first("limits", |look| look.stream.state.first_seq = 11),
+        nothing,
+        "all were delivered"
+    );
+    assert_eq!(
+        first("limits", |look| look.durable.delivered.consumer_seq = 0),
+        nothing,
+        "a new durable"
+    );
     let filtered = |look: &mut Look| look.durable.config.filter_subject = "a".into();
-    assert_eq!(first("limits", filtered), nothing, "the removed messages perhaps do not match the filter");
+    assert_eq!(
+        first("limits", filtered),
+        nothing,
+        "the removed messages perhaps do not match the filter"
+    );
 }
 
 #[test]
@@ -225,7 +331,12 @@ fn the_ack_floors_age_counts_only_while_something_is_open() {
 
 #[test]
 fn what_changed_is_said_once() {
-    let lead = |name: &str| Some(crate::jetstream::ClusterInfo { leader: name.into(), ..Default::default() });
+    let lead = |name: &str| {
+        Some(crate::jetstream::ClusterInfo {
+            leader: name.into(),
+            ..Default::default()
+        })
+    };
     let report = second(
         "limits",
         |look| look.stream.cluster = lead("a"),
@@ -233,12 +344,20 @@ fn what_changed_is_said_once() {
             look.stream.cluster = lead("b");
             look.stream.state.consumer_count = 2;
             look.durable.paused = true;
-            (look.durable.num_ack_pending, look.durable.config.max_ack_pending) = (10, 10);
+            (
+                look.durable.num_ack_pending,
+                look.durable.config.max_ack_pending,
+            ) = (10, 10);
         },
     );
     assert_eq!(report.leader_changes, 1);
-    let expected =
-        ["consumer_count", "leader_change", "durable_changed", "durable_paused", "ack_pending_at_limit"];
+    let expected = [
+        "consumer_count",
+        "leader_change",
+        "durable_changed",
+        "durable_paused",
+        "ack_pending_at_limit",
+    ];
     assert_eq!(codes(&report), expected);
 }
 
@@ -247,19 +366,36 @@ fn a_durable_that_was_reset_is_told_once_with_its_positions_and_not_as_loss() {
     let mut watch = Watch::default();
     let mut now = look("limits");
     let mut at = |stream_seq, consumer_seq, pending, reset_to| {
-        (now.durable.delivered.stream_seq, now.durable.delivered.consumer_seq) = (stream_seq, consumer_seq);
+        (
+            now.durable.delivered.stream_seq,
+            now.durable.delivered.consumer_seq,
+        ) = (stream_seq, consumer_seq);
         (now.durable.num_pending, now.reset_to) = (pending, reset_to);
         let report = watch.take(now.clone());
         assert_eq!(report.removed_unread, 0);
-        report.notices.into_iter().map(|notice| notice.text).collect::<String>()
+        report
+            .notices
+            .into_iter()
+            .map(|notice| notice.text)
+            .collect::<String>()
     };
     assert_eq!(at(10, 10, 20, 0), "");
     let text = at(28, 0, 2, 0);
-    assert!(text.contains("up to sequence 10, 20 pending; it went on at 29, now"), "{text}");
-    assert_eq!(at(30, 2, 0, 29), "", "the look before has reported this reset");
+    assert!(
+        text.contains("up to sequence 10, 20 pending; it went on at 29, now"),
+        "{text}"
+    );
+    assert_eq!(
+        at(30, 2, 0, 29),
+        "",
+        "the look before has reported this reset"
+    );
     // The durable was reset between two looks, and has delivered as many messages as before.
     let text = at(30, 30, 0, 1);
-    assert!(text.contains("it went on at 1, now it has delivered up to 30, 0 pending"), "{text}");
+    assert!(
+        text.contains("it went on at 1, now it has delivered up to 30, 0 pending"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -267,12 +403,19 @@ fn a_reset_while_no_daemon_was_there_is_told_and_a_new_durable_is_none() {
     let first = |first_seq, stream_seq, consumer_seq, policy: &str| {
         let mut look = look("limits");
         look.stream.state.first_seq = first_seq;
-        (look.durable.delivered.stream_seq, look.durable.delivered.consumer_seq) = (stream_seq, consumer_seq);
+        (
+            look.durable.delivered.stream_seq,
+            look.durable.delivered.consumer_seq,
+        ) = (stream_seq, consumer_seq);
         look.durable.config.deliver_policy = policy.into();
         codes(&Watch::default().take_first(look, 0))
     };
     assert_eq!(first(1, 16, 0, "all"), ["durable_reset"]);
-    let others =
-        [first(1, 0, 0, "all"), first(17, 16, 0, "all"), first(1, 16, 9, "all"), first(1, 16, 0, "new")];
+    let others = [
+        first(1, 0, 0, "all"),
+        first(17, 16, 0, "all"),
+        first(1, 16, 9, "all"),
+        first(1, 16, 0, "new"),
+    ];
     assert!(others.iter().all(Vec::is_empty), "{others:?}");
 }

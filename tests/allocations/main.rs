@@ -3,7 +3,11 @@
 
 #[cfg(test)]
 #[path = "../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the integration tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the integration tests as well"
+)]
 mod harness;
 
 #[cfg(test)]
@@ -33,10 +37,21 @@ mod tests {
         let client = runtime.block_on(Client::connect(&server, ConnectOptions::new()));
         let folder = tempfile::tempdir().unwrap();
         runtime.block_on(async {
-            client.create_stream(&json!({ "name": "SRC", "subjects": ["src.>"] })).await;
-            client.create_consumer("SRC", &json!({ "durable_name": "w", "ack_policy": "explicit" })).await;
+            client
+                .create_stream(&json!({ "name": "SRC", "subjects": ["src.>"] }))
+                .await;
+            client
+                .create_consumer(
+                    "SRC",
+                    &json!({ "durable_name": "w", "ack_policy": "explicit" }),
+                )
+                .await;
             for _ in 0..MESSAGES - 1 {
-                client.core().publish("src.a", r#"{"order":1}"#.into()).await.unwrap();
+                client
+                    .core()
+                    .publish("src.a", r#"{"order":1}"#.into())
+                    .await
+                    .unwrap();
             }
             client.publish("src.a", r#"{"order":1}"#).await;
         });
@@ -46,23 +61,39 @@ mod tests {
             .set("consumer.stream", "SRC")
             .set("consumer.durable", "w")
             .set("sink.type", "file")
-            .set("sink.file.directory", folder.path().join("sink").to_str().unwrap());
+            .set(
+                "sink.file.directory",
+                folder.path().join("sink").to_str().unwrap(),
+            );
         let file = folder.path().join("jetsink.toml");
         std::fs::write(&file, settings.text()).unwrap();
-        let loaded = jetsink::config::load(&file, &jetsink::config::Environment::default()).unwrap();
+        let loaded =
+            jetsink::config::load(&file, &jetsink::config::Environment::default()).unwrap();
 
         let region = Region::new(ALLOCATOR);
         let daemon = std::thread::spawn(move || jetsink::app::run(file, loaded));
-        runtime.block_on(eventually(Duration::from_secs(60), "everything is acknowledged", async || {
-            let floor = client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"].as_u64();
-            if floor == Some(u64::from(MESSAGES)) { Ok(()) } else { Err(format!("{floor:?}")) }
-        }));
+        runtime.block_on(eventually(
+            Duration::from_secs(60),
+            "everything is acknowledged",
+            async || {
+                let floor =
+                    client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"].as_u64();
+                if floor == Some(u64::from(MESSAGES)) {
+                    Ok(())
+                } else {
+                    Err(format!("{floor:?}"))
+                }
+            },
+        ));
         let change = region.change();
         kill_process(getpid(), Signal::TERM).unwrap();
         daemon.join().unwrap();
         let each = |count: usize| f64::from(u32::try_from(count).unwrap()) / f64::from(MESSAGES);
         let allocations = each(change.allocations + change.reallocations);
         println!("{allocations:.2} allocations for each message");
-        assert!(allocations < MOST, "{allocations:.2} allocations for each message, and {MOST} are allowed");
+        assert!(
+            allocations < MOST,
+            "{allocations:.2} allocations for each message, and {MOST} are allowed"
+        );
     }
 }

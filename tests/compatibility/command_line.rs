@@ -13,7 +13,10 @@ const FIXTURE: &str = "command-lines.txt";
 fn every_command_and_option_is_accepted() {
     assert_facts_hold(FIXTURE, |line| {
         // The parser stops at `--help`, so it does not ask for required arguments.
-        let words = ["jetsink"].into_iter().chain(line.split(' ')).chain(["--help"]);
+        let words = ["jetsink"]
+            .into_iter()
+            .chain(line.split(' '))
+            .chain(["--help"]);
         let kind = Cli::try_parse_from(words).unwrap_err().kind();
         let is_wrong_value = matches!(kind, ErrorKind::ValueValidation | ErrorKind::InvalidValue);
         kind == ErrorKind::DisplayHelp || (is_wrong_value && line.ends_with("=?"))
@@ -24,9 +27,17 @@ fn every_command_and_option_is_accepted() {
 #[tokio::test]
 async fn the_version_names_the_commit_of_a_clone() {
     let shown = Program::today().run("--version").await.fine().text();
-    let commit = shown.trim().strip_prefix(concat!("jetsink ", env!("CARGO_PKG_VERSION"))).unwrap();
-    let is_clone = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(".git").exists();
-    assert!(!is_clone || commit == concat!(" (", env!("JETSINK_COMMIT"), ")"), "{shown}");
+    let commit = shown
+        .trim()
+        .strip_prefix(concat!("jetsink ", env!("CARGO_PKG_VERSION")))
+        .unwrap();
+    let is_clone = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join(".git")
+        .exists();
+    assert!(
+        !is_clone || commit == concat!(" (", env!("JETSINK_COMMIT"), ")"),
+        "{shown}"
+    );
 }
 
 pub(crate) async fn record(release: &Release, program: &Program) {
@@ -58,7 +69,10 @@ fn entries(help: &str, heading: &str) -> Vec<String> {
             0 => is_wanted = line.starts_with(heading),
             _ if !is_wanted => {}
             1..=6 => entries.push(line.trim().to_owned()),
-            _ => entries.last_mut().into_iter().for_each(|entry| *entry += &format!("  {}", line.trim())),
+            _ => entries
+                .last_mut()
+                .into_iter()
+                .for_each(|entry| *entry += &format!("  {}", line.trim())),
         }
     }
     entries
@@ -67,14 +81,23 @@ fn entries(help: &str, heading: &str) -> Vec<String> {
 /// The ways to write the option of an entry such as `-f, --format <FORMAT>  … [possible values: text, json]`.
 fn spellings(entry: &str) -> Vec<String> {
     let synopsis = entry.split("  ").next().unwrap();
-    let names = synopsis.split([',', ' ', '[']).filter(|word| word.starts_with('-'));
+    let names = synopsis
+        .split([',', ' ', '['])
+        .filter(|word| word.starts_with('-'));
     let names = names.filter(|name| !["-h", "--help", "-V", "--version"].contains(name));
-    let listed = entry.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
+    let listed = entry
+        .split_once("[possible values: ")
+        .and_then(|(_, rest)| rest.split(']').next());
     let values: Vec<_> = match listed {
-        Some(listed) => listed.split(", ").map(|value| format!("={value}")).collect(),
+        Some(listed) => listed
+            .split(", ")
+            .map(|value| format!("={value}"))
+            .collect(),
         None if synopsis.contains("[=") => vec![String::new(), "=?".into()],
         None if synopsis.contains('<') => vec!["=?".into()],
         None => vec![String::new()],
     };
-    names.flat_map(|name| values.iter().map(move |value| format!("{name}{value}"))).collect()
+    names
+        .flat_map(|name| values.iter().map(move |value| format!("{name}{value}")))
+        .collect()
 }

@@ -33,7 +33,12 @@ fn every_key_and_listed_value_exists() {
 /// For a value that the schema no longer lists, because its key now takes any template.
 fn is_valid_line(line: &str) -> bool {
     let required = "nats.servers = ['127.0.0.1:4222']\nconsumer.stream = 'S'\nconsumer.durable = 'd'\nsink.file.directory = 'd'";
-    parse(&format!("{required}\n{line}"), Path::new("jetsink.toml"), &Environment::default()).is_ok()
+    parse(
+        &format!("{required}\n{line}"),
+        Path::new("jetsink.toml"),
+        &Environment::default(),
+    )
+    .is_ok()
 }
 
 #[tokio::test]
@@ -48,7 +53,14 @@ async fn every_example_is_valid() {
                 None => format!("check -c {name}"),
             };
             let ran = program.run(&line).await;
-            assert_eq!(ran.code, Some(0), "{}: {line}: {}{}", release.name, ran.text(), ran.err);
+            assert_eq!(
+                ran.code,
+                Some(0),
+                "{}: {line}: {}{}",
+                release.name,
+                ran.text(),
+                ran.err
+            );
         }
     }
 }
@@ -60,7 +72,10 @@ pub(crate) async fn record(release: &Release, program: &Program, source: &Path) 
     copy_folder(&source.join("config"), &release.path("config"));
     copy_folder(&source.join("config"), &program.path(""));
     // This file writes out every default.
-    release.write("config/shown.toml", program.run("show-config -c file.toml").await.fine().out);
+    release.write(
+        "config/shown.toml",
+        program.run("show-config -c file.toml").await.fine().out,
+    );
     for (name, text) in OTHER_FORMATS {
         program.write(name, text);
         if program.run(&format!("check -c {name}")).await.code == Some(0) {
@@ -77,20 +92,36 @@ fn keys(schema: &Value) -> Facts {
 
 fn collect(root: &Value, schema: &Value, key: &str, facts: &mut Facts) {
     if let Some(reference) = schema["$ref"].as_str() {
-        collect(root, root.pointer(reference.trim_start_matches('#')).unwrap(), key, facts);
+        collect(
+            root,
+            root.pointer(reference.trim_start_matches('#')).unwrap(),
+            key,
+            facts,
+        );
     }
     let list = |name: &str| schema[name].as_array().into_iter().flatten();
-    for branch in list("anyOf").chain(list("oneOf")).chain(list("allOf")).chain(schema.get("items")) {
+    for branch in list("anyOf")
+        .chain(list("oneOf"))
+        .chain(list("allOf"))
+        .chain(schema.get("items"))
+    {
         collect(root, branch, key, facts);
     }
-    for value in list("enum").chain(schema.get("const")).filter(|value| !value.is_null()) {
+    for value in list("enum")
+        .chain(schema.get("const"))
+        .filter(|value| !value.is_null())
+    {
         facts.insert(format!("{key} = {value}"));
     }
     if let Some(values) = schema.get("additionalProperties") {
         collect(root, values, &format!("{key}.*"), facts);
     }
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        let key = if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
+        let key = if key.is_empty() {
+            name.clone()
+        } else {
+            format!("{key}.{name}")
+        };
         collect(root, property, &key, facts);
         facts.insert(key);
     }

@@ -22,10 +22,14 @@ async fn originals_are_redriven_from_an_export_file() {
     for release in Release::all() {
         let (rig, program) = (empty_server().await, Program::today());
         create_work_queue(&rig).await;
-        rig.client.create_stream(&json!({ "name": "COPY", "subjects": ["copy"] })).await;
+        rig.client
+            .create_stream(&json!({ "name": "COPY", "subjects": ["copy"] }))
+            .await;
         program.write("export.jsonl", release.read(EXPORT));
-        let line =
-            format!("dlq import export.jsonl --stream COPY --to copy --yes --server {}", rig.server.url());
+        let line = format!(
+            "dlq import export.jsonl --stream COPY --to copy --yes --server {}",
+            rig.server.url()
+        );
         program.run(&line).await.fine();
         assert_redrive_restores_originals(&release, &rig, "COPY").await;
     }
@@ -34,7 +38,9 @@ async fn originals_are_redriven_from_an_export_file() {
 pub(crate) async fn record(release: &Release, program: &Program) {
     let rig = empty_server().await;
     create_work_queue(&rig).await;
-    rig.client.create_stream(&json!({ "name": "DLQ", "subjects": ["dlq"], "max_msg_size": 8192 })).await;
+    rig.client
+        .create_stream(&json!({ "name": "DLQ", "subjects": ["dlq"], "max_msg_size": 8192 }))
+        .await;
     for original in originals(release) {
         rig.client.publish("jobs.new", original).await;
     }
@@ -42,16 +48,27 @@ pub(crate) async fn record(release: &Release, program: &Program) {
         "[dead_letter]\nsubject = 'dlq'\nstream = 'DLQ'\n[size_policy]\nmax_payload_bytes = '2 B'\n[sink.file]\ndirectory = 'unused'",
     );
     program.drain(&rig, "JOBS", &mut settings).await;
-    release.write(EXPORT, program.run("dlq export -c jetsink.toml").await.fine().out);
+    release.write(
+        EXPORT,
+        program.run("dlq export -c jetsink.toml").await.fine().out,
+    );
     save_server(rig, &release.path(SERVER)).await;
 }
 
 /// JSON, bytes that are no text, and a body whose letter needs several parts.
 fn originals(release: &Release) -> [Vec<u8>; 3] {
     // This release could not write more than two parts.
-    let words = if release.name == "e3bc5cb" { 1_200 } else { 5_000 };
+    let words = if release.name == "e3bc5cb" {
+        1_200
+    } else {
+        5_000
+    };
     let large: String = (0..words).map(|word| format!("{word:04} ")).collect();
-    [br#"{"total": 129.50}"#.to_vec(), vec![0xff, 0, 0xfe], large.into_bytes()]
+    [
+        br#"{"total": 129.50}"#.to_vec(),
+        vec![0xff, 0, 0xfe],
+        large.into_bytes(),
+    ]
 }
 
 /// A work queue forgets a settled message, so the dead letter is the only copy.
@@ -62,11 +79,27 @@ async fn create_work_queue(rig: &Rig) {
 }
 
 async fn assert_redrive_restores_originals(release: &Release, rig: &Rig, stream: &str) {
-    let line = format!("dlq redrive --stream {stream} --yes --server {}", rig.server.url());
+    let line = format!(
+        "dlq redrive --stream {stream} --yes --server {}",
+        rig.server.url()
+    );
     Program::today().run(&line).await.fine();
-    let bodies: Vec<_> =
-        rig.client.messages("JOBS").await.into_iter().map(|message| message.payload).collect();
+    let bodies: Vec<_> = rig
+        .client
+        .messages("JOBS")
+        .await
+        .into_iter()
+        .map(|message| message.payload)
+        .collect();
     let sizes: Vec<_> = bodies.iter().map(Vec::len).collect();
-    assert!(bodies == originals(release), "{}: other bodies, of {sizes:?} bytes", release.name);
-    assert!(rig.client.messages(stream).await.is_empty(), "{}: parts are left", release.name);
+    assert!(
+        bodies == originals(release),
+        "{}: other bodies, of {sizes:?} bytes",
+        release.name
+    );
+    assert!(
+        rig.client.messages(stream).await.is_empty(),
+        "{}: parts are left",
+        release.name
+    );
 }

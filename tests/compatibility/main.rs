@@ -10,7 +10,11 @@ mod dead_letters;
 mod frozen_paths;
 #[cfg(test)]
 #[path = "../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the integration tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the integration tests as well"
+)]
 mod harness;
 #[cfg(test)]
 mod library;

@@ -94,7 +94,12 @@ const VARYING_LABELS: [&str; 4] = ["version", "commit", "rust", "le"];
 async fn every_exit_code_json_field_route_and_metric_is_there() {
     let today = observe(&Program::today()).await;
     for line in [BEFORE_THE_DAEMON, BESIDE_THE_DAEMON, AFTER_THE_DAEMON].concat() {
-        assert!(today.iter().any(|fact| fact.starts_with(&format!("{line} | exit"))), "usage error: {line}");
+        assert!(
+            today
+                .iter()
+                .any(|fact| fact.starts_with(&format!("{line} | exit"))),
+            "usage error: {line}"
+        );
     }
     assert_facts_hold(FIXTURE, |fact| today.contains(fact));
 }
@@ -102,20 +107,30 @@ async fn every_exit_code_json_field_route_and_metric_is_there() {
 pub(crate) async fn record(release: &Release, program: &Program) {
     let mut facts = observe(program).await;
     // The fact with the type of a field implies the one without.
-    let implied: Facts = facts.iter().filter_map(|fact| Some(fact.rsplit_once(": ")?.0.to_owned())).collect();
+    let implied: Facts = facts
+        .iter()
+        .filter_map(|fact| Some(fact.rsplit_once(": ")?.0.to_owned()))
+        .collect();
     facts.retain(|fact| !implied.contains(fact));
     release.write_facts(FIXTURE, &facts);
 }
 
 async fn observe(program: &Program) -> Facts {
     let (rig, port) = (empty_server().await, free_port());
-    rig.client.create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] }))
+        .await;
     let settings = write_inputs(program, &rig, port);
     let mut facts = Facts::new();
     run_all(program, BEFORE_THE_DAEMON, &mut facts).await;
 
     rig.client.publish("orders.new", r#"{"order":1}"#).await;
-    rig.client.publish("orders.new", r#"{"order":2,"note":"larger than the limit"}"#).await;
+    rig.client
+        .publish(
+            "orders.new",
+            r#"{"order":2,"note":"larger than the limit"}"#,
+        )
+        .await;
     rig.client.publish("orders.signed", r#"{"order":3}"#).await;
     let daemon = program.start(&settings);
     rig.settled("ORDERS", "archive", SOON).await;
@@ -126,7 +141,9 @@ async fn observe(program: &Program) -> Facts {
     .await;
     run_all(program, BESIDE_THE_DAEMON, &mut facts).await;
     for route in ["/", "/livez", "/readyz", "/status", "/metrics"] {
-        let (status, body) = request(port, &format!("GET {route}"), "", SOON).await.unwrap();
+        let (status, body) = request(port, &format!("GET {route}"), "", SOON)
+            .await
+            .unwrap();
         if status != 404 {
             facts.insert(format!("GET {route} | status {status}"));
             add_json(&format!("GET {route}"), &body, &mut facts);
@@ -135,16 +152,26 @@ async fn observe(program: &Program) -> Facts {
             add_metrics(&body, &mut facts);
         }
     }
-    facts.insert(format!("run, then SIGTERM | exit {}", daemon.stop().await.unwrap()));
+    facts.insert(format!(
+        "run, then SIGTERM | exit {}",
+        daemon.stop().await.unwrap()
+    ));
 
     run_all(program, AFTER_THE_DAEMON, &mut facts).await;
-    add_json("audit file", &std::fs::read_to_string(program.path("audit.jsonl")).unwrap(), &mut facts);
+    add_json(
+        "audit file",
+        &std::fs::read_to_string(program.path("audit.jsonl")).unwrap(),
+        &mut facts,
+    );
     for record in whole_records(&program.path("archive")) {
         add_fields("record", "", &record.json, &mut facts);
     }
     for letter in rig.client.messages("ORDERS_DLQ").await {
         add_fields("dead letter", "", &letter.json(), &mut facts);
-        let names = letter.headers.lines().filter_map(|line| line.split_once(':'));
+        let names = letter
+            .headers
+            .lines()
+            .filter_map(|line| line.split_once(':'));
         facts.extend(names.map(|(name, _)| format!("dead letter | header {name}")));
     }
     facts
@@ -156,9 +183,18 @@ fn write_inputs(program: &Program, rig: &Rig, admin_port: u16) -> Settings {
         .set("nats.servers", vec![rig.server.url()])
         .set("admin.listen", format!("127.0.0.1:{admin_port}"));
     program.write("jetsink.toml", settings.text());
-    program.write("invalid.toml", settings.clone().set("consumer.unknown", 1).text());
-    program.write("other-stream.toml", settings.clone().set("consumer.stream", "MISSING").text());
-    program.write("longer-wait.toml", settings.clone().set("consumer.ack_wait", "2m").text());
+    program.write(
+        "invalid.toml",
+        settings.clone().set("consumer.unknown", 1).text(),
+    );
+    program.write(
+        "other-stream.toml",
+        settings.clone().set("consumer.stream", "MISSING").text(),
+    );
+    program.write(
+        "longer-wait.toml",
+        settings.clone().set("consumer.ack_wait", "2m").text(),
+    );
     program.write("cases.toml", CASES);
     let of_nats_sinks = json!({
         "nats": { "url": "nats://127.0.0.1:4222", "stream": "S", "consumer": "d", "subject": "s.>" },
@@ -181,7 +217,10 @@ async fn run_all(program: &Program, lines: &[&str], facts: &mut Facts) {
 
 /// Adds the fields of the JSON values with which the text begins.
 fn add_json(source: &str, text: &str, facts: &mut Facts) {
-    for value in serde_json::Deserializer::from_str(text).into_iter().map_while(Result::ok) {
+    for value in serde_json::Deserializer::from_str(text)
+        .into_iter()
+        .map_while(Result::ok)
+    {
         add_fields(source, "", &value, facts);
     }
 }
@@ -194,13 +233,15 @@ fn add_fields(source: &str, path: &str, value: &Value, facts: &mut Facts) {
         Value::Number(_) => Some("number"),
         Value::String(_) => Some("string"),
         Value::Array(items) => {
-            items.iter().for_each(|item| add_fields(source, &format!("{path}[]"), item, facts));
+            items
+                .iter()
+                .for_each(|item| add_fields(source, &format!("{path}[]"), item, facts));
             Some("array")
         }
         Value::Object(fields) => {
-            fields
-                .iter()
-                .for_each(|(name, field)| add_fields(source, &format!("{path}.{name}"), field, facts));
+            fields.iter().for_each(|(name, field)| {
+                add_fields(source, &format!("{path}.{name}"), field, facts)
+            });
             Some("object")
         }
     };
@@ -215,10 +256,16 @@ fn add_metrics(text: &str, facts: &mut Facts) {
         if let Some(name_and_type) = line.strip_prefix("# TYPE ") {
             facts.insert(format!("metric | {name_and_type}"));
         }
-        let Some((name, rest)) = line.split_once('{').filter(|_| !line.starts_with('#')) else { continue };
+        let Some((name, rest)) = line.split_once('{').filter(|_| !line.starts_with('#')) else {
+            continue;
+        };
         for label in rest.rsplit_once('}').unwrap().0.split(',') {
             let (label_name, _) = label.split_once('=').unwrap();
-            let label = if VARYING_LABELS.contains(&label_name) { label_name } else { label };
+            let label = if VARYING_LABELS.contains(&label_name) {
+                label_name
+            } else {
+                label
+            };
             facts.insert(format!("metric | {name}{{{label}}}"));
         }
     }

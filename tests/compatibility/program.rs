@@ -31,7 +31,10 @@ impl Program {
     }
 
     pub(crate) fn of(binary: &Path) -> Self {
-        Self { binary: binary.into(), folder: tempfile::tempdir().unwrap() }
+        Self {
+            binary: binary.into(),
+            folder: tempfile::tempdir().unwrap(),
+        }
     }
 
     /// A file of the working directory.
@@ -45,17 +48,29 @@ impl Program {
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(&self.binary);
-        command.args(line.split_whitespace()).current_dir(self.folder.path());
-        command.env_clear().env("HOME", self.folder.path()).stdin(Stdio::null()).kill_on_drop(true);
+        command
+            .args(line.split_whitespace())
+            .current_dir(self.folder.path());
+        command
+            .env_clear()
+            .env("HOME", self.folder.path())
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
         command
     }
 
     /// Runs a command line, whose words are separated by spaces, to its end.
     pub(crate) async fn run(&self, line: &str) -> Ran {
         let output = timeout(SOON, self.command(line).output()).await;
-        let output = output.unwrap_or_else(|_| panic!("`{line}` does not end")).unwrap();
+        let output = output
+            .unwrap_or_else(|_| panic!("`{line}` does not end"))
+            .unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ran { code: output.status.code(), out: output.stdout, err }
+        Ran {
+            code: output.status.code(),
+            out: output.stdout,
+            err,
+        }
     }
 
     /// Saves the settings as `jetsink.toml`, and starts the daemon.
@@ -63,7 +78,11 @@ impl Program {
         self.write("jetsink.toml", settings.text());
         let log = self.path("log");
         let mut command = self.command("run -c jetsink.toml");
-        let child = command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()).spawn().unwrap();
+        let child = command
+            .stdout(Stdio::null())
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
         Running { child, log }
     }
 
@@ -79,7 +98,12 @@ impl Program {
         let daemon = self.start(settings);
         rig.settled(stream, "archive", SOON).await;
         assert_eq!(daemon.stop().await, Some(0));
-        rig.client.api(&format!("CONSUMER.DELETE.{stream}.archive"), &serde_json::Value::Null).await;
+        rig.client
+            .api(
+                &format!("CONSUMER.DELETE.{stream}.archive"),
+                &serde_json::Value::Null,
+            )
+            .await;
     }
 }
 
@@ -88,14 +112,21 @@ impl Running {
     pub(crate) async fn stop(mut self) -> Option<i32> {
         let pid = Pid::from_raw(self.child.id().unwrap().try_into().unwrap()).unwrap();
         kill_process(pid, Signal::TERM).unwrap();
-        timeout(SOON, self.child.wait()).await.expect("the daemon does not stop").unwrap().code()
+        timeout(SOON, self.child.wait())
+            .await
+            .expect("the daemon does not stop")
+            .unwrap()
+            .code()
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("--- the daemon's log ---\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+            eprintln!(
+                "--- the daemon's log ---\n{}",
+                fs::read_to_string(&self.log).unwrap_or_default()
+            );
         }
     }
 }

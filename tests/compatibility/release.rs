@@ -22,8 +22,11 @@ fn releases_folder() -> PathBuf {
 impl Release {
     pub(crate) fn all() -> Vec<Self> {
         let entries = fs::read_dir(releases_folder()).unwrap();
-        let all: Vec<_> =
-            entries.map(|entry| Self { name: entry.unwrap().file_name().into_string().unwrap() }).collect();
+        let all: Vec<_> = entries
+            .map(|entry| Self {
+                name: entry.unwrap().file_name().into_string().unwrap(),
+            })
+            .collect();
         assert!(all.len() >= 2, "releases are never removed: {all:?}");
         all
     }
@@ -33,7 +36,8 @@ impl Release {
     }
 
     pub(crate) fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap_or_else(|error| panic!("{}/{name}: {error}", self.name))
+        fs::read_to_string(self.path(name))
+            .unwrap_or_else(|error| panic!("{}/{name}: {error}", self.name))
     }
 
     pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -43,7 +47,13 @@ impl Release {
     }
 
     pub(crate) fn write_facts(&self, name: &str, facts: &Facts) {
-        self.write(name, facts.iter().map(|fact| format!("{fact}\n")).collect::<String>());
+        self.write(
+            name,
+            facts
+                .iter()
+                .map(|fact| format!("{fact}\n"))
+                .collect::<String>(),
+        );
     }
 }
 
@@ -54,20 +64,35 @@ pub(crate) fn assert_facts_hold(fixture: &str, holds: impl Fn(&str) -> bool) {
         let facts = release.read(fixture);
         assert!(!facts.is_empty(), "{}/{fixture} is empty", release.name);
         broken.extend(
-            facts.lines().filter(|fact| !holds(fact)).map(|fact| format!("{}: {fact}", release.name)),
+            facts
+                .lines()
+                .filter(|fact| !holds(fact))
+                .map(|fact| format!("{}: {fact}", release.name)),
         );
     }
-    assert!(broken.is_empty(), "no longer true, of {fixture}:\n{}", broken.join("\n"));
+    assert!(
+        broken.is_empty(),
+        "no longer true, of {fixture}:\n{}",
+        broken.join("\n")
+    );
 }
 
 #[tokio::test]
 #[ignore = "writes fixtures; tests/compatibility/record.sh runs it"]
 async fn record() {
     let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
-    let release = Release { name: variable("RELEASE_NAME") };
-    assert!(!release.path("").exists(), "{} is recorded already", release.name);
-    let (source, binary) =
-        (PathBuf::from(variable("RELEASE_SOURCE")), PathBuf::from(variable("RELEASE_BINARY")));
+    let release = Release {
+        name: variable("RELEASE_NAME"),
+    };
+    assert!(
+        !release.path("").exists(),
+        "{} is recorded already",
+        release.name
+    );
+    let (source, binary) = (
+        PathBuf::from(variable("RELEASE_SOURCE")),
+        PathBuf::from(variable("RELEASE_BINARY")),
+    );
     let program = || Program::of(&binary);
 
     command_line::record(&release, &program()).await;

@@ -21,11 +21,23 @@ const OBJECT_FORMATS: [&str; 3] = ["ndjson", "ndjson.zst", "parquet"];
 
 /// The sinks that write into the working directory, by the name of their output. These are the spellings of the first release.
 const LOCAL_SINKS: [(&str, &str); 4] = [
-    ("records", "[sink.file]\ndirectory = 'records'\ncompression = 'zstd'"),
+    (
+        "records",
+        "[sink.file]\ndirectory = 'records'\ncompression = 'zstd'",
+    ),
     // Only the index knows which messages these lines are.
-    ("payloads", "[sink.file]\ndirectory = 'payloads'\nrecord = 'payload'"),
-    ("single-files", "[sink.file]\ndirectory = 'single-files'\nlayout = 'one_file_per_message'"),
-    ("sqlite", "[sink]\ntype = 'sqlite'\n[sink.sqlite]\npath = 'sqlite/orders.db'\ntable = 'orders'"),
+    (
+        "payloads",
+        "[sink.file]\ndirectory = 'payloads'\nrecord = 'payload'",
+    ),
+    (
+        "single-files",
+        "[sink.file]\ndirectory = 'single-files'\nlayout = 'one_file_per_message'",
+    ),
+    (
+        "sqlite",
+        "[sink]\ntype = 'sqlite'\n[sink.sqlite]\npath = 'sqlite/orders.db'\ntable = 'orders'",
+    ),
 ];
 
 #[tokio::test]
@@ -35,7 +47,12 @@ async fn folders_and_sqlite_files_are_continued() {
             let program = Program::today();
             copy_folder(&release.path("stored").join(name), &program.path(name));
             deliver_again(&release, &program, Settings::parse(sink)).await;
-            assert_eq!(orders_in(name, &program.path(name)), ALL, "{}/{name}", release.name);
+            assert_eq!(
+                orders_in(name, &program.path(name)),
+                ALL,
+                "{}/{name}",
+                release.name
+            );
         }
     }
 }
@@ -45,8 +62,15 @@ async fn a_postgresql_table_is_continued() {
     for release in releases_with("postgres.sql") {
         let database = Postgres::start().await;
         database.sql(&release.read("stored/postgres.sql")).await;
-        deliver_again(&release, &Program::today(), table_settings("postgres", &database.url())).await;
-        let rows = database.sql("SELECT payload->>'order' FROM orders ORDER BY 1").await;
+        deliver_again(
+            &release,
+            &Program::today(),
+            table_settings("postgres", &database.url()),
+        )
+        .await;
+        let rows = database
+            .sql("SELECT payload->>'order' FROM orders ORDER BY 1")
+            .await;
         assert_eq!(rows, ALL.map(|order| order.to_string()), "{}", release.name);
     }
 }
@@ -55,11 +79,21 @@ async fn a_postgresql_table_is_continued() {
 async fn a_clickhouse_table_is_continued() {
     for release in releases_with("clickhouse.sql") {
         let database = Clickhouse::start().await;
-        for statement in release.read("stored/clickhouse.sql").split_terminator(";\n") {
+        for statement in release
+            .read("stored/clickhouse.sql")
+            .split_terminator(";\n")
+        {
             database.sql(statement).await;
         }
-        deliver_again(&release, &Program::today(), table_settings("clickhouse", &database.url())).await;
-        let rows = database.sql("SELECT JSONExtractInt(payload, 'order') FROM orders ORDER BY 1").await;
+        deliver_again(
+            &release,
+            &Program::today(),
+            table_settings("clickhouse", &database.url()),
+        )
+        .await;
+        let rows = database
+            .sql("SELECT JSONExtractInt(payload, 'order') FROM orders ORDER BY 1")
+            .await;
         assert_eq!(rows, ALL.map(|order| order.to_string()), "{}", release.name);
     }
 }
@@ -72,41 +106,81 @@ async fn a_bucket_is_continued() {
     for release in releases_with("objects") {
         for format in OBJECT_FORMATS {
             let bucket = Bucket::start().await;
-            copy_folder(&release.path("stored/objects").join(format), &bucket.folder().join("archive"));
-            deliver_again(&release, &Program::today(), bucket_settings(&bucket, format)).await;
-            assert_eq!(bucket.select("stream_sequence", format), "1\n2\n3\n4\n", "{}/{format}", release.name);
+            copy_folder(
+                &release.path("stored/objects").join(format),
+                &bucket.folder().join("archive"),
+            );
+            deliver_again(
+                &release,
+                &Program::today(),
+                bucket_settings(&bucket, format),
+            )
+            .await;
+            assert_eq!(
+                bucket.select("stream_sequence", format),
+                "1\n2\n3\n4\n",
+                "{}/{format}",
+                release.name
+            );
         }
     }
 }
 
 pub(crate) async fn record(release: &Release, program: &Program) {
     let rig = empty_server().await;
-    rig.client.create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] }))
+        .await;
     for order in 1..=RECORDED {
         publish(&rig, order).await;
     }
     let keys = release.read("keys.txt");
     let has_sink = |name: &str| keys.contains(&format!("sink.type = \"{name}\"\n"));
 
-    for (name, sink) in LOCAL_SINKS.into_iter().filter(|(name, _)| *name != "sqlite" || has_sink("sqlite")) {
+    for (name, sink) in LOCAL_SINKS
+        .into_iter()
+        .filter(|(name, _)| *name != "sqlite" || has_sink("sqlite"))
+    {
         fs::create_dir(program.path(name)).unwrap();
-        program.drain(&rig, "ORDERS", &mut Settings::parse(sink)).await;
+        program
+            .drain(&rig, "ORDERS", &mut Settings::parse(sink))
+            .await;
         copy_folder(&program.path(name), &release.path("stored").join(name));
     }
     if has_sink("postgres") {
         let database = Postgres::start().await;
-        program.drain(&rig, "ORDERS", &mut table_settings("postgres", &database.url())).await;
+        program
+            .drain(
+                &rig,
+                "ORDERS",
+                &mut table_settings("postgres", &database.url()),
+            )
+            .await;
         release.write("stored/postgres.sql", dump_postgres(&database));
     }
     if has_sink("clickhouse") {
         let database = Clickhouse::start().await;
-        program.drain(&rig, "ORDERS", &mut table_settings("clickhouse", &database.url())).await;
+        program
+            .drain(
+                &rig,
+                "ORDERS",
+                &mut table_settings("clickhouse", &database.url()),
+            )
+            .await;
         release.write("stored/clickhouse.sql", dump_clickhouse(&database).await);
     }
-    for format in OBJECT_FORMATS.into_iter().filter(|_| has_sink("object_store")) {
+    for format in OBJECT_FORMATS
+        .into_iter()
+        .filter(|_| has_sink("object_store"))
+    {
         let bucket = Bucket::start().await;
-        program.drain(&rig, "ORDERS", &mut bucket_settings(&bucket, format)).await;
-        copy_folder(&bucket.folder().join("archive"), &release.path("stored/objects").join(format));
+        program
+            .drain(&rig, "ORDERS", &mut bucket_settings(&bucket, format))
+            .await;
+        copy_folder(
+            &bucket.folder().join("archive"),
+            &release.path("stored/objects").join(format),
+        );
     }
     save_server(rig, &release.path(SERVER)).await;
 }
@@ -120,7 +194,9 @@ fn releases_with(output: &str) -> Vec<Release> {
 }
 
 async fn publish(rig: &Rig, order: u64) {
-    rig.client.publish("orders.new", json!({ "order": order }).to_string()).await;
+    rig.client
+        .publish("orders.new", json!({ "order": order }).to_string())
+        .await;
 }
 
 async fn deliver_again(release: &Release, program: &Program, mut settings: Settings) {
@@ -133,16 +209,27 @@ async fn deliver_again(release: &Release, program: &Program, mut settings: Setti
 fn orders_in(name: &str, folder: &Path) -> Vec<u64> {
     let mut orders: Vec<u64> = match name {
         "records" => sequences(folder),
-        "payloads" => whole_records(folder).iter().map(|line| line.json["order"].as_u64().unwrap()).collect(),
+        "payloads" => whole_records(folder)
+            .iter()
+            .map(|line| line.json["order"].as_u64().unwrap())
+            .collect(),
         "single-files" => {
-            let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-            let files = files.filter(|path| path.is_file()).map(|path| fs::read(path).unwrap());
+            let files = fs::read_dir(folder)
+                .unwrap()
+                .map(|entry| entry.unwrap().path());
+            let files = files
+                .filter(|path| path.is_file())
+                .map(|path| fs::read(path).unwrap());
             let records = files.map(|bytes| serde_json::from_slice::<Value>(&bytes).unwrap());
-            records.map(|record| record["payload"]["order"].as_u64().unwrap()).collect()
+            records
+                .map(|record| record["payload"]["order"].as_u64().unwrap())
+                .collect()
         }
         _sqlite => {
             let database = rusqlite::Connection::open(folder.join("orders.db")).unwrap();
-            let mut rows = database.prepare("SELECT payload->>'order' FROM orders").unwrap();
+            let mut rows = database
+                .prepare("SELECT payload->>'order' FROM orders")
+                .unwrap();
             rows.query_map([], |row| row.get::<_, u32>(0))
                 .unwrap()
                 .map(|order| order.unwrap().into())
@@ -154,7 +241,9 @@ fn orders_in(name: &str, folder: &Path) -> Vec<u64> {
 }
 
 fn table_settings(sink: &str, url: &str) -> Settings {
-    Settings::parse(&format!("[sink]\ntype = '{sink}'\n[sink.{sink}]\nurl = '{url}'\ntable = 'orders'"))
+    Settings::parse(&format!(
+        "[sink]\ntype = '{sink}'\n[sink.{sink}]\nurl = '{url}'\ntable = 'orders'"
+    ))
 }
 
 fn bucket_settings(bucket: &Bucket, format: &str) -> Settings {
@@ -166,15 +255,27 @@ fn bucket_settings(bucket: &Bucket, format: &str) -> Settings {
 
 fn dump_postgres(database: &Postgres) -> String {
     let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/postgresql");
-    let dump = Command::new(runner).args(["pg_dump", "--inserts", &database.url()]).output().unwrap();
+    let dump = Command::new(runner)
+        .args(["pg_dump", "--inserts", &database.url()])
+        .output()
+        .unwrap();
     assert!(dump.status.success(), "{dump:?}");
     // Lines with a backslash are for psql, not for the server.
     let dump = String::from_utf8(dump.stdout).unwrap();
-    dump.lines().filter(|line| !line.starts_with('\\')).map(|line| format!("{line}\n")).collect()
+    dump.lines()
+        .filter(|line| !line.starts_with('\\'))
+        .map(|line| format!("{line}\n"))
+        .collect()
 }
 
 async fn dump_clickhouse(database: &Clickhouse) -> String {
-    let table = database.sql("SHOW CREATE TABLE orders FORMAT TSVRaw").await.join("\n");
-    let rows = database.sql("SELECT * FROM orders ORDER BY stream_sequence FORMAT Values").await.join("");
+    let table = database
+        .sql("SHOW CREATE TABLE orders FORMAT TSVRaw")
+        .await
+        .join("\n");
+    let rows = database
+        .sql("SELECT * FROM orders ORDER BY stream_sequence FORMAT Values")
+        .await
+        .join("");
     format!("{table};\nINSERT INTO orders VALUES {rows};\n")
 }

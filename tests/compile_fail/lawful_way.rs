@@ -7,10 +7,27 @@ use jetsink::delivery::{
     BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Settlement, Sink, Turn, write,
 };
 
-pub(crate) async fn sink_way(delivery: Received, gate: &dyn Gate, sink: &dyn Sink) -> Vec<Settlement> {
-    let Ok(admitted) = delivery.admit(gate) else { return Vec::new() };
-    let outcome = write(vec![admitted], sink, Turn::now(), Duration::from_secs(1), BatchOrder::Kept).await;
-    outcome.committed.into_iter().map(|committed| committed.acknowledge()).collect()
+pub(crate) async fn sink_way(
+    delivery: Received,
+    gate: &dyn Gate,
+    sink: &dyn Sink,
+) -> Vec<Settlement> {
+    let Ok(admitted) = delivery.admit(gate) else {
+        return Vec::new();
+    };
+    let outcome = write(
+        vec![admitted],
+        sink,
+        Turn::now(),
+        Duration::from_secs(1),
+        BatchOrder::Kept,
+    )
+    .await;
+    outcome
+        .committed
+        .into_iter()
+        .map(|committed| committed.acknowledge())
+        .collect()
 }
 
 pub(crate) async fn dead_letter_way(

@@ -20,21 +20,36 @@ mod seal {
     /// is from `cargo check`. A program that is compiled with it does not find the other libraries.
     fn library() -> PathBuf {
         let this = std::env::current_exe().unwrap();
-        let files = fs::read_dir(this.parent().unwrap()).unwrap().map(|entry| entry.unwrap().path());
+        let files = fs::read_dir(this.parent().unwrap())
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         let own = files.filter(|path| {
             let name = path.file_name().unwrap().to_string_lossy();
             name.starts_with("libjetsink-") && name.ends_with(".rlib")
         });
-        let newest = own.max_by_key(|path| fs::metadata(path).and_then(|file| file.modified()).unwrap());
+        let newest =
+            own.max_by_key(|path| fs::metadata(path).and_then(|file| file.modified()).unwrap());
         newest.unwrap().with_extension("rmeta")
     }
 
     /// What the compiler says of a program, as lines of JSON.
     fn compile(program: &Path, library: &Path) -> String {
         let output = Command::new("rustc")
-            .args(["--edition", "2024", "--emit", "metadata", "--error-format", "json", "-o", "/dev/null"])
+            .args([
+                "--edition",
+                "2024",
+                "--emit",
+                "metadata",
+                "--error-format",
+                "json",
+                "-o",
+                "/dev/null",
+            ])
             .arg("-L")
-            .arg(format!("dependency={}", library.parent().unwrap().display()))
+            .arg(format!(
+                "dependency={}",
+                library.parent().unwrap().display()
+            ))
             .arg("--extern")
             .arg(format!("jetsink={}", library.display()))
             .arg(program)
@@ -44,12 +59,19 @@ mod seal {
 
     /// Line and code of each error. An error without a code only follows from another error.
     fn found(messages: &str) -> BTreeSet<(u64, String)> {
-        let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let errors = messages.filter(|message| message["level"] == "error").filter_map(|error| {
-            let code = error["code"]["code"].as_str()?.to_owned();
-            let place = error["spans"].as_array()?.iter().find(|span| span["is_primary"] == true)?;
-            Some((place["line_start"].as_u64()?, code))
-        });
+        let messages = messages
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let errors = messages
+            .filter(|message| message["level"] == "error")
+            .filter_map(|error| {
+                let code = error["code"]["code"].as_str()?.to_owned();
+                let place = error["spans"]
+                    .as_array()?
+                    .iter()
+                    .find(|span| span["is_primary"] == true)?;
+                Some((place["line_start"].as_u64()?, code))
+            });
         errors.collect()
     }
 
@@ -70,11 +92,23 @@ mod seal {
         let library = library();
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compile_fail/programs");
         let mut count = 0;
-        for program in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        for program in fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+        {
             let messages = compile(&program, &library);
             let expected = expected(&program);
-            assert!(!expected.is_empty(), "{}: it has no `//~` comment", program.display());
-            assert_eq!(found(&messages), expected, "{}:\n{messages}", program.display());
+            assert!(
+                !expected.is_empty(),
+                "{}: it has no `//~` comment",
+                program.display()
+            );
+            assert_eq!(
+                found(&messages),
+                expected,
+                "{}:\n{messages}",
+                program.display()
+            );
             count += 1;
         }
         assert!(count > 0, "no program was found");

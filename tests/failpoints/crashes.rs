@@ -6,7 +6,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::{
-    Client, Daemon, Rig, RigPlan, Settings, eventually, on_both, oversized, sequences, whole_records,
+    Client, Daemon, Rig, RigPlan, Settings, eventually, on_both, oversized, sequences,
+    whole_records,
 };
 
 /// Every crash point between a pull and its ack.
@@ -51,7 +52,12 @@ async fn crash_at(settings: &Settings, point: &str) {
         daemon.ended().ok_or_else(|| daemon.log())
     })
     .await;
-    assert_eq!(status.code(), None, "{point}: ended by a signal, not by itself:\n{}", daemon.log());
+    assert_eq!(
+        status.code(),
+        None,
+        "{point}: ended by a signal, not by itself:\n{}",
+        daemon.log()
+    );
 }
 
 /// Starts one daemon after the other. Each crashes at the next crash point, after a different number of passes.
@@ -59,7 +65,11 @@ async fn crash_again_and_again(settings: &Settings, stop: &CancellationToken) {
     for crash in 0..number("JETSINK_CRASHES", CRASHES) {
         let point = BOUNDARIES[crash % BOUNDARIES.len()];
         // A daemon gets to the rename only at the end of a segment, and to the other crash points more often.
-        let pass = if point == "file.before_rename" { 1 } else { 2 + crash % 3 };
+        let pass = if point == "file.before_rename" {
+            1
+        } else {
+            2 + crash % 3
+        };
         crash_at(settings, &format!("{point}:{pass}")).await;
     }
     stop.cancel();
@@ -67,8 +77,10 @@ async fn crash_again_and_again(settings: &Settings, stop: &CancellationToken) {
 
 async fn survive_crashes(rig: &Rig, settings: &Settings) {
     let stop = CancellationToken::new();
-    let (published, ()) =
-        tokio::join!(publish_on(&rig.client, &stop), crash_again_and_again(settings, &stop));
+    let (published, ()) = tokio::join!(
+        publish_on(&rig.client, &stop),
+        crash_again_and_again(settings, &stop)
+    );
     let mut daemon = Daemon::start(settings, &[]);
     rig.drained(DRAINED).await;
     daemon.ready().await;
@@ -101,9 +113,14 @@ async fn the_same_with_compressed_segments() {
 
 #[tokio::test]
 async fn the_same_with_one_acknowledgement_for_many_messages() {
-    let rig = RigPlan::patient().durable("ack_policy", "all").start().await;
+    let rig = RigPlan::patient()
+        .durable("ack_policy", "all")
+        .start()
+        .await;
     let mut settings = rig.settings_with_usual_limits();
-    settings.set("consumer.ack_policy", "all").set("sink.file.rotate_bytes", "64 KiB");
+    settings
+        .set("consumer.ack_policy", "all")
+        .set("sink.file.rotate_bytes", "64 KiB");
     survive_crashes(&rig, &settings).await;
 }
 
@@ -114,7 +131,10 @@ async fn crashes_between_dead_letters_and_their_settlement_make_no_second_ones()
     let crashes = number("JETSINK_DEAD_LETTER_CRASHES", 25);
     // The ack wait is short: the server delivers the messages of a dead daemon again only after the ack wait.
     let plan = RigPlan::patient().durable("ack_wait", 500_000_000_u64);
-    let rig = plan.dead_letters("duplicate_window", 3_600_000_000_000_u64).start().await;
+    let rig = plan
+        .dead_letters("duplicate_window", 3_600_000_000_000_u64)
+        .start()
+        .await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("size_policy.max_payload_bytes", "1 KiB");
     let mut rejected = Vec::new();
@@ -129,7 +149,11 @@ async fn crashes_between_dead_letters_and_their_settlement_make_no_second_ones()
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(DRAINED).await;
     daemon.stop().await;
-    assert_eq!(rig.dead_letters().await, rejected, "exactly one dead letter each");
+    assert_eq!(
+        rig.dead_letters().await,
+        rejected,
+        "exactly one dead letter each"
+    );
     assert_eq!(sequences(&rig.sink()), [0_u64; 0]);
 }
 
@@ -138,7 +162,11 @@ async fn kill_at_the_letter_of(sequence: u64, rig: &Rig, settings: &Settings) {
     let mut daemon = Daemon::start(settings, &[]);
     eventually(LIFE, &format!("a dead letter of {sequence}"), async || {
         let last = rig.client.stream_info("DLQ").await["state"]["last_seq"].as_u64();
-        if last > before { Ok(()) } else { Err(daemon.log()) }
+        if last > before {
+            Ok(())
+        } else {
+            Err(daemon.log())
+        }
     })
     .await;
     daemon.kill();
@@ -148,13 +176,15 @@ async fn kill_at_the_letter_of(sequence: u64, rig: &Rig, settings: &Settings) {
 async fn outlive(rig: &Rig, settings: &Settings, boom: u64, most_lives: usize) -> Daemon {
     for _ in 0..most_lives {
         let mut daemon = Daemon::start(settings, &[("JETSINK_FAILPOINT", "gate.boom")]);
-        let died = eventually(LIFE, "the daemon dies, or dead-letters the deadly message", async || {
-            match (daemon.ended(), rig.dead_letters().await) {
+        let died = eventually(
+            LIFE,
+            "the daemon dies, or dead-letters the deadly message",
+            async || match (daemon.ended(), rig.dead_letters().await) {
                 (Some(_), _) => Ok(true),
                 (None, letters) if letters == [boom] => Ok(false),
                 (None, letters) => Err(format!("{letters:?}")),
-            }
-        })
+            },
+        )
         .await;
         if !died {
             return daemon;
@@ -166,9 +196,13 @@ async fn outlive(rig: &Rig, settings: &Settings, boom: u64, most_lives: usize) -
 /// One message kills every process that reads it. Five good messages are around it. With `traffic`, more good messages arrive
 /// meanwhile.
 async fn one_that_kills(rig: &Rig, settings: &mut Settings, most_lives: usize, traffic: bool) {
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); 2]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 2])
+        .await;
     let boom = rig.client.publish("src.a", "BOOM").await;
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); 3]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 3])
+        .await;
     let stop = CancellationToken::new();
     if !traffic {
         stop.cancel();
@@ -179,9 +213,15 @@ async fn one_that_kills(rig: &Rig, settings: &mut Settings, most_lives: usize, t
         daemon
     });
     rig.drained(DRAINED).await;
-    let expected = (1..=6 + published).filter(|sequence| *sequence != boom).collect::<Vec<_>>();
+    let expected = (1..=6 + published)
+        .filter(|sequence| *sequence != boom)
+        .collect::<Vec<_>>();
     rig.sink_holds(&expected, DRAINED).await;
-    assert_eq!(rig.dead_letters().await, [boom], "only the deadly message has a dead letter");
+    assert_eq!(
+        rig.dead_letters().await,
+        [boom],
+        "only the deadly message has a dead letter"
+    );
     let letter = rig.client.messages("DLQ").await.remove(0);
     assert_eq!(letter.header("Jetsink-Reason"), Some("suspected_crash"));
     assert_eq!(letter.json()["payload_base64"], "Qk9PTQ==");

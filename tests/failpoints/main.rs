@@ -5,7 +5,11 @@
 mod crashes;
 #[cfg(test)]
 #[path = "../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the integration tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the integration tests as well"
+)]
 mod harness;
 #[cfg(test)]
 mod ten_kinds;

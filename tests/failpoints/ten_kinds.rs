@@ -11,7 +11,9 @@ use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::harness::{Daemon, RawClient, Rig, RigPlan, SOON, Settings, eventually, oversized, small};
+use crate::harness::{
+    Daemon, RawClient, Rig, RigPlan, SOON, Settings, eventually, oversized, small,
+};
 
 /// The server gives up on a message after this many deliveries. The `crash_limit` of the daemon is lower.
 const MAX_DELIVER: u64 = 12;
@@ -72,9 +74,11 @@ fn settings(rig: &Rig) -> Settings {
 }
 
 async fn make_advisories(rig: &Rig) {
-    let subjects =
-        ["MAX_DELIVERIES", "MSG_TERMINATED"].map(|kind| format!("$JS.EVENT.ADVISORY.CONSUMER.{kind}.SRC.w"));
-    rig.client.create_stream(&json!({ "name": "ADV", "subjects": subjects, "storage": "file" })).await;
+    let subjects = ["MAX_DELIVERIES", "MSG_TERMINATED"]
+        .map(|kind| format!("$JS.EVENT.ADVISORY.CONSUMER.{kind}.SRC.w"));
+    rig.client
+        .create_stream(&json!({ "name": "ADV", "subjects": subjects, "storage": "file" }))
+        .await;
     let durable = json!({ "durable_name": "jetsink-SRC-w", "ack_policy": "explicit",
                           "ack_wait": 2_000_000_000_u64, "max_deliver": -1,
                           "filter_subject": "$JS.EVENT.ADVISORY.CONSUMER.*.SRC.w" });
@@ -88,31 +92,54 @@ async fn spend_and_terminate(rig: &Rig, poison: &Poison) {
     let mut taken = client.subscribe(inbox.clone()).await.unwrap();
     let pull = async |body: Value| {
         let subject = "$JS.API.CONSUMER.MSG.NEXT.SRC.w";
-        client.publish_with_reply(subject, inbox.clone(), body.to_string().into()).await.unwrap();
+        client
+            .publish_with_reply(subject, inbox.clone(), body.to_string().into())
+            .await
+            .unwrap();
     };
     for round in 0..MAX_DELIVER {
-        let count = if round == 0 { times(SPENT) + times(TERMINATED) } else { times(SPENT) };
+        let count = if round == 0 {
+            times(SPENT) + times(TERMINATED)
+        } else {
+            times(SPENT)
+        };
         pull(json!({ "batch": count, "expires": 20_000_000_000_u64 })).await;
         for _ in 0..count {
-            let delivery = timeout(SOON, taken.next()).await.expect("a delivery").unwrap();
+            let delivery = timeout(SOON, taken.next())
+                .await
+                .expect("a delivery")
+                .unwrap();
             let reply = delivery.reply.unwrap();
             let sequence = reply.split('.').nth(5).unwrap().parse::<u64>().unwrap();
-            let word = if poison[&sequence] == "terminated_elsewhere" { "+TERM gone bad" } else { "-NAK" };
+            let word = if poison[&sequence] == "terminated_elsewhere" {
+                "+TERM gone bad"
+            } else {
+                "-NAK"
+            };
             client.publish(reply, word.into()).await.unwrap();
         }
     }
     eventually(SOON, "the server has given up on all of them", async || {
         // The server gives up on a message only when a client pulls.
         pull(json!({ "batch": 1, "no_wait": true })).await;
-        let stored = rig.client.stream_info("ADV").await["state"]["messages"].as_u64().unwrap();
-        if stored == (times(SPENT) + times(TERMINATED)) as u64 { Ok(()) } else { Err(stored.to_string()) }
+        let stored = rig.client.stream_info("ADV").await["state"]["messages"]
+            .as_u64()
+            .unwrap();
+        if stored == (times(SPENT) + times(TERMINATED)) as u64 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
 }
 
 /// Makes a folder with the name of the record's file, so that the sink can never write this record.
 async fn stand_in_the_way(rig: &Rig, sequence: u64) {
-    let answer = rig.client.api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence })).await;
+    let answer = rig
+        .client
+        .api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence }))
+        .await;
     let stored_at: jiff::Timestamp = answer["message"]["time"].as_str().unwrap().parse().unwrap();
     let name = format!("SRC-{sequence:020}-{}.json", stored_at.as_nanosecond());
     std::fs::create_dir_all(rig.sink().join(name).join("in-the-way")).unwrap();
@@ -125,24 +152,59 @@ async fn publish_the_rest(rig: &Rig, poison: &mut Poison) -> Vec<u64> {
     signature.insert("Nats-Sinks-Authenticity-Algorithm", "hmac-sha256");
     signature.insert("Nats-Sinks-Authenticity-Key-Id", "k1");
     signature.insert("Nats-Sinks-Authenticity-Signature", "AAAA");
-    let last = async || rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64().unwrap();
+    let last = async || {
+        rig.client.stream_info("SRC").await["state"]["last_seq"]
+            .as_u64()
+            .unwrap()
+    };
     let mut good = Vec::new();
     let rounds = times(SIGNATURES);
     for round in 0..rounds {
         let share = |count: usize| (round + 1) * count / rounds - round * count / rounds;
-        good.extend(rig.client.publish_many("src.good", small(share(times(GOOD)))).await);
+        good.extend(
+            rig.client
+                .publish_many("src.good", small(share(times(GOOD))))
+                .await,
+        );
         for _ in 0..share(times(SIGNATURES)) {
-            let sequence = rig.client.publish_with("src.signed", signature.clone(), "{}").await;
+            let sequence = rig
+                .client
+                .publish_with("src.signed", signature.clone(), "{}")
+                .await;
             poison.insert(sequence, "signature_invalid");
         }
         for (count, subject, body, reason) in [
-            (times(LARGE), "src.large", oversized(1).remove(0), "payload_too_large"),
-            (times(NOT_JSON), "src.json", b"{".to_vec(), "payload_not_json"),
-            (times(REFUSED), "src.refused", b"not json".to_vec(), "payload_not_json"),
+            (
+                times(LARGE),
+                "src.large",
+                oversized(1).remove(0),
+                "payload_too_large",
+            ),
+            (
+                times(NOT_JSON),
+                "src.json",
+                b"{".to_vec(),
+                "payload_not_json",
+            ),
+            (
+                times(REFUSED),
+                "src.refused",
+                b"not json".to_vec(),
+                "payload_not_json",
+            ),
             (DEADLY, "src.deadly", b"BOOM".to_vec(), "suspected_crash"),
-            (times(EXHAUSTED) - DEADLY, "src.blocked", b"{}".to_vec(), "attempts_exhausted"),
+            (
+                times(EXHAUSTED) - DEADLY,
+                "src.blocked",
+                b"{}".to_vec(),
+                "attempts_exhausted",
+            ),
         ] {
-            for sequence in rig.client.publish_many(subject, vec![body; share(count)]).await {
+            for sequence in rig
+                .client
+                .publish_many(subject, vec![body; share(count)])
+                .await
+            {
                 poison.insert(sequence, reason);
                 if reason == "attempts_exhausted" {
                     stand_in_the_way(rig, sequence).await;
@@ -169,7 +231,13 @@ fn written(directory: &Path) -> Vec<u64> {
     let name = |entry: std::fs::DirEntry| entry.file_name().into_string().unwrap();
     let mut sequences = files
         .map(name)
-        .filter_map(|name| name.strip_prefix("SRC-")?.split('-').next()?.parse::<u64>().ok())
+        .filter_map(|name| {
+            name.strip_prefix("SRC-")?
+                .split('-')
+                .next()?
+                .parse::<u64>()
+                .ok()
+        })
         .collect::<Vec<_>>();
     sequences.sort_unstable();
     sequences
@@ -185,7 +253,10 @@ async fn keep_running(
 ) -> (Daemon, usize) {
     let environment = [
         ("JETSINK_FAILPOINT", "gate.boom"),
-        ("TEST_SIGNING_KEY", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
+        (
+            "TEST_SIGNING_KEY",
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=",
+        ),
     ];
     let mut daemon = Daemon::start(settings, &environment);
     let mut lives = 1;
@@ -196,14 +267,21 @@ async fn keep_running(
         }
         let info = rig.client.consumer_info("SRC", "w").await;
         let advisories = rig.client.consumer_info("ADV", "jetsink-SRC-w").await;
-        let stored = rig.client.stream_info("DLQ").await["state"]["messages"].as_u64().unwrap();
-        let left = [&info, &advisories]
-            .map(|info| info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap());
+        let stored = rig.client.stream_info("DLQ").await["state"]["messages"]
+            .as_u64()
+            .unwrap();
+        let left = [&info, &advisories].map(|info| {
+            info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap()
+        });
         if info["num_pending"] == 0 && stored < letters as u64 {
             good.push(rig.client.publish("src.good", "{}").await);
         }
         let is_done = left == [0, 0] && stored >= letters as u64;
-        if is_done { Ok(()) } else { Err(format!("{left:?} left, {stored} letters, {lives} starts")) }
+        if is_done {
+            Ok(())
+        } else {
+            Err(format!("{left:?} left, {stored} letters, {lives} starts"))
+        }
     })
     .await;
     (daemon, lives)
@@ -211,13 +289,16 @@ async fn keep_running(
 
 #[tokio::test]
 async fn poison_messages_of_ten_kinds_cost_none_of_the_good_ones() {
-    let plan = RigPlan::default().durable("max_deliver", MAX_DELIVER).durable("ack_wait", 1_000_000_000_u64);
+    let plan = RigPlan::default()
+        .durable("max_deliver", MAX_DELIVER)
+        .durable("ack_wait", 1_000_000_000_u64);
     let rig = plan.start().await;
     make_advisories(&rig).await;
     let mut poison = Poison::new();
-    for (count, reason) in
-        [(times(SPENT), "deliveries_exhausted"), (times(TERMINATED), "terminated_elsewhere")]
-    {
+    for (count, reason) in [
+        (times(SPENT), "deliveries_exhausted"),
+        (times(TERMINATED), "terminated_elsewhere"),
+    ] {
         let sequences = rig.client.publish_many("src.good", small(count)).await;
         poison.extend(sequences.into_iter().map(|sequence| (sequence, reason)));
     }
@@ -229,8 +310,15 @@ async fn poison_messages_of_ten_kinds_cost_none_of_the_good_ones() {
     println!("{lives} starts");
     let mut found = Vec::new();
     for letter in rig.client.messages("DLQ").await {
-        let sequence = letter.header("Jetsink-Stream-Sequence").unwrap().parse::<u64>().unwrap();
-        let reason = match (letter.header("Jetsink-Reason").unwrap(), poison.get(&sequence)) {
+        let sequence = letter
+            .header("Jetsink-Stream-Sequence")
+            .unwrap()
+            .parse::<u64>()
+            .unwrap();
+        let reason = match (
+            letter.header("Jetsink-Reason").unwrap(),
+            poison.get(&sequence),
+        ) {
             // A message that waits for its verdict is in memory at each crash, and each costs it a delivery.
             ("suspected_crash", Some(&"attempts_exhausted")) => "attempts_exhausted",
             (reason, _) => reason,
@@ -238,10 +326,24 @@ async fn poison_messages_of_ten_kinds_cost_none_of_the_good_ones() {
         found.push((sequence, reason.to_owned()));
     }
     found.sort_unstable();
-    let expected = poison.into_iter().map(|(sequence, reason)| (sequence, reason.to_owned()));
+    let expected = poison
+        .into_iter()
+        .map(|(sequence, reason)| (sequence, reason.to_owned()));
     let expected = expected.collect::<Vec<_>>();
-    let different = found.iter().filter(|one| !expected.contains(one)).take(30).collect::<Vec<_>>();
-    assert_eq!(found.len(), expected.len(), "one letter each; these are wrong: {different:?}");
+    let different = found
+        .iter()
+        .filter(|one| !expected.contains(one))
+        .take(30)
+        .collect::<Vec<_>>();
+    assert_eq!(
+        found.len(),
+        expected.len(),
+        "one letter each; these are wrong: {different:?}"
+    );
     assert!(different.is_empty(), "{different:?}");
-    assert_eq!(written(&rig.sink()), good, "the sink has every good message once, and nothing else");
+    assert_eq!(
+        written(&rig.sink()),
+        good,
+        "the sink has every good message once, and nothing else"
+    );
 }

@@ -5,10 +5,13 @@ use jetsink::json::Object;
 use serde_json::Value;
 
 pub(crate) fn check(data: &[u8]) {
-    let Ok(object) = Object::parse(data, 8192) else { return };
+    let Ok(object) = Object::parse(data, 8192) else {
+        return;
+    };
     let canonical = object.canonical();
     // The canonical form may be longer than the input: that of `1e15` has eighteen characters.
-    let again = Object::parse(canonical.as_bytes(), usize::MAX).expect("a canonical spelling reads back");
+    let again =
+        Object::parse(canonical.as_bytes(), usize::MAX).expect("a canonical spelling reads back");
     assert_eq!(again.canonical(), canonical);
     let mut theirs = serde_json::from_slice::<Value>(data).expect("what we read is JSON");
     let mut ours = serde_json::from_str::<Value>(&canonical).expect("what we write is JSON");

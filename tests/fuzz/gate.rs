@@ -3,8 +3,8 @@
 
 use jetsink::checks::GateSettings;
 use jetsink::checks::authenticity::{
-    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, KeySettings,
-    SignatureRule, SignedField,
+    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
+    KeySettings, SignatureRule, SignedField,
 };
 use jetsink::checks::metadata::{AllowedLabels, MetadataSettings, SecurityLabelSettings};
 use jetsink::checks::policy::{Policy, PolicyRule, PolicySettings};
@@ -68,7 +68,12 @@ fn rule(subject: &str, algorithm: Algorithm, key: &str) -> AuthenticityRule {
         subject: pattern(subject),
         signature: Some(SignatureRule {
             algorithm,
-            keys: vec![KeySettings { key_id: "k-2026".into(), source, not_before: None, not_after: None }],
+            keys: vec![KeySettings {
+                key_id: "k-2026".into(),
+                source,
+                not_before: None,
+                not_after: None,
+            }],
             signed_fields: SignedField::ALL
                 .iter()
                 .copied()
@@ -81,12 +86,24 @@ fn rule(subject: &str, algorithm: Algorithm, key: &str) -> AuthenticityRule {
 /// Settings that ask for signatures, with both algorithms. The corpus contains no message that is signed with these keys.
 pub(crate) fn signed_settings() -> GateSettings {
     let rules = vec![
-        rule("hmac.>", Algorithm::HmacSha256, "9yHHG3DaNuEEA1GtlrI/1zssMM6rL3lisl6dbKeFmUI="),
-        rule("ed.>", Algorithm::Ed25519, "WwghAGV6rlnRbnlC9060hmpJa/nj54ulrRHp/TajdVQ="),
+        rule(
+            "hmac.>",
+            Algorithm::HmacSha256,
+            "9yHHG3DaNuEEA1GtlrI/1zssMM6rL3lisl6dbKeFmUI=",
+        ),
+        rule(
+            "ed.>",
+            Algorithm::Ed25519,
+            "WwghAGV6rlnRbnlC9060hmpJa/nj54ulrRHp/TajdVQ=",
+        ),
     ];
     let headers = AuthenticityHeaders::default();
     GateSettings {
-        authenticity: Authenticity::Required(AuthenticitySettings { headers, rules, allow_unmatched: false }),
+        authenticity: Authenticity::Required(AuthenticitySettings {
+            headers,
+            rules,
+            allow_unmatched: false,
+        }),
         ..settings()
     }
 }

@@ -7,10 +7,17 @@ use std::sync::LazyLock;
 
 use crate::gate;
 
-static GATE: LazyLock<Gate> = LazyLock::new(|| Gate::open(gate::settings()).expect("the settings are valid"));
+static GATE: LazyLock<Gate> =
+    LazyLock::new(|| Gate::open(gate::settings()).expect("the settings are valid"));
 
 pub(crate) fn check(data: &[u8]) {
-    let Ok(headers) = Headers::parse_block(data) else { return };
+    let Ok(headers) = Headers::parse_block(data) else {
+        return;
+    };
     let envelope = gate::envelope("orders.new", headers, b"{}");
-    drop((envelope.message_id(), envelope.mqtt(), GATE.judge(&envelope)));
+    drop((
+        envelope.message_id(),
+        envelope.mqtt(),
+        GATE.judge(&envelope),
+    ));
 }

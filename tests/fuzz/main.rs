@@ -46,8 +46,13 @@ mod fuzzer {
 
     /// The one target that this process fuzzes.
     static TARGET: LazyLock<super::Target> = LazyLock::new(|| {
-        let name = std::env::var("JETSINK_FUZZ_TARGET").expect("JETSINK_FUZZ_TARGET names a target");
-        super::TARGETS.iter().find(|(known, _)| *known == name).expect("the target exists").1
+        let name =
+            std::env::var("JETSINK_FUZZ_TARGET").expect("JETSINK_FUZZ_TARGET names a target");
+        super::TARGETS
+            .iter()
+            .find(|(known, _)| *known == name)
+            .expect("the target exists")
+            .1
     });
 
     libfuzzer_sys::fuzz_target!(|data: &[u8]| TARGET(data));

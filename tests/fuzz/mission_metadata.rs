@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 
 use crate::gate;
 
-static GATE: LazyLock<Gate> = LazyLock::new(|| Gate::open(gate::settings()).expect("the settings are valid"));
+static GATE: LazyLock<Gate> =
+    LazyLock::new(|| Gate::open(gate::settings()).expect("the settings are valid"));
 
 pub(crate) fn check(data: &[u8]) {
     let names = [
@@ -22,10 +23,21 @@ pub(crate) fn check(data: &[u8]) {
     for (name, value) in names.into_iter().zip(data.split(|byte| *byte == b'\n')) {
         headers.append(name, value.to_vec());
     }
-    let metadata = GATE.judge(&gate::envelope("orders.new", headers, b"{}")).metadata;
-    for text in [&metadata.mission_metadata, &metadata.security_labels].into_iter().flatten() {
-        let object = Object::parse(text.as_bytes(), usize::MAX).expect("kept metadata is a document");
+    let metadata = GATE
+        .judge(&gate::envelope("orders.new", headers, b"{}"))
+        .metadata;
+    for text in [&metadata.mission_metadata, &metadata.security_labels]
+        .into_iter()
+        .flatten()
+    {
+        let object =
+            Object::parse(text.as_bytes(), usize::MAX).expect("kept metadata is a document");
         assert_eq!(object.canonical(), *text);
     }
-    assert!(metadata.labels.iter().all(|label| !label.is_empty() && !label.contains(';')));
+    assert!(
+        metadata
+            .labels
+            .iter()
+            .all(|label| !label.is_empty() && !label.contains(';'))
+    );
 }

@@ -7,8 +7,9 @@ use std::sync::LazyLock;
 use jetsink::checks::Gate;
 use jetsink::config::{self, Environment};
 
-static FILE: LazyLock<PathBuf> =
-    LazyLock::new(|| std::env::temp_dir().join(format!("jetsink-fuzz-{}.toml", std::process::id())));
+static FILE: LazyLock<PathBuf> = LazyLock::new(|| {
+    std::env::temp_dir().join(format!("jetsink-fuzz-{}.toml", std::process::id()))
+});
 
 /// The keys that every configuration needs. The fuzzed part follows them.
 const MINIMAL: &str = "[nats]\nservers = [\"nats://127.0.0.1\"]\n[consumer]\nstream = \"S\"\ndurable = \"d\"\n\

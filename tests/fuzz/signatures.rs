@@ -13,7 +13,11 @@ static GATE: LazyLock<Gate> =
 pub(crate) fn check(data: &[u8]) {
     let mut pieces = data.split(|byte| *byte == b'\n');
     let mut next = || pieces.next().unwrap_or_default();
-    let subject = if next().first().is_some_and(|byte| *byte & 1 == 1) { "hmac.a" } else { "ed.a" };
+    let subject = if next().first().is_some_and(|byte| *byte & 1 == 1) {
+        "hmac.a"
+    } else {
+        "ed.a"
+    };
     let mut headers = Headers::new();
     headers.append("Nats-Sinks-Authenticity-Algorithm", next().to_vec());
     headers.append("Nats-Sinks-Authenticity-Key-Id", next().to_vec());
@@ -21,5 +25,8 @@ pub(crate) fn check(data: &[u8]) {
     headers.append("Nats-Msg-Id", next().to_vec());
     headers.append("Nats-Sinks-Mission-Metadata", next().to_vec());
     let judgement = GATE.judge(&gate::envelope(subject, headers, next()));
-    assert!(matches!(judgement.verdict, Verdict::Rejected(_)), "a forged signature passed");
+    assert!(
+        matches!(judgement.verdict, Verdict::Rejected(_)),
+        "a forged signature passed"
+    );
 }

@@ -7,26 +7,38 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, Trace, eventually, oversized, sequences,
-    small, whole_records,
+    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, Trace, eventually, oversized,
+    sequences, small, whole_records,
 };
 
 async fn rig() -> (Rig, Settings) {
-    let rig = RigPlan::patient().durable("ack_policy", "all").start().await;
+    let rig = RigPlan::patient()
+        .durable("ack_policy", "all")
+        .start()
+        .await;
     let mut settings = rig.settings_for_small();
     settings.set("consumer.ack_policy", "all");
     (rig, settings)
 }
 
 async fn ack_floor(rig: &Rig) -> u64 {
-    rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"].as_u64().unwrap()
+    rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"]
+        .as_u64()
+        .unwrap()
 }
 
 #[tokio::test]
 async fn one_acknowledgement_settles_many_messages() {
     let (rig, settings) = rig().await;
-    let mut settlements = rig.client.core().subscribe("$JS.ACK.SRC.w.>").await.unwrap();
-    rig.client.publish_many("src.a", [small(300), oversized(1), small(300)].concat()).await;
+    let mut settlements = rig
+        .client
+        .core()
+        .subscribe("$JS.ACK.SRC.w.>")
+        .await
+        .unwrap();
+    rig.client
+        .publish_many("src.a", [small(300), oversized(1), small(300)].concat())
+        .await;
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     daemon.stop().await;
@@ -37,7 +49,10 @@ async fn one_acknowledgement_settles_many_messages() {
     while let Some(Some(settlement)) = settlements.next().now_or_never() {
         acknowledgements += usize::from(&*settlement.payload == b"+ACK");
     }
-    assert!((1..=100).contains(&acknowledgements), "{acknowledgements} for 601 messages");
+    assert!(
+        (1..=100).contains(&acknowledgements),
+        "{acknowledgements} for 601 messages"
+    );
 }
 
 /// The messages behind the rejected one are stored, and an orderly stop does not wait for its dead letter.
@@ -51,14 +66,24 @@ async fn a_dead_letter_that_waits_holds_the_acknowledgements_and_not_the_flow() 
         )
         .await;
     rig.client.publish("dlq.other", "the only one").await;
-    rig.client.publish_many("src.a", [small(5), oversized(1), small(100)].concat()).await;
+    rig.client
+        .publish_many("src.a", [small(5), oversized(1), small(100)].concat())
+        .await;
     let good: Vec<_> = (1..=106).filter(|sequence| *sequence != 6).collect();
     let daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&good, SOON).await;
-    eventually(SOON, "everything before the rejected message is acknowledged", async || {
-        let floor = ack_floor(&rig).await;
-        if floor == 5 { Ok(()) } else { Err(floor.to_string()) }
-    })
+    eventually(
+        SOON,
+        "everything before the rejected message is acknowledged",
+        async || {
+            let floor = ack_floor(&rig).await;
+            if floor == 5 {
+                Ok(())
+            } else {
+                Err(floor.to_string())
+            }
+        },
+    )
     .await;
     daemon.stop().await;
 
@@ -85,13 +110,26 @@ async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
     daemon.ready().await;
     rig.client.publish_many("src.a", small(1)).await;
     rig.sink_holds(&[1], SOON).await;
-    rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({ "pause_until": "2100-01-01T00:00:00Z" })).await;
+    rig.client
+        .api(
+            "CONSUMER.PAUSE.SRC.w",
+            &json!({ "pause_until": "2100-01-01T00:00:00Z" }),
+        )
+        .await;
     rig.server.kill();
     rig.server.restart().await;
-    eventually(SOON, "the daemon has reset the durable and pulls again", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"] == 0 && info["num_waiting"] != 0 { Ok(()) } else { Err(info.to_string()) }
-    })
+    eventually(
+        SOON,
+        "the daemon has reset the durable and pulls again",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_ack_pending"] == 0 && info["num_waiting"] != 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
     daemon.stop().await;
 
@@ -127,14 +165,30 @@ async fn a_daemon_that_is_killed_loses_nothing_and_stores_nothing_twice() {
     settings.set("sink.file.rotate_bytes", "64 KiB");
     let (mut published, mut kills, mut busy_kills) = (0, 0, 0);
     while busy_kills < wanted {
-        assert!(kills < wanted * 10, "only {busy_kills} of {kills} kills left unacknowledged messages");
+        assert!(
+            kills < wanted * 10,
+            "only {busy_kills} of {kills} kills left unacknowledged messages"
+        );
         let floor = ack_floor(&rig).await;
-        rig.client.publish_many("src.a", small((floor + BACKLOG - published).try_into().unwrap())).await;
+        rig.client
+            .publish_many(
+                "src.a",
+                small((floor + BACKLOG - published).try_into().unwrap()),
+            )
+            .await;
         published = floor + BACKLOG;
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "the daemon acknowledges a part of the backlog", async || {
-            if ack_floor(&rig).await > floor + kills * 37 % 200 { Ok(()) } else { Err(daemon.log()) }
-        })
+        eventually(
+            SOON,
+            "the daemon acknowledges a part of the backlog",
+            async || {
+                if ack_floor(&rig).await > floor + kills * 37 % 200 {
+                    Ok(())
+                } else {
+                    Err(daemon.log())
+                }
+            },
+        )
         .await;
         daemon.kill();
         kills += 1;
@@ -153,7 +207,8 @@ async fn malformed_messages_are_named_and_deleting_them_loses_no_other() {
     let (rig, settings) = rig().await;
     let mut raw = RawClient::connect(&rig.server).await;
     rig.client.publish_many("src.a", small(20)).await;
-    raw.publish_with_block("src.a", b"NATS/1.0\r\nno colon\r\n\r\n", b"{}").await;
+    raw.publish_with_block("src.a", b"NATS/1.0\r\nno colon\r\n\r\n", b"{}")
+        .await;
     rig.client.publish_many("src.a", small(20)).await;
     raw.publish_bytes(b"src.\xff", None, b"{}").await;
     rig.client.publish_many("src.a", small(20)).await;
@@ -162,14 +217,21 @@ async fn malformed_messages_are_named_and_deleting_them_loses_no_other() {
         let named = format!("malformed messages at the sequences {left}");
         daemon.not_ready_because(&named, SOON).await;
         let info = rig.client.consumer_info("SRC", "w").await;
-        assert!(info["num_ack_pending"] == 0 && info["num_waiting"] == 0, "jetsink pulls nothing: {info}");
+        assert!(
+            info["num_ack_pending"] == 0 && info["num_waiting"] == 0,
+            "jetsink pulls nothing: {info}"
+        );
         rig.client.api("CONSUMER.RESET.SRC.w", &Value::Null).await;
-        rig.client.api("STREAM.MSG.DELETE.SRC", &json!({ "seq": sequence })).await;
+        rig.client
+            .api("STREAM.MSG.DELETE.SRC", &json!({ "seq": sequence }))
+            .await;
     }
     rig.drained(SOON).await;
     daemon.ready().await;
     daemon.stop().await;
-    let good: Vec<_> = (1..=62).filter(|sequence| ![21, 42].contains(sequence)).collect();
+    let good: Vec<_> = (1..=62)
+        .filter(|sequence| ![21, 42].contains(sequence))
+        .collect();
     assert_eq!(sequences(&rig.sink()), good);
 }
 
@@ -179,9 +241,14 @@ async fn a_second_daemon_waits_until_the_first_one_has_ended() {
     let mut first = Daemon::start(&settings, &[]);
     first.ready().await;
     let mut other = settings.clone();
-    other.set("sink.file.directory", rig.folder().join("other").to_str().unwrap());
+    other.set(
+        "sink.file.directory",
+        rig.folder().join("other").to_str().unwrap(),
+    );
     let mut second = Daemon::start(&other, &[]);
-    second.not_ready_because("consumer_unbound", Duration::from_secs(20)).await;
+    second
+        .not_ready_because("consumer_unbound", Duration::from_secs(20))
+        .await;
     rig.client.publish_many("src.a", small(50)).await;
     rig.sink_holds(&(1..=50).collect::<Vec<_>>(), SOON).await;
     first.stop().await;
@@ -198,16 +265,26 @@ async fn a_daemon_waits_for_another_client_that_is_busy() {
     let _deliveries = core.subscribe("other").await.unwrap();
     let pull = async || {
         let request = r#"{"no_wait":true}"#.into();
-        core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", "other", request).await.unwrap();
+        core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", "other", request)
+            .await
+            .unwrap();
     };
     let mut daemon = Daemon::start(&settings, &[]);
     eventually(SOON, "the daemon decides whether it can pull", async || {
         pull().await;
         let log = daemon.log();
-        if log.contains("another client pulls") || log.contains("has bound") { Ok(()) } else { Err(log) }
+        if log.contains("another client pulls") || log.contains("has bound") {
+            Ok(())
+        } else {
+            Err(log)
+        }
     })
     .await;
-    assert!(!daemon.log().contains("has bound the durable"), "{}", daemon.log());
+    assert!(
+        !daemon.log().contains("has bound the durable"),
+        "{}",
+        daemon.log()
+    );
     daemon.ready().await;
     rig.drained(SOON).await;
     daemon.stop().await;
@@ -217,10 +294,20 @@ async fn a_daemon_waits_for_another_client_that_is_busy() {
 #[tokio::test]
 async fn servers_and_streams_that_cannot_do_it_are_refused() {
     for (plan, why) in [
-        (RigPlan::patient().on(ServerKind::Old).durable("ack_policy", "all"), "needs 2.14"),
-        (RigPlan::patient().source("retention", "workqueue"), "ack_policy"),
         (
-            RigPlan::patient().durable("ack_policy", "all").source("max_msgs_per_subject", 1),
+            RigPlan::patient()
+                .on(ServerKind::Old)
+                .durable("ack_policy", "all"),
+            "needs 2.14",
+        ),
+        (
+            RigPlan::patient().source("retention", "workqueue"),
+            "ack_policy",
+        ),
+        (
+            RigPlan::patient()
+                .durable("ack_policy", "all")
+                .source("max_msgs_per_subject", 1),
             "removes single messages",
         ),
     ] {
@@ -238,11 +325,22 @@ async fn a_running_daemon_pulls_nothing_while_its_stream_removes_single_messages
     settings.set("delivery.watch_interval", "1s");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.client.update_stream(&RigPlan::default().source("max_msgs_per_subject", 100).source).await;
-    daemon.not_ready_because("removes single messages", SOON).await;
+    rig.client
+        .update_stream(
+            &RigPlan::default()
+                .source("max_msgs_per_subject", 100)
+                .source,
+        )
+        .await;
+    daemon
+        .not_ready_because("removes single messages", SOON)
+        .await;
     rig.client.publish_many("src.a", small(5)).await;
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert!(info["num_pending"] == 5 && info["num_waiting"] == 0, "{info}");
+    assert!(
+        info["num_pending"] == 5 && info["num_waiting"] == 0,
+        "{info}"
+    );
     rig.client.update_stream(&RigPlan::default().source).await;
     rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
     daemon.stop().await;
@@ -260,14 +358,20 @@ async fn messages_that_a_stranger_has_taken_are_not_acknowledged() {
     daemon.signal(Signal::STOP);
     eventually(SOON, "the pulls of the daemon have ended", async || {
         let waiting = rig.client.consumer_info("SRC", "w").await["num_waiting"].as_u64();
-        if waiting == Some(0) { Ok(()) } else { Err(format!("{waiting:?}")) }
+        if waiting == Some(0) {
+            Ok(())
+        } else {
+            Err(format!("{waiting:?}"))
+        }
     })
     .await;
     rig.client.publish_many("src.a", small(5)).await;
     rig.client.api("CONSUMER.RESET.SRC.w", &Value::Null).await;
     let core = rig.client.core();
     let mut taken = core.subscribe("stranger").await.unwrap();
-    core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", "stranger", "5".into()).await.unwrap();
+    core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", "stranger", "5".into())
+        .await
+        .unwrap();
     for _ in 0..5 {
         taken.next().await.unwrap();
     }

@@ -16,12 +16,20 @@ async fn a_backoff_that_would_replace_the_ack_wait_is_not_taken_in_silence() {
         .set("consumer.ack_wait", "60s")
         .set("consumer.backoff", vec!["1s", "5s"]);
     let mut daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "jetsink refuses to start or warns, and names ack_wait and backoff", async || {
-        let log = daemon.log();
-        let said = log.contains("ack_wait") && log.contains("backoff");
-        let refused = daemon.ended().is_some_and(|status| !status.success());
-        if said && (refused || log.contains("WARN")) { Ok(()) } else { Err(log) }
-    })
+    eventually(
+        SOON,
+        "jetsink refuses to start or warns, and names ack_wait and backoff",
+        async || {
+            let log = daemon.log();
+            let said = log.contains("ack_wait") && log.contains("backoff");
+            let refused = daemon.ended().is_some_and(|status| !status.success());
+            if said && (refused || log.contains("WARN")) {
+                Ok(())
+            } else {
+                Err(log)
+            }
+        },
+    )
     .await;
 }
 
@@ -30,9 +38,14 @@ async fn without_leases_a_write_may_not_outlast_the_ack_wait_of_the_durable() {
     let rig = Rig::start().await;
     let mut settings = rig.settings();
     // Less than the default ack wait of 30 s, by which jetsink checks the file, but more than the durable's 2 s.
-    settings.set("delivery.in_progress", false).set("delivery.write_timeout", "10s");
+    settings
+        .set("delivery.in_progress", false)
+        .set("delivery.write_timeout", "10s");
     let log = Daemon::start(&settings, &[]).refuses().await;
-    assert!(log.contains("delivery.write_timeout is 10s and the durable's ack wait 2s"), "{log}");
+    assert!(
+        log.contains("delivery.write_timeout is 10s and the durable's ack wait 2s"),
+        "{log}"
+    );
 }
 
 #[tokio::test]
@@ -42,9 +55,14 @@ async fn leases_follow_the_effective_ack_wait_and_not_the_written_one() {
 
 async fn leases_follow(kind: ServerKind) {
     let backoff = json!([1_000_000_000_u64, 5_000_000_000_u64]);
-    let plan = RigPlan::default().durable("ack_wait", 60_000_000_000_u64).durable("backoff", backoff);
+    let plan = RigPlan::default()
+        .durable("ack_wait", 60_000_000_000_u64)
+        .durable("backoff", backoff);
     let rig = plan.on(kind).start().await;
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"], 1_000_000_000_u64);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"],
+        1_000_000_000_u64
+    );
     let expected = rig.client.publish_many("src.a", small(5)).await;
     // Every sync takes 3 s. The effective ack wait is 1 s.
     let trace = Trace::injecting("fdatasync:delay_exit=3000000");
@@ -54,12 +72,23 @@ async fn leases_follow(kind: ServerKind) {
     daemon.ready().await;
     let log = daemon.log();
     assert!(
-        log.contains("WARN") && log.contains("the durable's back-off list [1s, 5s] replaces its ack wait"),
+        log.contains("WARN")
+            && log.contains("the durable's back-off list [1s, 5s] replaces its ack wait"),
         "{log}"
     );
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(info["delivered"]["consumer_seq"], 5, "each was delivered once: {info}");
-    assert!(daemon.metrics().await.unwrap().sum("jetsink_leases_extended_total", &[]) >= 1.0);
+    assert_eq!(
+        info["delivered"]["consumer_seq"], 5,
+        "each was delivered once: {info}"
+    );
+    assert!(
+        daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_leases_extended_total", &[])
+            >= 1.0
+    );
     daemon.stop().await;
 }
 
@@ -81,7 +110,10 @@ async fn messages_that_wait_their_turn_are_not_delivered_twice() {
     rig.drained(SOON).await;
     daemon.ready().await;
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(info["delivered"]["consumer_seq"], 300, "each was delivered once: {info}");
+    assert_eq!(
+        info["delivered"]["consumer_seq"], 300,
+        "each was delivered once: {info}"
+    );
     rig.sink_holds(&(1..=300).collect::<Vec<_>>(), SOON).await;
     daemon.stop().await;
 }
@@ -91,7 +123,11 @@ async fn after_a_kill_what_was_in_hand_comes_back_within_the_ack_wait() {
     let (rig, _trace, mut daemon) = rig_with_a_slow_sink().await;
     eventually(SOON, "more than a batch is in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"].as_u64() > Some(150) { Ok(()) } else { Err(info.to_string()) }
+        if info["num_ack_pending"].as_u64() > Some(150) {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
     daemon.kill();

@@ -18,14 +18,28 @@ fn forged(sequence: u64) -> Value {
 
 async fn outcomes(daemon: &Daemon, outcome: &str) -> f64 {
     let metrics = daemon.metrics().await.unwrap();
-    metrics.sum("jetsink_advisories_total", &[&format!("outcome=\"{outcome}\"")])
+    metrics.sum(
+        "jetsink_advisories_total",
+        &[&format!("outcome=\"{outcome}\"")],
+    )
 }
 
 async fn is_bound(daemon: &Daemon, bound: f64) {
-    eventually(SOON, "jetsink_advisory_stream_bound has the expected value", async || {
-        let now = daemon.metrics().await?.sum("jetsink_advisory_stream_bound", &[]);
-        if now == bound { Ok(()) } else { Err(now.to_string()) }
-    })
+    eventually(
+        SOON,
+        "jetsink_advisory_stream_bound has the expected value",
+        async || {
+            let now = daemon
+                .metrics()
+                .await?
+                .sum("jetsink_advisory_stream_bound", &[]);
+            if now == bound {
+                Ok(())
+            } else {
+                Err(now.to_string())
+            }
+        },
+    )
     .await;
 }
 
@@ -34,14 +48,21 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
     let rig = Rig::start().await;
     make_advisories(&rig).await;
     let mut daemon = rig.daemon();
-    let mut good = rig.client.publish_many("src.a", vec![b"{}".to_vec(); 5]).await;
+    let mut good = rig
+        .client
+        .publish_many("src.a", vec![b"{}".to_vec(); 5])
+        .await;
     rig.sink_holds(&good, SOON).await;
     rig.drained(SOON).await;
     is_bound(&daemon, 1.0).await;
     let forge = async |subject: &str, body: String| rig.client.publish(subject, body).await;
     let malformed = ["", "{", "[]", "null", "\u{0}", "{\"stream_seq\":1e999}"].map(str::to_owned);
-    let wrong =
-        [("stream", json!("OTHER")), ("consumer", json!("x")), ("type", json!(7)), ("stream_seq", json!(0))];
+    let wrong = [
+        ("stream", json!("OTHER")),
+        ("consumer", json!("x")),
+        ("type", json!(7)),
+        ("stream_seq", json!(0)),
+    ];
     let wrong = wrong.map(|(field, value)| {
         let mut body = forged(1);
         body[field] = value;
@@ -55,8 +76,10 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
     forge(TERMINATED, forged(1).to_string()).await;
     // Header blocks that async-nats cannot read.
     let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block(EXHAUSTED, b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n", b"{}").await;
-    raw.publish_with_block(EXHAUSTED, b"NATS/1.0\r\nno colon\r\n\r\n", b"{}").await;
+    raw.publish_with_block(EXHAUSTED, b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n", b"{}")
+        .await;
+    raw.publish_with_block(EXHAUSTED, b"NATS/1.0\r\nno colon\r\n\r\n", b"{}")
+        .await;
     count += 3;
     // The durable has never delivered these sequences.
     forge(EXHAUSTED, forged(1000).to_string()).await;
@@ -64,8 +87,10 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
     advisories_done(&rig).await;
     daemon.ready().await;
     eventually(SOON, "every forged advisory is counted", async || {
-        let (malformed, not_believed) =
-            (outcomes(&daemon, "malformed").await, outcomes(&daemon, "not_believed").await);
+        let (malformed, not_believed) = (
+            outcomes(&daemon, "malformed").await,
+            outcomes(&daemon, "not_believed").await,
+        );
         if malformed >= f64::from(count) && not_believed == 2.0 {
             Ok(())
         } else {
@@ -74,7 +99,11 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
     })
     .await;
     assert!(daemon.log().contains("who may publish to $JS.EVENT.>?"));
-    good.extend(rig.client.publish_many("src.a", vec![b"{}".to_vec(); 5]).await);
+    good.extend(
+        rig.client
+            .publish_many("src.a", vec![b"{}".to_vec(); 5])
+            .await,
+    );
     rig.sink_holds(&good, SOON).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
@@ -92,25 +121,43 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
     let sequence = rig.client.publish("src.a", "{}").await;
     eventually(SOON, "the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
-        if held == 1.0 { Ok(()) } else { Err(held.to_string()) }
+        if held == 1.0 {
+            Ok(())
+        } else {
+            Err(held.to_string())
+        }
     })
     .await;
-    rig.client.publish(EXHAUSTED, forged(sequence).to_string()).await;
-    eventually(SOON, "jetsink waits for the outcome of the message in memory", async || {
-        let metrics = daemon.metrics().await?;
-        let copies = metrics.sum("jetsink_second_deliveries_total", &[]);
-        if copies == 1.0 { Ok(()) } else { Err(copies.to_string()) }
-    })
+    rig.client
+        .publish(EXHAUSTED, forged(sequence).to_string())
+        .await;
+    eventually(
+        SOON,
+        "jetsink waits for the outcome of the message in memory",
+        async || {
+            let metrics = daemon.metrics().await?;
+            let copies = metrics.sum("jetsink_second_deliveries_total", &[]);
+            if copies == 1.0 {
+                Ok(())
+            } else {
+                Err(copies.to_string())
+            }
+        },
+    )
     .await;
     rig.sink_holds(&[sequence], SOON).await;
     advisories_done(&rig).await;
     // Now this daemon has settled the message.
-    rig.client.publish(EXHAUSTED, forged(sequence).to_string()).await;
+    rig.client
+        .publish(EXHAUSTED, forged(sequence).to_string())
+        .await;
     advisories_done(&rig).await;
     assert_eq!(outcomes(&daemon, "settled").await, 1.0);
     daemon.stop().await;
     // Now an earlier daemon has settled the message, and the sink remembers it.
-    rig.client.publish(EXHAUSTED, forged(sequence).to_string()).await;
+    rig.client
+        .publish(EXHAUSTED, forged(sequence).to_string())
+        .await;
     let daemon = Daemon::start(&settings, &[]);
     advisories_done(&rig).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
@@ -127,7 +174,11 @@ async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_l
     take(&rig).await;
     eventually(SOON, "the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
-        if stored == 1 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 1 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
@@ -146,15 +197,22 @@ async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_l
 }
 
 #[tokio::test]
-async fn an_advisory_of_an_earlier_durable_leads_to_nothing_where_the_new_one_delivers_the_message() {
-    let plan = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1);
+async fn an_advisory_of_an_earlier_durable_leads_to_nothing_where_the_new_one_delivers_the_message()
+{
+    let plan = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1);
     let rig = plan.clone().start().await;
     make_advisories(&rig).await;
     rig.client.publish("src.a", "{}").await;
     take(&rig).await;
     eventually(SOON, "the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
-        if stored == 1 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 1 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
@@ -188,11 +246,17 @@ async fn the_advisory_stream_may_go_and_come_back_while_the_daemon_runs() {
     answer(&rig, &reply, "+TERM").await;
     eventually(SOON, "the dead letter is stored", async || {
         let found = rig.dead_letters().await;
-        if found == [sequence] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [sequence] {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     // The durable of the advisory stream is deleted, and made again.
-    rig.client.api(&format!("CONSUMER.DELETE.ADV.{DURABLE}"), &Value::Null).await;
+    rig.client
+        .api(&format!("CONSUMER.DELETE.ADV.{DURABLE}"), &Value::Null)
+        .await;
     is_bound(&daemon, 0.0).await;
     daemon.ready().await;
     rig.client.api("STREAM.DELETE.ADV", &Value::Null).await;
@@ -204,12 +268,18 @@ async fn the_advisory_stream_may_go_and_come_back_while_the_daemon_runs() {
 #[tokio::test]
 async fn without_the_stream_a_finite_limit_is_a_warning_and_no_limit_is_none() {
     for (limit, level) in [(4, "WARN"), (-1, "INFO")] {
-        let rig = RigPlan::default().durable("max_deliver", limit).start().await;
+        let rig = RigPlan::default()
+            .durable("max_deliver", limit)
+            .start()
+            .await;
         let mut daemon = rig.daemon();
         daemon.ready().await;
         let line = eventually(SOON, "the log has the expected line", async || {
             let log = daemon.log();
-            let line = log.lines().find(|line| line.contains("jetsink dlq init")).map(str::to_owned);
+            let line = log
+                .lines()
+                .find(|line| line.contains("jetsink dlq init"))
+                .map(str::to_owned);
             line.ok_or(log)
         })
         .await;
@@ -220,17 +290,25 @@ async fn without_the_stream_a_finite_limit_is_a_warning_and_no_limit_is_none() {
 
 #[tokio::test]
 async fn dlq_init_makes_what_the_daemon_finds() {
-    let rig = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 2).start().await;
+    let rig = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 2)
+        .start()
+        .await;
     rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
     let file = rig.folder().join("jetsink.toml");
     fs::write(&file, rig.settings().text()).unwrap();
     let words = ["init", "-c", file.to_str().unwrap()];
     let made = dlq(&rig.server, &words).await.fine().text();
     assert!(
-        made.contains("created stream DLQ for") && made.contains("created stream advisories-SRC-w for"),
+        made.contains("created stream DLQ for")
+            && made.contains("created stream advisories-SRC-w for"),
         "{made}"
     );
-    assert!(made.contains("created durable jetsink-SRC-w on advisories-SRC-w"), "{made}");
+    assert!(
+        made.contains("created durable jetsink-SRC-w on advisories-SRC-w"),
+        "{made}"
+    );
     let again = dlq(&rig.server, &words).await.fine().text();
     assert!(
         again.contains("exists and captures") && again.contains("durable jetsink-SRC-w exists"),
@@ -241,14 +319,21 @@ async fn dlq_init_makes_what_the_daemon_finds() {
     fs::write(&second, rig.settings().set("consumer.durable", "x").text()).unwrap();
     let words = ["init", "-c", second.to_str().unwrap()];
     let made = dlq(&rig.server, &words).await.fine().text();
-    assert!(made.contains("created durable jetsink-SRC-x on advisories-SRC-x"), "{made}");
+    assert!(
+        made.contains("created durable jetsink-SRC-x on advisories-SRC-x"),
+        "{made}"
+    );
     dlq(&rig.server, &words).await.fine();
     rig.client.publish("src.a", "{}").await;
     exhaust(&rig, 2).await;
     let daemon = rig.daemon();
     eventually(SOON, "the dead letter is stored", async || {
         let found = rig.dead_letters().await;
-        if found == [1] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [1] {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     daemon.stop().await;
@@ -258,7 +343,9 @@ async fn dlq_init_makes_what_the_daemon_finds() {
 async fn the_daemon_makes_the_durable_where_it_may_make_durables() {
     let rig = RigPlan::default().durable("max_deliver", 1).start().await;
     make_advisories(&rig).await;
-    rig.client.api(&format!("CONSUMER.DELETE.ADV.{DURABLE}"), &Value::Null).await;
+    rig.client
+        .api(&format!("CONSUMER.DELETE.ADV.{DURABLE}"), &Value::Null)
+        .await;
     let mut settings = rig.settings();
     settings.set("consumer.mode", "bind");
     let mut daemon = Daemon::start(&settings, &[]);
@@ -272,7 +359,11 @@ async fn the_daemon_makes_the_durable_where_it_may_make_durables() {
     is_bound(&daemon, 1.0).await;
     eventually(SOON, "the dead letter is stored", async || {
         let found = rig.dead_letters().await;
-        if found == [1] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [1] {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     daemon.stop().await;
@@ -296,22 +387,31 @@ async fn without_permissions_it_warns_and_goes_on() {
     let password = rig.folder().join("password");
     fs::write(&password, "secret-of-daemon\n").unwrap();
     let mut settings = rig.settings();
-    settings.set("nats.user", "daemon").set("nats.password_file", password.to_str().unwrap());
+    settings
+        .set("nats.user", "daemon")
+        .set("nats.password_file", password.to_str().unwrap());
     settings.set("nats.request_timeout", "1s");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     eventually(SOON, "the log has the expected line", async || {
         let log = daemon.log();
-        let line = log.lines().find(|line| line.contains("advisories cannot be read now")).map(str::to_owned);
+        let line = log
+            .lines()
+            .find(|line| line.contains("advisories cannot be read now"))
+            .map(str::to_owned);
         line.ok_or(log)
     })
     .await;
     let sequence = rig.client.publish("src.a", "{}").await;
     rig.sink_holds(&[sequence], SOON).await;
-    stays(Duration::from_secs(3), "the daemon stays ready", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Ok(()) } else { Err(seen.body) }
-    })
+    stays(
+        Duration::from_secs(3),
+        "the daemon stays ready",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready { Ok(()) } else { Err(seen.body) }
+        },
+    )
     .await;
     daemon.stop().await;
 }
@@ -329,13 +429,21 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
     let sequence = rig.client.publish("src.a", "{}").await;
     eventually(SOON, "the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
-        if held == 1.0 { Ok(()) } else { Err(held.to_string()) }
+        if held == 1.0 {
+            Ok(())
+        } else {
+            Err(held.to_string())
+        }
     })
     .await;
     rig.client.delete_many("SRC", &[sequence]).await;
     eventually(SOON, "jetsink postpones the advisory", async || {
         let postponed = outcomes(&daemon, "postponed").await;
-        if postponed >= 1.0 { Ok(()) } else { Err(postponed.to_string()) }
+        if postponed >= 1.0 {
+            Ok(())
+        } else {
+            Err(postponed.to_string())
+        }
     })
     .await;
     rig.sink_holds(&[sequence], SOON).await;
@@ -361,10 +469,16 @@ async fn a_sink_that_cannot_say_whether_it_has_a_message_makes_no_loss() {
     is_bound(&daemon, 1.0).await;
     let away = rig.folder().join("away");
     fs::rename(rig.sink(), &away).unwrap();
-    rig.client.publish(EXHAUSTED, forged(sequence).to_string()).await;
+    rig.client
+        .publish(EXHAUSTED, forged(sequence).to_string())
+        .await;
     eventually(SOON, "jetsink postpones the advisory twice", async || {
         let postponed = outcomes(&daemon, "postponed").await;
-        if postponed >= 2.0 { Ok(()) } else { Err(postponed.to_string()) }
+        if postponed >= 2.0 {
+            Ok(())
+        } else {
+            Err(postponed.to_string())
+        }
     })
     .await;
     fs::rename(&away, rig.sink()).unwrap();
@@ -385,15 +499,25 @@ async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
     take(&rig).await;
     eventually(SOON, "the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
-        if stored == 1 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 1 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    rig.client.create_consumer("SRC", &plan.durable("deliver_policy", "new").durable).await;
+    rig.client
+        .create_consumer("SRC", &plan.durable("deliver_policy", "new").durable)
+        .await;
     let daemon = rig.daemon();
     eventually(SOON, "the dead letter is stored", async || {
         let found = rig.dead_letters().await;
-        if found == [1] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [1] {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     advisories_done(&rig).await;
@@ -407,7 +531,11 @@ async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
 #[tokio::test]
 async fn a_lowered_limit_is_found_on_a_work_queue_where_the_server_is_silent() {
     on_both(async |kind| {
-        let rig = RigPlan::default().source("retention", "workqueue").on(kind).start().await;
+        let rig = RigPlan::default()
+            .source("retention", "workqueue")
+            .on(kind)
+            .start()
+            .await;
         let sequence = rig.client.publish("src.a", "{}").await;
         exhaust(&rig, 2).await;
         let plan = RigPlan::default().durable("max_deliver", 1);
@@ -418,7 +546,11 @@ async fn a_lowered_limit_is_found_on_a_work_queue_where_the_server_is_silent() {
         let good = rig.client.publish("src.a", "{}").await;
         eventually(SOON, "the dead letter is stored", async || {
             let found = rig.dead_letters().await;
-            if found == [sequence] { Ok(()) } else { Err(format!("{found:?}")) }
+            if found == [sequence] {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
         })
         .await;
         rig.sink_holds(&[good], SOON).await;

@@ -37,18 +37,50 @@ fn messages() -> Vec<(&'static str, String, String)> {
     vec![
         ("src.signed.a", signed.clone(), body.clone()),
         ("src.signed.a", signed.replace("k1", HEADER), body.clone()),
-        ("src.signed.a", signed.replace("hmac-sha256", HEADER), body.clone()),
+        (
+            "src.signed.a",
+            signed.replace("hmac-sha256", HEADER),
+            body.clone(),
+        ),
         ("src.signed.a", format!("{signed}{signed}"), body.clone()),
         ("src.open.schema", String::new(), body.clone()),
         ("src.open.schema", String::new(), format!("{{{PAYLOAD}")),
-        ("src.open.encrypted", String::new(), format!("{{\"_nats_sinks_encryption\":\"{PAYLOAD}\"}}")),
+        (
+            "src.open.encrypted",
+            String::new(),
+            format!("{{\"_nats_sinks_encryption\":\"{PAYLOAD}\"}}"),
+        ),
         ("src.open.plain", String::new(), PAYLOAD.repeat(150)),
-        ("src.open.plain", mission(&format!("{{\"{HEADER}\":1,\"{HEADER}\":2}}")), body.clone()),
-        ("src.open.plain", labels(&format!("{{\"{HEADER}\":\"{HEADER}\"}}")), body.clone()),
-        ("src.open.plain", labels(&format!("{{\"classification\":\"{HEADER}\"}}")), body.clone()),
-        ("src.open.plain", format!("X-A: {}\r\n", HEADER.repeat(40)), body.clone()),
-        ("src.open.labels", format!("Nats-Sinks-Labels: {HEADER}\r\n"), body.clone()),
-        ("src.open.mission", mission(&format!("{{\"{HEADER}\":\"{HEADER}\"}}")), body.clone()),
+        (
+            "src.open.plain",
+            mission(&format!("{{\"{HEADER}\":1,\"{HEADER}\":2}}")),
+            body.clone(),
+        ),
+        (
+            "src.open.plain",
+            labels(&format!("{{\"{HEADER}\":\"{HEADER}\"}}")),
+            body.clone(),
+        ),
+        (
+            "src.open.plain",
+            labels(&format!("{{\"classification\":\"{HEADER}\"}}")),
+            body.clone(),
+        ),
+        (
+            "src.open.plain",
+            format!("X-A: {}\r\n", HEADER.repeat(40)),
+            body.clone(),
+        ),
+        (
+            "src.open.labels",
+            format!("Nats-Sinks-Labels: {HEADER}\r\n"),
+            body.clone(),
+        ),
+        (
+            "src.open.mission",
+            mission(&format!("{{\"{HEADER}\":\"{HEADER}\"}}")),
+            body.clone(),
+        ),
         // async-nats cannot read a header line without a colon: its connection ends.
         ("src.open.plain", format!("X-A {HEADER}\r\n"), body.clone()),
         // Only this message is stored.
@@ -61,20 +93,38 @@ async fn neither_logs_nor_metrics_nor_dead_letters_tell_what_is_secret() {
     let rig = RigPlan::patient().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     for (subject, lines, body) in messages() {
-        raw.publish_with_block(subject, format!("NATS/1.0\r\n{lines}\r\n").as_bytes(), body.as_bytes()).await;
+        raw.publish_with_block(
+            subject,
+            format!("NATS/1.0\r\n{lines}\r\n").as_bytes(),
+            body.as_bytes(),
+        )
+        .await;
     }
     let mut settings = gate_settings(&rig);
-    settings.set("logging.filter", "debug").set("delivery.crash_limit", 10);
+    settings
+        .set("logging.filter", "debug")
+        .set("delivery.crash_limit", 10);
     let mut daemon = Daemon::start(&settings, &[("TEST_SIGNING_KEY", &STANDARD.encode(KEY))]);
     daemon.ready().await;
     rig.drained(SOON).await;
-    assert_eq!(rig.dead_letters().await, (1..16).collect::<Vec<_>>(), "every message failed but the last");
+    assert_eq!(
+        rig.dead_letters().await,
+        (1..16).collect::<Vec<_>>(),
+        "every message failed but the last"
+    );
 
     let (log, metrics) = (daemon.log(), daemon.metrics_text().await.unwrap());
     assert!(log.contains("DEBUG"), "the log is at debug level");
     let health = daemon.readiness().await.unwrap().body;
     let (key, signature) = (STANDARD.encode(KEY), STANDARD.encode(SIGNATURE));
-    let everything = [PAYLOAD, HEADER, &key, &signature, "CANARY-KEY", "CANARY-SIGNATURE"];
+    let everything = [
+        PAYLOAD,
+        HEADER,
+        &key,
+        &signature,
+        "CANARY-KEY",
+        "CANARY-SIGNATURE",
+    ];
     for (place, text) in [("log", &log), ("metrics", &metrics), ("health", &health)] {
         for canary in everything {
             assert!(!text.contains(canary), "{place} holds {canary}:\n{text}");
@@ -84,16 +134,29 @@ async fn neither_logs_nor_metrics_nor_dead_letters_tell_what_is_secret() {
         let mut record = letter.json();
         let whole = record.to_string();
         for canary in [&key, &signature, "CANARY-KEY", "CANARY-SIGNATURE"] {
-            assert!(!whole.contains(canary) && !letter.headers.contains(canary), "{canary} in {whole}");
+            assert!(
+                !whole.contains(canary) && !letter.headers.contains(canary),
+                "{canary} in {whole}"
+            );
         }
         // These fields carry the original. No other field may quote it.
         record.as_object_mut().unwrap().retain(|name, _| {
-            !["payload_base64", "headers", "headers_base64", "labels", "mission_metadata", "security_labels"]
-                .contains(&name.as_str())
+            ![
+                "payload_base64",
+                "headers",
+                "headers_base64",
+                "labels",
+                "mission_metadata",
+                "security_labels",
+            ]
+            .contains(&name.as_str())
         });
         let facts = record.to_string();
         for canary in [PAYLOAD, HEADER] {
-            assert!(!facts.contains(canary) && !letter.headers.contains(canary), "{canary} in {facts}");
+            assert!(
+                !facts.contains(canary) && !letter.headers.contains(canary),
+                "{canary} in {facts}"
+            );
         }
     }
     daemon.stop().await;
@@ -136,9 +199,17 @@ const COMMANDS: [&[&str]; 8] = [
 /// Everything that a command writes within [`MOMENT`]. `run` does not end by itself when it cannot sign in.
 async fn written(words: &[&str], folder: &Path) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));
-    command.args(words).args(["-c", "jetsink.toml"]).current_dir(folder).env("XDG_CONFIG_HOME", folder);
+    command
+        .args(words)
+        .args(["-c", "jetsink.toml"])
+        .current_dir(folder)
+        .env("XDG_CONFIG_HOME", folder);
     let log = File::create(folder.join("log")).unwrap();
-    command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).kill_on_drop(true);
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().unwrap())
+        .stderr(log)
+        .kill_on_drop(true);
     let mut running = command.spawn().unwrap();
     let _ended = timeout(MOMENT, running.wait()).await;
     fs::read_to_string(folder.join("log")).unwrap()
@@ -157,7 +228,11 @@ const PLACES: [&str; 5] = [
 #[tokio::test]
 async fn no_command_shows_a_secret_whatever_field_it_stands_in() {
     let extra = "authorization { user: test, password: test }".to_owned();
-    let server = Server::start(&ServerPlan { extra, ..ServerPlan::default() }).await;
+    let server = Server::start(&ServerPlan {
+        extra,
+        ..ServerPlan::default()
+    })
+    .await;
     let seed = format!("SU{}", "CANARY".repeat(9));
     let embedded = format!("data:;base64,{}", STANDARD.encode(&seed));
     let url = format!("nats://u:CANARY@127.0.0.1:{}", server.port());
@@ -167,22 +242,35 @@ async fn no_command_shows_a_secret_whatever_field_it_stands_in() {
         let contexts = folder.path().join("nats/context");
         fs::create_dir_all(&contexts).unwrap();
         fs::write(contexts.join("one.json"), context.to_string()).unwrap();
-        fs::write(folder.path().join("jetsink.toml"), format!("{REST}\n[nats]\n{nats}\n")).unwrap();
+        fs::write(
+            folder.path().join("jetsink.toml"),
+            format!("{REST}\n[nats]\n{nats}\n"),
+        )
+        .unwrap();
         for words in COMMANDS {
             let text = written(words, folder.path()).await;
             for canary in ["CANARY", embedded.split_at(30).0.split_at(13).1] {
-                assert!(!text.contains(canary), "{words:?} with {nats} and {context} shows it:\n{text}");
+                assert!(
+                    !text.contains(canary),
+                    "{words:?} with {nats} and {context} shows it:\n{text}"
+                );
             }
         }
     };
-    let contexts = FIELDS.iter().zip(forms.iter().cycle()).map(|(field, form)| {
-        let mut context = json!({ "url": server.url() });
-        context[field] = (*form).into();
-        one("context = \"one\"".into(), context)
-    });
-    let places = PLACES
+    let contexts = FIELDS
         .iter()
-        .map(|key| one(format!("servers = [\"{}\"]\n{key} = \"CANARY-TOKEN\"", server.url()), Value::Null));
+        .zip(forms.iter().cycle())
+        .map(|(field, form)| {
+            let mut context = json!({ "url": server.url() });
+            context[field] = (*form).into();
+            one("context = \"one\"".into(), context)
+        });
+    let places = PLACES.iter().map(|key| {
+        one(
+            format!("servers = [\"{}\"]\n{key} = \"CANARY-TOKEN\"", server.url()),
+            Value::Null,
+        )
+    });
     join(join_all(contexts), join_all(places)).await;
 }
 

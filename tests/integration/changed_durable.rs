@@ -6,7 +6,8 @@ use async_nats::HeaderMap;
 use serde_json::json;
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, Trace, eventually, on_both, records, small, stays, whole_records,
+    Daemon, Rig, RigPlan, SOON, ServerKind, Trace, eventually, on_both, records, small, stays,
+    whole_records,
 };
 
 /// Readiness must report a problem within this time.
@@ -18,11 +19,19 @@ async fn change(rig: &Rig, plan: RigPlan) {
 }
 
 async fn says(daemon: &mut Daemon, reason: &str, word: &str) {
-    eventually(TRUTH, &format!("readiness names {reason} and {word}"), async || {
-        let seen = daemon.readiness().await?;
-        let is_said = seen.body.contains(reason) && seen.body.contains(word);
-        if !seen.ready && is_said { Ok(()) } else { Err(format!("{seen:?}")) }
-    })
+    eventually(
+        TRUTH,
+        &format!("readiness names {reason} and {word}"),
+        async || {
+            let seen = daemon.readiness().await?;
+            let is_said = seen.body.contains(reason) && seen.body.contains(word);
+            if !seen.ready && is_said {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        },
+    )
     .await;
 }
 
@@ -37,14 +46,21 @@ async fn bodies_left_out(kind: ServerKind) {
     change(&rig, plan.clone().durable("headers_only", true)).await;
     expected.extend(rig.client.publish_many("src.a", small(20)).await);
     says(&mut daemon, "consumer_unbound", "headers_only").await;
-    stays(Duration::from_secs(3), "nothing is written or settled", async || {
-        let (found, info) = (records(&rig.sink()).len(), rig.client.consumer_info("SRC", "w").await);
-        if found == 20 && info["ack_floor"]["stream_seq"] == 20 {
-            Ok(())
-        } else {
-            Err(format!("{found} {info}"))
-        }
-    })
+    stays(
+        Duration::from_secs(3),
+        "nothing is written or settled",
+        async || {
+            let (found, info) = (
+                records(&rig.sink()).len(),
+                rig.client.consumer_info("SRC", "w").await,
+            );
+            if found == 20 && info["ack_floor"]["stream_seq"] == 20 {
+                Ok(())
+            } else {
+                Err(format!("{found} {info}"))
+            }
+        },
+    )
     .await;
     change(&rig, plan.durable("headers_only", false)).await;
     rig.drained(SOON).await;
@@ -81,14 +97,21 @@ async fn bodies_that_come_from_now_on_are_never_recorded_as_left_out() {
         rig.client.publish_many("src.a", small(5)).await;
         says(&mut daemon, "consumer_unbound", "headers_only").await;
         rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
-        assert_eq!(rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"], 5);
+        assert_eq!(
+            rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"],
+            5
+        );
         daemon.stop().await;
         settings.unset("consumer.headers_only");
         let daemon = Daemon::start(&settings, &[]);
         rig.drained(SOON).await;
         daemon.stop().await;
-        let written = whole_records(&rig.sink()).into_iter().filter(|record| record.sequence() > 5);
-        let omitted = written.filter(|record| record.json.to_string().contains("omitted")).count();
+        let written = whole_records(&rig.sink())
+            .into_iter()
+            .filter(|record| record.sequence() > 5);
+        let omitted = written
+            .filter(|record| record.json.to_string().contains("omitted"))
+            .count();
         assert_eq!(omitted, 0);
     })
     .await;
@@ -99,11 +122,16 @@ async fn bodies_that_come_from_now_on_are_never_recorded_as_left_out() {
 #[tokio::test]
 async fn forged_size_headers_cost_no_speed_and_change_nothing() {
     on_both(async |kind| {
-        let rig = RigPlan::patient().durable("max_ack_pending", 5000).on(kind).start().await;
+        let rig = RigPlan::patient()
+            .durable("max_ack_pending", 5000)
+            .on(kind)
+            .start()
+            .await;
         let mut raw = crate::harness::RawClient::connect(&rig.server).await;
         let count = 1000_u64;
         for _ in 0..count {
-            raw.publish_with_block("src.a", b"NATS/1.0\r\nNats-Msg-Size: 5000\r\n\r\n", b"").await;
+            raw.publish_with_block("src.a", b"NATS/1.0\r\nNats-Msg-Size: 5000\r\n\r\n", b"")
+                .await;
             raw.publish("src.a", b"{}").await;
         }
         let mut settings = rig.settings();
@@ -111,13 +139,17 @@ async fn forged_size_headers_cost_no_speed_and_change_nothing() {
         let mut daemon = Daemon::start(&settings, &[]);
         rig.drained(SOON).await;
         daemon.ready().await;
-        rig.sink_holds(&(1..=2 * count).collect::<Vec<_>>(), SOON).await;
+        rig.sink_holds(&(1..=2 * count).collect::<Vec<_>>(), SOON)
+            .await;
         let mut headers = HeaderMap::new();
         headers.insert("Nats-Msg-Size", "0");
         let late = rig.client.publish_with("src.a", headers, "").await;
         rig.drained(SOON).await;
         daemon.stop().await;
-        let last = whole_records(&rig.sink()).into_iter().find(|record| record.sequence() == late).unwrap();
+        let last = whole_records(&rig.sink())
+            .into_iter()
+            .find(|record| record.sequence() == late)
+            .unwrap();
         assert!(last.json.get("payload_omitted").is_none(), "{}", last.json);
         assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     })
@@ -129,7 +161,11 @@ async fn forged_size_headers_cost_no_speed_and_change_nothing() {
 async fn a_shorter_ack_wait_is_followed_without_a_restart() {
     on_both(async |kind| {
         let plan = RigPlan::patient().on(kind);
-        let rig = plan.clone().durable("ack_wait", 60_000_000_000_u64).start().await;
+        let rig = plan
+            .clone()
+            .durable("ack_wait", 60_000_000_000_u64)
+            .start()
+            .await;
         // Every sync takes 3 s. The later ack wait is 1 s.
         let trace = Trace::injecting("fdatasync:delay_exit=3000000");
         let mut settings = rig.settings();
@@ -139,7 +175,11 @@ async fn a_shorter_ack_wait_is_followed_without_a_restart() {
         change(&rig, plan.durable("ack_wait", 1_000_000_000_u64)).await;
         eventually(SOON, "jetsink checks the durable again", async || {
             let log = daemon.log();
-            if log.matches("jetsink has bound the durable").count() == 2 { Ok(()) } else { Err(log) }
+            if log.matches("jetsink has bound the durable").count() == 2 {
+                Ok(())
+            } else {
+                Err(log)
+            }
         })
         .await;
         let expected = rig.client.publish_many("src.a", small(5)).await;
@@ -147,7 +187,10 @@ async fn a_shorter_ack_wait_is_followed_without_a_restart() {
         rig.drained(SOON).await;
         daemon.ready().await;
         let info = rig.client.consumer_info("SRC", "w").await;
-        assert_eq!(info["delivered"]["consumer_seq"], 5, "each was delivered once: {info}");
+        assert_eq!(
+            info["delivered"]["consumer_seq"], 5,
+            "each was delivered once: {info}"
+        );
         daemon.stop().await;
     })
     .await;
@@ -171,7 +214,11 @@ async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
     rig.drained(SOON).await;
     eventually(SOON, "jetsink checks the durable again", async || {
         let log = daemon.log();
-        if log.matches("jetsink has bound the durable").count() >= 2 { Ok(()) } else { Err(log) }
+        if log.matches("jetsink has bound the durable").count() >= 2 {
+            Ok(())
+        } else {
+            Err(log)
+        }
     })
     .await;
     daemon.ready().await;
@@ -191,13 +238,23 @@ async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_i
     let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(5)).await;
-    eventually(SOON, "the daemon has all five messages in memory", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"] == 5 { Ok(()) } else { Err(info.to_string()) }
-    })
+    eventually(
+        SOON,
+        "the daemon has all five messages in memory",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_ack_pending"] == 5 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
     change(&rig, plan.clone().durable("max_ack_pending", 500)).await;
-    rig.client.api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null).await;
+    rig.client
+        .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
+        .await;
     daemon.not_ready_because("consumer_gone", TRUTH).await;
     change(&rig, plan).await;
     rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
@@ -218,14 +275,23 @@ async fn pulls_that_are_refused_from_now_on_are_said() {
     let mut daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&expected, SOON).await;
     daemon.ready().await;
-    let groups =
-        plan.clone().durable("priority_groups", json!(["g"])).durable("priority_policy", "pinned_client");
+    let groups = plan
+        .clone()
+        .durable("priority_groups", json!(["g"]))
+        .durable("priority_policy", "pinned_client");
     change(&rig, groups.durable("priority_timeout", 5_000_000_000_u64)).await;
     // The daemon learns of the group from the answer to a pull, or when it reads the durable again.
     eventually(TRUTH, "readiness says why no messages arrive", async || {
         let seen = daemon.readiness().await?;
-        let (refused, changed) = (seen.body.contains("Bad Request"), seen.body.contains("priority_group"));
-        if !seen.ready && (refused || changed) { Ok(()) } else { Err(format!("{seen:?}")) }
+        let (refused, changed) = (
+            seen.body.contains("Bad Request"),
+            seen.body.contains("priority_group"),
+        );
+        if !seen.ready && (refused || changed) {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
     })
     .await;
     change(&rig, plan).await;
@@ -248,13 +314,25 @@ async fn a_change_while_the_sink_is_down_adds_no_reason_that_is_none() {
     change(&rig, plan.durable("ack_wait", 20_000_000_000_u64)).await;
     eventually(SOON, "jetsink checks the durable again", async || {
         let log = daemon.log();
-        if log.matches("jetsink has bound the durable").count() == 2 { Ok(()) } else { Err(log) }
+        if log.matches("jetsink has bound the durable").count() == 2 {
+            Ok(())
+        } else {
+            Err(log)
+        }
     })
     .await;
-    stays(Duration::from_secs(2), "readiness does not name undeliverable_message", async || {
-        let seen = daemon.readiness().await?;
-        if seen.body.contains("undeliverable_message") { Err(seen.body) } else { Ok(()) }
-    })
+    stays(
+        Duration::from_secs(2),
+        "readiness does not name undeliverable_message",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.body.contains("undeliverable_message") {
+                Err(seen.body)
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     std::fs::rename(&away, rig.sink()).unwrap();
     rig.drained(SOON).await;

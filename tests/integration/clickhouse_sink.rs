@@ -16,23 +16,35 @@ fn settings(url: &str, settings: &str) -> ClickhouseSettings {
 }
 
 pub(crate) async fn open(url: &str, more: &str) -> Result<Arc<dyn Sink>, OpenError> {
-    settings(url, more).open(&SourceNames::shared("ORDERS", "sink")).await
+    settings(url, more)
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
 }
 
 /// The stream sequences in a table, each as often as it is stored.
 pub(crate) async fn stored(server: &Clickhouse, table: &str) -> Vec<u64> {
-    let rows = server.sql(&format!("SELECT stream_sequence FROM {table} ORDER BY stream_sequence")).await;
+    let rows = server
+        .sql(&format!(
+            "SELECT stream_sequence FROM {table} ORDER BY stream_sequence"
+        ))
+        .await;
     rows.iter().map(|row| row.parse().unwrap()).collect()
 }
 
 fn order(sequence: u64, body: &str) -> Envelope {
-    Envelope { payload: body.to_owned().into(), ..message(sequence) }
+    Envelope {
+        payload: body.to_owned().into(),
+        ..message(sequence)
+    }
 }
 
 fn refusals(failed: &[(u64, Fault)]) -> Vec<(u64, &str)> {
     let refusal = |fault: &Fault| matches!(fault, Fault::Refused(_));
     assert!(failed.iter().all(|(_, fault)| refusal(fault)), "{failed:?}");
-    failed.iter().map(|(sequence, fault)| (*sequence, fault.detail())).collect()
+    failed
+        .iter()
+        .map(|(sequence, fault)| (*sequence, fault.detail()))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,8 +54,12 @@ async fn the_clickhouse_sink_conforms() {
     let tables = std::cell::RefCell::new(&mut tables);
     conformance::run(async || {
         let table = tables.borrow_mut().next().unwrap();
-        let sink =
-            open(&server.url(), &format!("table = {table:?}\npayload_mode = \"json_only\"")).await.unwrap();
+        let sink = open(
+            &server.url(),
+            &format!("table = {table:?}\npayload_mode = \"json_only\""),
+        )
+        .await
+        .unwrap();
         // Otherwise ClickHouse would remove rows that are there twice, after a while.
         server.sql(&format!("SYSTEM STOP MERGES {table}")).await;
         let (server, runtime) = (Arc::clone(&server), tokio::runtime::Handle::current());
@@ -83,7 +99,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         size = "payload.size"
         region = "tokens[1]"
     "#;
-    let why = open(&server.url(), settings).await.expect_err("columns are missing").to_string();
+    let why = open(&server.url(), settings)
+        .await
+        .expect_err("columns are missing")
+        .to_string();
     for statement in why.split_once("run: ").unwrap().1.split_terminator(';') {
         server.sql(statement).await;
     }
@@ -97,34 +116,60 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     ];
     let mut failed = write_now(&*sink, batch).await;
     failed.sort_by_key(|(sequence, _)| *sequence);
-    let wrong_type = "a value does not have the type of its column (code 27, table sales, column id)";
+    let wrong_type =
+        "a value does not have the type of its column (code 27, table sales, column id)";
     assert_eq!(
         refusals(&failed),
         [
             (2, wrong_type),
-            (3, "a constraint refuses the row (code 469, table sales, constraint positive)"),
+            (
+                3,
+                "a constraint refuses the row (code 469, table sales, constraint positive)"
+            ),
             (4, "a number does not fit into column id"),
         ]
     );
-    let late = write_now(&*sink, vec![order(7, r#"{"id":10,"at":"2200-01-01T00:00:00Z"}"#)]).await;
+    let late = write_now(
+        &*sink,
+        vec![order(7, r#"{"id":10,"at":"2200-01-01T00:00:00Z"}"#)],
+    )
+    .await;
     assert_eq!(
         refusals(&late),
-        [(7, "a value does not have the type of its column (code 321, table sales, column at)")]
+        [(
+            7,
+            "a value does not have the type of its column (code 321, table sales, column at)"
+        )]
     );
     // A publisher who knows the errors of ClickHouse blames the neighbour.
-    let pair = [order(5, r#"{"id":"x (at row 2)"}"#), order(6, r#"{"id":9}"#)];
+    let pair = [
+        order(5, r#"{"id":"x (at row 2)"}"#),
+        order(6, r#"{"id":9}"#),
+    ];
     let failed = write_now(&*sink, pair.to_vec()).await;
     assert!(
-        matches!(failed[..], [(5, Fault::RefusedSomewhere(_)), (6, Fault::RefusedSomewhere(_))]),
+        matches!(
+            failed[..],
+            [
+                (5, Fault::RefusedSomewhere(_)),
+                (6, Fault::RefusedSomewhere(_))
+            ]
+        ),
         "{failed:?}"
     );
     let [forged, neighbour] = pair;
-    assert_eq!(refusals(&write_now(&*sink, vec![forged]).await), [(5, wrong_type)]);
+    assert_eq!(
+        refusals(&write_now(&*sink, vec![forged]).await),
+        [(5, wrong_type)]
+    );
     assert_eq!(write_now(&*sink, vec![neighbour]).await, []);
     let rows = server
         .sql("SELECT id, total, paid, toUnixTimestamp(at), tags, about, region, size, stream_sequence FROM sales ORDER BY id")
         .await;
-    assert_eq!(rows[0], "7\t12.5\ttrue\t1797753600\t['a\\'\\\\b','c']\t{'a':'b'}\t1\tsmall\t1");
+    assert_eq!(
+        rows[0],
+        "7\t12.5\ttrue\t1797753600\t['a\\'\\\\b','c']\t{'a':'b'}\t1\tsmall\t1"
+    );
     assert_eq!(rows[1], "9\t\\N\tfalse\t0\t[]\t{}\t0\tsmall\t6");
     assert_eq!(rows.len(), 2);
 }
@@ -134,18 +179,33 @@ async fn the_newest_message_of_a_key_wins() {
     let server = Clickhouse::start().await;
     let state = "table = \"state\"\nkey = [\"subject\"]";
     let sink = open(&server.url(), state).await.unwrap();
-    let rows = async || server.sql("SELECT subject, stream_sequence FROM state FINAL ORDER BY subject").await;
+    let rows = async || {
+        server
+            .sql("SELECT subject, stream_sequence FROM state FINAL ORDER BY subject")
+            .await
+    };
     sink.note_stream(1_000_000).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
-    assert_eq!(write_now(&*sink, messages([2, 4])).await, [], "old messages that come again");
+    assert_eq!(
+        write_now(&*sink, messages([2, 4])).await,
+        [],
+        "old messages that come again"
+    );
     assert_eq!(rows().await, ["orders.0\t6", "orders.1\t4", "orders.2\t5"]);
     sink.note_stream(2_000_000).await;
-    assert_eq!(write_now(&*sink, messages([1])).await, [], "a stream that was created again");
+    assert_eq!(
+        write_now(&*sink, messages([1])).await,
+        [],
+        "a stream that was created again"
+    );
     assert_eq!(rows().await[1], "orders.1\t1");
     // A table that cannot replace rows is refused, and the SQL in the error makes one that can.
     server.sql("CREATE TABLE plain (place String, stream_sequence UInt64, stream_created DateTime64(6, 'UTC')) ENGINE = MergeTree ORDER BY place").await;
     let plain = "table = \"plain\"\nkey = [\"place\"]\ncolumns = { place = \"subject\" }";
-    let why = open(&server.url(), plain).await.expect_err("it keeps all rows").to_string();
+    let why = open(&server.url(), plain)
+        .await
+        .expect_err("it keeps all rows")
+        .to_string();
     for statement in why.split_once("run: ").unwrap().1.split_terminator(';') {
         server.sql(statement).await;
     }
@@ -162,19 +222,27 @@ async fn a_message_that_comes_again_has_one_row_also_after_a_restart() {
     let table = "table = \"orders\"";
     let sink = open(&server.url(), table).await.unwrap();
     server.sql("SYSTEM STOP MERGES orders").await;
-    server.sql("ALTER TABLE orders MODIFY SETTING non_replicated_deduplication_window = 100").await;
+    server
+        .sql("ALTER TABLE orders MODIFY SETTING non_replicated_deduplication_window = 100")
+        .await;
     assert_eq!(write_now(&*sink, messages(1..=100)).await, []);
     assert_eq!(write_now(&*sink, messages(50..=150)).await, []);
     let sink = open(&server.url(), table).await.unwrap();
     assert_eq!(write_now(&*sink, messages(140..=200)).await, []);
     assert_eq!(write_now(&*sink, messages(1..=200)).await, []);
-    assert_eq!(stored(&server, "orders").await, (1..=200).collect::<Vec<_>>());
+    assert_eq!(
+        stored(&server, "orders").await,
+        (1..=200).collect::<Vec<_>>()
+    );
     assert_eq!(sink.remembers(message(200).identity()).await, Some(true));
     assert_eq!(sink.remembers(message(201).identity()).await, Some(false));
     server.sql("SYSTEM START MERGES orders").await;
     server.sql("DELETE FROM orders WHERE 1").await;
     assert_eq!(write_now(&*sink, messages(1..=100)).await, []);
-    assert_eq!(stored(&server, "orders").await, (1..=100).collect::<Vec<_>>());
+    assert_eq!(
+        stored(&server, "orders").await,
+        (1..=100).collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test]
@@ -191,16 +259,24 @@ async fn a_lost_table_or_column_stops_the_sink_and_names_the_remedy() {
     ]) {
         server.sql(breaks).await;
         let failed = write_now(&*sink, messages([sequence])).await;
-        assert!(matches!(&failed[..], [(_, Fault::SinkDown { .. })]), "{breaks}: {failed:?}");
+        assert!(
+            matches!(&failed[..], [(_, Fault::SinkDown { .. })]),
+            "{breaks}: {failed:?}"
+        );
         let why = sink.probe().await.unwrap_err();
-        assert!(why.detail().contains(repairs) || breaks.contains("RENAME"), "{why:?}");
+        assert!(
+            why.detail().contains(repairs) || breaks.contains("RENAME"),
+            "{why:?}"
+        );
         server.sql(repairs.trim_end_matches(';')).await;
         sink.probe().await.unwrap();
         assert_eq!(write_now(&*sink, messages([sequence])).await, []);
     }
     server.sql("CREATE TABLE coarse (stream String, stream_sequence UInt64, timestamp DateTime, subject String, message_id String, headers String, payload String) ENGINE = MergeTree ORDER BY stream").await;
-    let why =
-        open(&server.url(), "table = \"coarse\"").await.expect_err("seconds are not enough").to_string();
+    let why = open(&server.url(), "table = \"coarse\"")
+        .await
+        .expect_err("seconds are not enough")
+        .to_string();
     let repair = why.split_once("run: ").unwrap().1.trim_end_matches(';');
     server.sql(repair).await;
     open(&server.url(), "table = \"coarse\"").await.unwrap();

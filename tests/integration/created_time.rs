@@ -18,7 +18,10 @@ async fn change_created(rig: &mut Rig) {
     rig.client.update_stream(&config).await;
     rig.server.stop().await;
     rig.server.restart().await;
-    assert_ne!(rig.client.stream_info("SRC").await["created"], before["created"]);
+    assert_ne!(
+        rig.client.stream_info("SRC").await["created"],
+        before["created"]
+    );
 }
 
 #[tokio::test]
@@ -34,7 +37,11 @@ async fn a_running_daemon_goes_on_and_reports_no_loss() {
     daemon.stop().await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    assert!(!daemon.log().contains("WARN jetsink::app::stream_watch"), "{}", daemon.log());
+    assert!(
+        !daemon.log().contains("WARN jetsink::app::stream_watch"),
+        "{}",
+        daemon.log()
+    );
     assert!(rig.dead_letters().await.is_empty());
 }
 
@@ -50,29 +57,62 @@ async fn a_deleted_durable_is_still_not_created_again() {
     change_created(&mut rig).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     Daemon::start(&settings, &[]).refuses().await;
-    assert!(rig.client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await.is_err());
+    assert!(
+        rig.client
+            .try_api("CONSUMER.INFO.SRC.w", &Value::Null)
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test]
 async fn a_message_that_the_server_gave_up_on_before_is_not_reported_as_lost() {
     let mut rig = RigPlan::default().on(ServerKind::Old).start().await;
-    let advisories = json!({ "name": "ADVISORIES", "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.*.SRC.w"] });
+    let advisories =
+        json!({ "name": "ADVISORIES", "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.*.SRC.w"] });
     rig.client.create_stream(&advisories).await;
     rig.client.publish_many("src.a", small(1)).await;
     eventually(SOON, "the server gives up", async || {
         let pull = json!({ "batch": 1, "expires": 200_000_000 }).to_string();
-        let request = Request::new().payload(pull.into()).inbox(rig.client.core().new_inbox());
-        let delivery = rig.client.core().send_request("$JS.API.CONSUMER.MSG.NEXT.SRC.w", request).await;
+        let request = Request::new()
+            .payload(pull.into())
+            .inbox(rig.client.core().new_inbox());
+        let delivery = rig
+            .client
+            .core()
+            .send_request("$JS.API.CONSUMER.MSG.NEXT.SRC.w", request)
+            .await;
         if let Some(reply) = delivery.ok().and_then(|delivery| delivery.reply) {
-            rig.client.core().publish(reply, "-NAK".into()).await.unwrap();
+            rig.client
+                .core()
+                .publish(reply, "-NAK".into())
+                .await
+                .unwrap();
         }
         let stored = rig.client.messages("ADVISORIES").await;
-        let has_given_up = stored.iter().any(|advisory| advisory.subject.contains("MAX_DELIVERIES"));
-        if has_given_up { Ok(()) } else { Err("no advisory".into()) }
+        let has_given_up = stored
+            .iter()
+            .any(|advisory| advisory.subject.contains("MAX_DELIVERIES"));
+        if has_given_up {
+            Ok(())
+        } else {
+            Err("no advisory".into())
+        }
     })
     .await;
     change_created(&mut rig).await;
-    let _daemon = Daemon::start(rig.settings().set("consumer.mode", "create_if_missing"), &[]);
-    let letter = async || rig.client.message("DLQ", 1).await.ok_or_else(|| "none".to_owned());
-    assert_eq!(eventually(SOON, "a dead letter", letter).await.json()["reason"], "deliveries_exhausted");
+    let _daemon = Daemon::start(
+        rig.settings().set("consumer.mode", "create_if_missing"),
+        &[],
+    );
+    let letter = async || {
+        rig.client
+            .message("DLQ", 1)
+            .await
+            .ok_or_else(|| "none".to_owned())
+    };
+    assert_eq!(
+        eventually(SOON, "a dead letter", letter).await.json()["reason"],
+        "deliveries_exhausted"
+    );
 }

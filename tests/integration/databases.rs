@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::harness::postgres::connect;
 use crate::harness::{
-    Clickhouse, Daemon, Pooler, Postgres, Rig, RigPlan, SOON, Settings, Tmpfs, dlq, eventually, free_port,
-    small, stays,
+    Clickhouse, Daemon, Pooler, Postgres, Rig, RigPlan, SOON, Settings, Tmpfs, dlq, eventually,
+    free_port, small, stays,
 };
 
 /// After a repair the daemon must work again within this time.
@@ -28,15 +28,23 @@ impl Database {
     fn choose(&self, settings: &mut Settings) {
         match self {
             Self::Clickhouse(server) => {
-                settings.set("sink.type", "clickhouse").set("sink.clickhouse.url", server.url());
-                settings.set("sink.clickhouse.table", "orders").set("delivery.linger", "0s");
+                settings
+                    .set("sink.type", "clickhouse")
+                    .set("sink.clickhouse.url", server.url());
+                settings
+                    .set("sink.clickhouse.table", "orders")
+                    .set("delivery.linger", "0s");
             }
             Self::Postgres(server) => {
-                settings.set("sink.type", "postgres").set("sink.postgres.url", server.url());
+                settings
+                    .set("sink.type", "postgres")
+                    .set("sink.postgres.url", server.url());
                 settings.set("sink.postgres.table", "orders");
             }
             Self::Sqlite(path) => {
-                settings.set("sink.type", "sqlite").set("sink.sqlite.path", path.to_str().unwrap());
+                settings
+                    .set("sink.type", "sqlite")
+                    .set("sink.sqlite.path", path.to_str().unwrap());
                 settings.set("sink.sqlite.table", "orders");
             }
         }
@@ -72,11 +80,16 @@ impl Database {
                 (rows.parse().unwrap(), messages.parse().unwrap())
             }
             Self::Sqlite(path) => {
-                let file = rusqlite::Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY);
+                let file =
+                    rusqlite::Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY);
                 let counts = file.and_then(|file| {
-                    file.query_row(sql, [], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)))
+                    file.query_row(sql, [], |row| {
+                        Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?))
+                    })
                 });
-                counts.map_or((0, 0), |(rows, messages)| (rows.unsigned_abs(), messages.unsigned_abs()))
+                counts.map_or((0, 0), |(rows, messages)| {
+                    (rows.unsigned_abs(), messages.unsigned_abs())
+                })
             }
         }
     }
@@ -100,7 +113,11 @@ async fn survives_kills(database: &mut Database) {
         let mut daemon = Daemon::start(&settings, &[]);
         eventually(SOON, "some messages of this round are stored", async || {
             let stored = database.counts().await.0;
-            if stored >= wanted { Ok(()) } else { Err(format!("{stored} of {wanted}\n{}", daemon.log())) }
+            if stored >= wanted {
+                Ok(())
+            } else {
+                Err(format!("{stored} of {wanted}\n{}", daemon.log()))
+            }
         })
         .await;
         if kill % 10 == 5 {
@@ -141,11 +158,16 @@ async fn a_pooler_and_several_hosts_make_no_difference() {
     let pooler = Pooler::start(&server).await;
     let other = connect(pooler.port()).await.unwrap();
     for number in 0..50 {
-        other.batch_execute(&format!("PREPARE s{number} AS SELECT 1")).await.unwrap();
+        other
+            .batch_execute(&format!("PREPARE s{number} AS SELECT 1"))
+            .await
+            .unwrap();
     }
     let rig = RigPlan::patient().start().await;
     let hosts = format!("@127.0.0.1:{},127.0.0.1:{}/", free_port(), pooler.port());
-    let url = server.url().replace(&format!("@127.0.0.1:{}/", server.port()), &hosts);
+    let url = server
+        .url()
+        .replace(&format!("@127.0.0.1:{}/", server.port()), &hosts);
     let database = Database::Postgres(server);
     let mut settings = settings(&rig, &database);
     settings.set("sink.postgres.url", url);
@@ -197,7 +219,10 @@ async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
              CREATE TRIGGER tell BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION tell();",
         )
         .await;
-    let rig = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64).start().await;
+    let rig = RigPlan::patient()
+        .durable("ack_wait", 30_000_000_000_u64)
+        .start()
+        .await;
     let bodies = (0..10_000).map(|id| match (id % 271, id / 271 % 4) {
         (7, 0) => format!("{{\"id\":\"CANARY{id}\",\"total\":1}}").into_bytes(),
         (7, 1) => format!("{{\"id\":{id},\"total\":-1}}").into_bytes(),
@@ -219,12 +244,23 @@ async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
     daemon.stop().await;
     assert_eq!(database.counts().await, (9_963, 9_963));
     let letters = rig.client.messages("DLQ").await;
-    let details: Vec<_> = letters.iter().map(|letter| String::from_utf8_lossy(&letter.payload)).collect();
-    let count = |text: &str| details.iter().filter(|detail| detail.contains(text)).count();
+    let details: Vec<_> = letters
+        .iter()
+        .map(|letter| String::from_utf8_lossy(&letter.payload))
+        .collect();
+    let count = |text: &str| {
+        details
+            .iter()
+            .filter(|detail| detail.contains(text))
+            .count()
+    };
     assert_eq!(letters.len(), 37);
     for (text, expected) in [
         ("SQLSTATE 22P02, table orders, column id", 10),
-        ("SQLSTATE 23514, table orders, constraint orders_total_check", 9),
+        (
+            "SQLSTATE 23514, table orders, constraint orders_total_check",
+            9,
+        ),
         ("SQLSTATE 23502, table orders, column id", 9),
         ("SQLSTATE 23505, table orders, constraint orders_id_key", 9),
     ] {
@@ -238,12 +274,14 @@ async fn a_redriven_message_replaces_the_older_row_of_its_key() {
     let folder = tempfile::tempdir().unwrap();
     let database = Database::Sqlite(folder.path().join("orders.db"));
     let file = rusqlite::Connection::open(folder.path().join("orders.db")).unwrap();
-    let columns =
-        "(place text PRIMARY KEY, n integer CHECK (n < 1000), stream_sequence integer, stream_created text)";
-    file.execute_batch(&format!("CREATE TABLE orders {columns}")).unwrap();
+    let columns = "(place text PRIMARY KEY, n integer CHECK (n < 1000), stream_sequence integer, stream_created text)";
+    file.execute_batch(&format!("CREATE TABLE orders {columns}"))
+        .unwrap();
     let rig = Rig::start().await;
     let mut settings = settings(&rig, &database);
-    settings.set("sink.sqlite.columns.place", "subject").set("sink.sqlite.columns.n", "payload.n");
+    settings
+        .set("sink.sqlite.columns.place", "subject")
+        .set("sink.sqlite.columns.n", "payload.n");
     settings.set("sink.sqlite.key", vec!["place"]);
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish("src.a", "{\"n\":1}").await;
@@ -258,9 +296,18 @@ async fn a_redriven_message_replaces_the_older_row_of_its_key() {
     .unwrap();
     let configuration = folder.path().join("jetsink.toml");
     std::fs::write(&configuration, settings.text()).unwrap();
-    let words = ["redrive", "--through-pipeline", "--yes", "-c", configuration.to_str().unwrap()];
+    let words = [
+        "redrive",
+        "--through-pipeline",
+        "--yes",
+        "-c",
+        configuration.to_str().unwrap(),
+    ];
     dlq(&rig.server, &words).await.fine();
-    assert_eq!(file.query_row("SELECT n FROM orders", [], |row| row.get::<_, i64>(0)), Ok(5000));
+    assert_eq!(
+        file.query_row("SELECT n FROM orders", [], |row| row.get::<_, i64>(0)),
+        Ok(5000)
+    );
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
@@ -275,26 +322,45 @@ async fn a_flood_of_bad_messages_stops_nothing_and_a_wrong_table_costs_few_dead_
         let columns = columns.replacen("{}", number, 1).replacen("{}", time, 1);
         format!("CREATE TABLE orders ({columns})")
     };
-    file.execute_batch(&format!("{} STRICT", make("integer", "text").replace("bigint", "integer"))).unwrap();
+    file.execute_batch(&format!(
+        "{} STRICT",
+        make("integer", "text").replace("bigint", "integer")
+    ))
+    .unwrap();
     let server = Postgres::start().await;
     server.sql(&make("int", "timestamptz")).await;
-    for database in [Database::Sqlite(folder.path().join("orders.db")), Database::Postgres(server)] {
+    for database in [
+        Database::Sqlite(folder.path().join("orders.db")),
+        Database::Postgres(server),
+    ] {
         let rig = RigPlan::patient().start().await;
         let mut settings = settings(&rig, &database);
-        let id = if matches!(database, Database::Sqlite(_)) { "sink.sqlite" } else { "sink.postgres" };
+        let id = if matches!(database, Database::Sqlite(_)) {
+            "sink.sqlite"
+        } else {
+            "sink.postgres"
+        };
         settings.set(&format!("{id}.columns.id"), "payload.id");
         let mut daemon = Daemon::start(&settings, &[]);
         rig.client.publish("src.a", "{\"id\":1}").await;
         rig.drained(SOON).await;
-        rig.client.publish_many("src.a", vec![b"{\"id\":\"x\"}".to_vec(); 1000]).await;
-        rig.client.publish_many("src.a", vec![b"{\"id\":2}".to_vec(); 20]).await;
+        rig.client
+            .publish_many("src.a", vec![b"{\"id\":\"x\"}".to_vec(); 1000])
+            .await;
+        rig.client
+            .publish_many("src.a", vec![b"{\"id\":2}".to_vec(); 20])
+            .await;
         rig.drained(SOON).await;
         daemon.ready().await;
         assert_eq!(database.counts().await, (21, 21));
         assert_eq!(rig.dead_letters().await.len(), 1000);
         if let Database::Postgres(server) = &database {
-            server.sql("ALTER TABLE orders ADD CONSTRAINT wrong CHECK (id < 0) NOT VALID").await;
-            rig.client.publish_many("src.a", vec![b"{\"id\":3}".to_vec(); 100]).await;
+            server
+                .sql("ALTER TABLE orders ADD CONSTRAINT wrong CHECK (id < 0) NOT VALID")
+                .await;
+            rig.client
+                .publish_many("src.a", vec![b"{\"id\":3}".to_vec(); 100])
+                .await;
             daemon.not_ready_because("sink_down", SOON).await;
             let refused = rig.dead_letters().await.len() - 1000;
             assert!(refused <= 16, "{refused}");
@@ -315,7 +381,9 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
     let server = Postgres::start().await;
     let place = small_disk.path().display();
     server.sql("CREATE ROLE sink LOGIN PASSWORD 'right'").await;
-    server.sql(&format!("CREATE TABLESPACE small LOCATION '{place}'")).await;
+    server
+        .sql(&format!("CREATE TABLESPACE small LOCATION '{place}'"))
+        .await;
     server
         .sql(
             "CREATE TABLE orders (stream text, stream_sequence bigint, timestamp timestamptz, subject text, message_id text,
@@ -327,14 +395,28 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
     let rig = RigPlan::patient().start().await;
     let database = Database::Postgres(server);
     let mut settings = settings(&rig, &database);
-    let Database::Postgres(server) = &database else { return };
-    settings.set("sink.postgres.url", server.url().replace("postgres:of-the-tests@", "sink:right@"));
+    let Database::Postgres(server) = &database else {
+        return;
+    };
+    settings.set(
+        "sink.postgres.url",
+        server
+            .url()
+            .replace("postgres:of-the-tests@", "sink:right@"),
+    );
     let mut daemon = Daemon::start(&settings, &[]);
     let mut published = 0;
-    let end_sessions = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'sink'";
+    let end_sessions =
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'sink'";
     for (breaks, repairs) in [
-        ("ALTER TABLE orders RENAME TO away", "ALTER TABLE away RENAME TO orders"),
-        ("ALTER ROLE sink PASSWORD 'changed'", "ALTER ROLE sink PASSWORD 'right'"),
+        (
+            "ALTER TABLE orders RENAME TO away",
+            "ALTER TABLE away RENAME TO orders",
+        ),
+        (
+            "ALTER ROLE sink PASSWORD 'changed'",
+            "ALTER ROLE sink PASSWORD 'right'",
+        ),
         (
             "ALTER TABLE orders DETACH PARTITION orders_now",
             "ALTER TABLE orders ATTACH PARTITION orders_now DEFAULT",
@@ -347,7 +429,11 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
     ] {
         daemon.ready().await;
         rig.drained(RECOVERY).await;
-        let ballast = if breaks.is_empty() { Some(small_disk.fill()) } else { None };
+        let ballast = if breaks.is_empty() {
+            Some(small_disk.fill())
+        } else {
+            None
+        };
         server.sql(breaks).await;
         server.sql(end_sessions).await;
         let bodies = (0..100).map(|_| format!("{{\"pad\":\"{}\"}}", "x".repeat(1000)).into_bytes());
@@ -355,24 +441,41 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
         published += 100;
         daemon.not_ready_because("sink_down", SOON).await;
         let received = async || {
-            daemon.metrics().await.map(|metrics| metrics.sum("jetsink_messages_received_total", &[]))
+            daemon
+                .metrics()
+                .await
+                .map(|metrics| metrics.sum("jetsink_messages_received_total", &[]))
         };
         // Within a second the last pull ends.
         stays(Duration::from_secs(1), "no message is blamed", async || {
             let letters = rig.dead_letters().await;
-            if letters.is_empty() { Ok(()) } else { Err(format!("{breaks}: {letters:?}")) }
+            if letters.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{breaks}: {letters:?}"))
+            }
         })
         .await;
         let before = received().await.unwrap();
         rig.client.publish_many("src.a", small(50)).await;
         published += 50;
         // A probe passes on a full disk, so trials find out whether the sink works.
-        stays(Duration::from_secs(1), "only single messages for trials are pulled", async || {
-            let now = received().await?;
-            if now < before + 10.0 { Ok(()) } else { Err(format!("{breaks}: {before} {now}")) }
-        })
+        stays(
+            Duration::from_secs(1),
+            "only single messages for trials are pulled",
+            async || {
+                let now = received().await?;
+                if now < before + 10.0 {
+                    Ok(())
+                } else {
+                    Err(format!("{breaks}: {before} {now}"))
+                }
+            },
+        )
         .await;
-        ballast.into_iter().for_each(|ballast| std::fs::remove_file(ballast).unwrap());
+        ballast
+            .into_iter()
+            .for_each(|ballast| std::fs::remove_file(ballast).unwrap());
         server.sql(repairs).await;
         rig.drained(RECOVERY).await;
     }

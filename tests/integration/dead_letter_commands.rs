@@ -25,14 +25,19 @@ const COMMANDS: [(&str, &str); 9] = [
 async fn store(client: &Client, name: &str, value: &str) -> Option<u64> {
     let mut headers = HeaderMap::new();
     headers.append(name, value);
-    let answer =
-        client.core().request_with_headers("src.bad", headers, oversized(1).remove(0).into()).await.ok()?;
+    let answer = client
+        .core()
+        .request_with_headers("src.bad", headers, oversized(1).remove(0).into())
+        .await
+        .ok()?;
     let answer: Value = serde_json::from_slice(&answer.payload).ok()?;
     answer["seq"].as_u64().filter(|sequence| *sequence > 0)
 }
 
 async fn no_header_acts(kind: ServerKind, permissive: bool) {
-    let mut plan = RigPlan::default().on(kind).source("allow_rollup_hdrs", true);
+    let mut plan = RigPlan::default()
+        .on(kind)
+        .source("allow_rollup_hdrs", true);
     if permissive {
         plan = plan.dead_letters("allow_rollup_hdrs", true);
     }
@@ -45,7 +50,9 @@ async fn no_header_acts(kind: ServerKind, permissive: bool) {
     let rig = plan.start().await;
     // Older dead letters of somebody else.
     for number in 0..3 {
-        rig.client.publish("dlq.older", format!("{{\"older\":{number}}}")).await;
+        rig.client
+            .publish("dlq.older", format!("{{\"older\":{number}}}"))
+            .await;
     }
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
@@ -53,15 +60,26 @@ async fn no_header_acts(kind: ServerKind, permissive: bool) {
     for (name, value) in COMMANDS {
         stored.extend(store(&rig.client, name, value).await);
     }
-    assert!(stored.len() >= 5, "the source stream accepts most of the headers: {stored:?}");
+    assert!(
+        stored.len() >= 5,
+        "the source stream accepts most of the headers: {stored:?}"
+    );
     rig.drained(SOON).await;
     daemon.stop().await;
     let letters = rig.client.messages("DLQ").await;
-    let (older, own): (Vec<_>, Vec<_>) = letters.iter().partition(|letter| letter.subject == "dlq.older");
+    let (older, own): (Vec<_>, Vec<_>) = letters
+        .iter()
+        .partition(|letter| letter.subject == "dlq.older");
     assert_eq!(older.len(), 3, "older letters survive");
     let mut sequences = own
         .iter()
-        .map(|letter| letter.header("Jetsink-Stream-Sequence").unwrap().parse().unwrap())
+        .map(|letter| {
+            letter
+                .header("Jetsink-Stream-Sequence")
+                .unwrap()
+                .parse()
+                .unwrap()
+        })
         .collect::<Vec<u64>>();
     sequences.sort_unstable();
     // A rollup may have removed earlier originals from the source before they were delivered.
@@ -70,9 +88,15 @@ async fn no_header_acts(kind: ServerKind, permissive: bool) {
         "{sequences:?} of {stored:?}"
     );
     for letter in own {
-        for (name, _) in COMMANDS.iter().filter(|(name, _)| *name != "Nats-Expected-Stream") {
+        for (name, _) in COMMANDS
+            .iter()
+            .filter(|(name, _)| *name != "Nats-Expected-Stream")
+        {
             let found = letter.header(name);
-            assert!(found.is_none(), "{name} of the original is a header of its letter: {found:?}");
+            assert!(
+                found.is_none(),
+                "{name} of the original is a header of its letter: {found:?}"
+            );
         }
     }
 }
@@ -97,9 +121,10 @@ async fn second_daemon(rig: &Rig) -> Daemon {
         )
         .await;
     let mut settings = rig.settings_for_small();
-    settings
-        .set("consumer.durable", "other")
-        .set("sink.file.directory", rig.folder().join("other").to_str().unwrap());
+    settings.set("consumer.durable", "other").set(
+        "sink.file.directory",
+        rig.folder().join("other").to_str().unwrap(),
+    );
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     daemon
@@ -108,7 +133,9 @@ async fn second_daemon(rig: &Rig) -> Daemon {
 /// Two messages have the same id. The source stream has forgotten the id before the second one arrives, but the dead-letter
 /// stream would still remember it. Two durables reject both messages, and a third message with the same body.
 async fn each_rejection_has_a_letter(kind: ServerKind) {
-    let plan = RigPlan::default().on(kind).source("duplicate_window", 100_000_000_u64);
+    let plan = RigPlan::default()
+        .on(kind)
+        .source("duplicate_window", 100_000_000_u64);
     let rig = plan.start().await;
     let mut first = Daemon::start(&rig.settings_for_small(), &[]);
     first.ready().await;
@@ -119,37 +146,54 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
     for body in [oversized(1).remove(0), oversized(1).remove(0)] {
         // The source forgets the id after its window; until then it answers with the first sequence.
         crate::harness::eventually(SOON, "the source takes the id again", async || {
-            let sequence = rig.client.publish_with("src.bad", headers.clone(), body.clone()).await;
-            if sequences.insert(sequence) { Ok(()) } else { Err(format!("still {sequence}")) }
+            let sequence = rig
+                .client
+                .publish_with("src.bad", headers.clone(), body.clone())
+                .await;
+            if sequences.insert(sequence) {
+                Ok(())
+            } else {
+                Err(format!("still {sequence}"))
+            }
         })
         .await;
     }
     sequences.insert(rig.client.publish("src.bad", oversized(1).remove(0)).await);
-    crate::harness::eventually(SOON, "one letter for each message and durable", async || {
-        let letters = rig.client.messages("DLQ").await;
-        let mut found = letters
-            .iter()
-            .map(|letter| {
-                (
-                    letter.header("Jetsink-Consumer").unwrap(),
-                    letter.header("Jetsink-Stream-Sequence").unwrap(),
-                )
-            })
-            .map(|(durable, sequence)| (durable.to_owned(), sequence.parse::<u64>().unwrap()))
-            .collect::<Vec<_>>();
-        found.sort_unstable();
-        let expected = ["other", "w"]
-            .iter()
-            .flat_map(|durable| sequences.iter().map(move |sequence| ((*durable).to_owned(), *sequence)));
-        if found == expected.collect::<Vec<_>>() {
-            Ok(())
-        } else {
-            Err(format!("{found:?} of {sequences:?}"))
-        }
-    })
+    crate::harness::eventually(
+        SOON,
+        "one letter for each message and durable",
+        async || {
+            let letters = rig.client.messages("DLQ").await;
+            let mut found = letters
+                .iter()
+                .map(|letter| {
+                    (
+                        letter.header("Jetsink-Consumer").unwrap(),
+                        letter.header("Jetsink-Stream-Sequence").unwrap(),
+                    )
+                })
+                .map(|(durable, sequence)| (durable.to_owned(), sequence.parse::<u64>().unwrap()))
+                .collect::<Vec<_>>();
+            found.sort_unstable();
+            let expected = ["other", "w"].iter().flat_map(|durable| {
+                sequences
+                    .iter()
+                    .map(move |sequence| ((*durable).to_owned(), *sequence))
+            });
+            if found == expected.collect::<Vec<_>>() {
+                Ok(())
+            } else {
+                Err(format!("{found:?} of {sequences:?}"))
+            }
+        },
+    )
     .await;
     let letter = rig.client.messages("DLQ").await.remove(0);
-    assert_eq!(letter.json()["headers"]["Nats-Msg-Id"], "order-1", "the letter keeps it as data");
+    assert_eq!(
+        letter.json()["headers"]["Nats-Msg-Id"],
+        "order-1",
+        "the letter keeps it as data"
+    );
     first.stop().await;
     second.stop().await;
 }

@@ -14,15 +14,18 @@ async fn letters_are_filed_and_redacted(kind: ServerKind) {
     let rig = plan.start().await;
     for (format, letters) in [("json", 1), ("original", 2)] {
         let mut settings = rig.settings_for_small();
-        settings
-            .set("dead_letter.format", format)
-            .set("dead_letter.subject_tokens", vec!["stage", "reason", "consumer"]);
+        settings.set("dead_letter.format", format).set(
+            "dead_letter.subject_tokens",
+            vec!["stage", "reason", "consumer"],
+        );
         let mut headers = HeaderMap::new();
         headers.append("authorization", "Bearer s3cret");
         headers.append("X-Trace", "t-1");
         // This text is a command of the protocol. It must arrive as data.
         headers.append("Nats-Rollup", "all");
-        rig.client.publish_with("src.bad", headers, oversized(1).remove(0)).await;
+        rig.client
+            .publish_with("src.bad", headers, oversized(1).remove(0))
+            .await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.drained(SOON).await;
@@ -30,7 +33,11 @@ async fn letters_are_filed_and_redacted(kind: ServerKind) {
         assert_eq!(stored.len(), letters, "{format}: nothing was rolled up");
         let letter = stored.last().unwrap();
         assert_eq!(letter.subject, "dlq.src.size.payload_too_large.w");
-        let said = format!("{} {}", letter.headers, String::from_utf8_lossy(&letter.payload));
+        let said = format!(
+            "{} {}",
+            letter.headers,
+            String::from_utf8_lossy(&letter.payload)
+        );
         assert!(!said.contains("s3cret"), "{said}");
         assert!(!daemon.log().contains("s3cret"));
         if format == "json" {
@@ -39,7 +46,10 @@ async fn letters_are_filed_and_redacted(kind: ServerKind) {
             assert_eq!(record["headers"]["authorization"], "[redacted by jetsink]");
             assert_eq!(record["headers"]["X-Trace"], "t-1");
         } else {
-            assert_eq!(letter.header("Jetsink-Headers-Redacted"), Some("Authorization"));
+            assert_eq!(
+                letter.header("Jetsink-Headers-Redacted"),
+                Some("Authorization")
+            );
         }
         daemon.stop().await;
     }
@@ -58,14 +68,21 @@ async fn letters_are_filed_by_facts_and_carry_no_secret_on_an_old_server() {
 #[tokio::test]
 async fn the_only_copy_of_a_body_is_not_left_out_because_nobody_asks_for_it() {
     for retention in ["workqueue", "interest"] {
-        let rig = RigPlan::patient().source("retention", retention).start().await;
+        let rig = RigPlan::patient()
+            .source("retention", retention)
+            .start()
+            .await;
         rig.client.publish_many("src.bad", oversized(1)).await;
         let mut settings = rig.settings_for_small();
         settings.set("dead_letter.include_payload", false);
         let log = Daemon::start(&settings, &[]).refuses().await;
         assert!(log.contains("stream SRC deletes settled messages"), "{log}");
         assert!(log.contains("dead_letter.allow_body_loss"), "{log}");
-        assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 1, "{retention}");
+        assert_eq!(
+            rig.client.stream_info("SRC").await["state"]["messages"],
+            1,
+            "{retention}"
+        );
         settings.set("dead_letter.allow_body_loss", true);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
@@ -77,7 +94,10 @@ async fn the_only_copy_of_a_body_is_not_left_out_because_nobody_asks_for_it() {
 
 #[tokio::test]
 async fn a_stream_that_captures_only_some_of_the_subjects_is_refused() {
-    let rig = RigPlan::default().dead_letters("subjects", json!(["dlq.src.size.*"])).start().await;
+    let rig = RigPlan::default()
+        .dead_letters("subjects", json!(["dlq.src.size.*"]))
+        .start()
+        .await;
     let mut settings = rig.settings_for_small();
     settings.set("dead_letter.subject_tokens", vec!["stage", "reason"]);
     let log = Daemon::start(&settings, &[]).refuses().await;
@@ -90,16 +110,22 @@ async fn a_source_stream_that_is_fed_with_dead_letters_is_refused() {
     let rig = plan.clone().start().await;
     let fed = plan.source("sources", json!([{ "name": "DLQ" }])).source;
     rig.client.update_stream(&fed).await;
-    let log = Daemon::start(&rig.settings_for_small(), &[]).refuses().await;
+    let log = Daemon::start(&rig.settings_for_small(), &[])
+        .refuses()
+        .await;
     assert!(log.contains("takes messages from DLQ"), "{log}");
 }
 
 #[tokio::test]
 async fn two_pipelines_that_read_each_others_letters_stop_soon_and_say_so() {
     let rig = RigPlan::patient().start().await;
-    rig.client.create_stream(&json!({ "name": "OTHER", "subjects": ["other.>"], "storage": "file" })).await;
+    rig.client
+        .create_stream(&json!({ "name": "OTHER", "subjects": ["other.>"], "storage": "file" }))
+        .await;
     let mut settings = rig.settings_for_small();
-    settings.set("dead_letter.subject", "other.dlq").set("dead_letter.stream", "OTHER");
+    settings
+        .set("dead_letter.subject", "other.dlq")
+        .set("dead_letter.stream", "OTHER");
     let mut first = Daemon::start(&settings, &[]);
     settings
         .set("consumer.stream", "OTHER")
@@ -107,22 +133,39 @@ async fn two_pipelines_that_read_each_others_letters_stop_soon_and_say_so() {
         .set("consumer.mode", "create_if_missing")
         .set("dead_letter.subject", "src.dlq")
         .set("dead_letter.stream", "SRC")
-        .set("sink.file.directory", rig.folder().join("other").to_str().unwrap());
+        .set(
+            "sink.file.directory",
+            rig.folder().join("other").to_str().unwrap(),
+        );
     let mut second = Daemon::start(&settings, &[]);
     first.ready().await;
     second.ready().await;
     rig.client.publish_many("src.bad", oversized(1)).await;
-    second.not_ready_because("dead letters of durable w of stream SRC come to durable o", SOON).await;
+    second
+        .not_ready_because(
+            "dead letters of durable w of stream SRC come to durable o",
+            SOON,
+        )
+        .await;
     let good = rig.client.publish_many("src.good", small(5)).await;
     rig.sink_holds(&good, SOON).await;
     stays(Duration::from_secs(2), "no letter is added", async || {
         let stored = rig.client.stream_info("OTHER").await["state"]["messages"].clone();
-        if stored == 2 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 2 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     first.stop().await;
     let metrics = second.metrics().await.unwrap();
-    assert!(metrics.sum("jetsink_dead_letter_publish_failures_total", &["kind=\"comes_back\""]) >= 1.0);
+    assert!(
+        metrics.sum(
+            "jetsink_dead_letter_publish_failures_total",
+            &["kind=\"comes_back\""]
+        ) >= 1.0
+    );
     second.stop().await;
 }
 
@@ -131,18 +174,28 @@ async fn a_bad_deploy_is_held(kind: ServerKind) {
     plan.server.kind = kind;
     let rig = plan.start().await;
     let mut settings = rig.settings_for_small();
-    settings.set("dead_letter.breaker.rejected", 3).set("dead_letter.breaker.of", 5);
+    settings
+        .set("dead_letter.breaker.rejected", 3)
+        .set("dead_letter.breaker.of", 5);
     let good = rig.client.publish_many("src.good", small(5)).await;
     rig.client.publish_many("src.bad", oversized(20)).await;
     let mut daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&good, SOON).await;
     daemon.not_ready_because("too_many_rejections", SOON).await;
-    stays(Duration::from_secs(8), "the breaker is open, with at most three letters", async || {
-        let letters = rig.client.stream_info("DLQ").await["state"]["messages"].clone();
-        let seen = daemon.readiness().await?;
-        let holds = seen.body.contains("too_many_rejections");
-        if letters.as_u64() <= Some(3) && holds { Ok(()) } else { Err(format!("{letters} {seen:?}")) }
-    })
+    stays(
+        Duration::from_secs(8),
+        "the breaker is open, with at most three letters",
+        async || {
+            let letters = rig.client.stream_info("DLQ").await["state"]["messages"].clone();
+            let seen = daemon.readiness().await?;
+            let holds = seen.body.contains("too_many_rejections");
+            if letters.as_u64() <= Some(3) && holds {
+                Ok(())
+            } else {
+                Err(format!("{letters} {seen:?}"))
+            }
+        },
+    )
     .await;
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(metrics.sum("jetsink_breaker_trips_total", &[]), 1.0);
@@ -151,12 +204,19 @@ async fn a_bad_deploy_is_held(kind: ServerKind) {
     daemon.stop().await;
     // Batches are checked side by side, so any three of the bad messages can be the first.
     let letters = rig.dead_letters().await;
-    assert!(letters.len() == 3 && letters.iter().all(|sequence| (6..=25).contains(sequence)), "{letters:?}");
+    assert!(
+        letters.len() == 3 && letters.iter().all(|sequence| (6..=25).contains(sequence)),
+        "{letters:?}"
+    );
     settings.unset("dead_letter.breaker");
     let mut daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     daemon.ready().await;
-    assert_eq!(rig.dead_letters().await, (6..=25).collect::<Vec<_>>(), "each once");
+    assert_eq!(
+        rig.dead_letters().await,
+        (6..=25).collect::<Vec<_>>(),
+        "each once"
+    );
     daemon.stop().await;
 }
 

@@ -11,14 +11,19 @@ use jetsink::envelope::Identity;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, oversized, small, stays};
+use crate::harness::{
+    Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, oversized, small, stays,
+};
 
 /// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the server delivers none of them
 /// again.
 async fn wait_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: Duration) {
     stay_unsettled(rig, daemon, waiting, duration).await;
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(info["num_redelivered"], 0, "no rejected message is delivered again: {info}");
+    assert_eq!(
+        info["num_redelivered"], 0,
+        "no rejected message is delivered again: {info}"
+    );
 }
 
 /// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the daemon is not ready.
@@ -27,7 +32,11 @@ async fn stay_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: 
         let info = rig.client.consumer_info("SRC", "w").await;
         let seen = daemon.readiness().await?;
         let fits = info["num_ack_pending"] == waiting && !seen.ready;
-        if fits { Ok(()) } else { Err(format!("{info} {seen:?}")) }
+        if fits {
+            Ok(())
+        } else {
+            Err(format!("{info} {seen:?}"))
+        }
     };
     // The daemon acknowledges good messages shortly after they are in the sink.
     eventually(SOON, "only rejected messages are unsettled", &mut wait).await;
@@ -41,7 +50,9 @@ async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(kin
     let good = rig.client.publish_many("src.good", small(5)).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     rig.sink_holds(&good, SOON).await;
-    daemon.not_ready_because("dead_letter_unavailable", SOON).await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", SOON)
+        .await;
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 2);
     // Three ack waits.
     wait_unsettled(&rig, &mut daemon, 3, Duration::from_secs(6)).await;
@@ -49,8 +60,15 @@ async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(kin
     rig.sink_holds(&[good, more].concat(), SOON).await;
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(metrics.sum("jetsink_parked_messages", &[]), 3.0);
-    assert!(metrics.sum("jetsink_dead_letter_publish_failures_total", &["kind=\"refused\""]) >= 3.0);
-    rig.client.update_stream(&plan.dead_letters("max_msgs", 100).dead_letters).await;
+    assert!(
+        metrics.sum(
+            "jetsink_dead_letter_publish_failures_total",
+            &["kind=\"refused\""]
+        ) >= 3.0
+    );
+    rig.client
+        .update_stream(&plan.dead_letters("max_msgs", 100).dead_letters)
+        .await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [1, 2, 3, 4, 5]);
     daemon.ready().await;
@@ -69,11 +87,17 @@ async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on_an_
 
 #[tokio::test]
 async fn a_stream_that_drops_its_oldest_is_warned_of_at_start() {
-    let rig = RigPlan::default().dead_letters("discard", "old").dead_letters("max_msgs", 100).start().await;
+    let rig = RigPlan::default()
+        .dead_letters("discard", "old")
+        .dead_letters("max_msgs", 100)
+        .start()
+        .await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
     let log = daemon.log();
-    let warned = log.lines().any(|line| line.contains("WARN") && line.contains("discard"));
+    let warned = log
+        .lines()
+        .any(|line| line.contains("WARN") && line.contains("discard"));
     assert!(warned, "no warning in:\n{log}");
     daemon.stop().await;
 }
@@ -89,11 +113,17 @@ async fn a_stream_deleted_while_messages_are_rejected_loses_none_of_them_on(kind
     rig.client.publish_many("src.bad", oversized(3)).await;
     let good = rig.client.publish_many("src.good", small(10)).await;
     rig.sink_holds(&good, SOON).await;
-    daemon.not_ready_because("dead_letter_unavailable", SOON).await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", SOON)
+        .await;
     wait_unsettled(&rig, &mut daemon, 3, Duration::from_secs(5)).await;
     rig.client.create_stream(&plan.dead_letters).await;
     rig.drained(SOON).await;
-    assert_eq!(rig.dead_letters().await, [3, 4, 5], "each once, in the new stream");
+    assert_eq!(
+        rig.dead_letters().await,
+        [3, 4, 5],
+        "each once, in the new stream"
+    );
     daemon.ready().await;
     daemon.stop().await;
 }
@@ -113,17 +143,31 @@ async fn a_stream_that_stops_to_confirm_gets_one_copy_of_a_dead_letter_on(kind: 
     let rig = plan.clone().start().await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.client.update_stream(&plan.clone().dead_letters("no_ack", true).dead_letters).await;
+    rig.client
+        .update_stream(&plan.clone().dead_letters("no_ack", true).dead_letters)
+        .await;
     // An old server does not find the message id of the dead letter if the value of an earlier header contains the text
     // `Nats-Msg-Id`.
-    rig.client.publish_many("src.Nats-Msg-Id", oversized(1)).await;
-    daemon.not_ready_because("dead_letter_unavailable", SOON).await;
-    stays(Duration::from_secs(15), "at most one copy, and the original is unsettled", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        let copies = rig.client.stream_info("DLQ").await["state"]["messages"].clone();
-        let held = info["num_ack_pending"] == 1 && info["ack_floor"]["stream_seq"] == 0;
-        if held && copies.as_u64() <= Some(1) { Ok(()) } else { Err(format!("{copies} {info}")) }
-    })
+    rig.client
+        .publish_many("src.Nats-Msg-Id", oversized(1))
+        .await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", SOON)
+        .await;
+    stays(
+        Duration::from_secs(15),
+        "at most one copy, and the original is unsettled",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let copies = rig.client.stream_info("DLQ").await["state"]["messages"].clone();
+            let held = info["num_ack_pending"] == 1 && info["ack_floor"]["stream_seq"] == 0;
+            if held && copies.as_u64() <= Some(1) {
+                Ok(())
+            } else {
+                Err(format!("{copies} {info}"))
+            }
+        },
+    )
     .await;
     rig.client.update_stream(&plan.dead_letters).await;
     rig.drained(SOON).await;
@@ -151,23 +195,42 @@ async fn a_stream_that_cannot_keep_or_confirm_is_found_out_at_start_on(kind: Ser
     for (field, value, word) in unfit {
         let plan = RigPlan::default().on(kind);
         let sealed = field == "sealed";
-        let plan = if sealed { plan } else { plan.dead_letters(field, value.clone()) };
+        let plan = if sealed {
+            plan
+        } else {
+            plan.dead_letters(field, value.clone())
+        };
         let rig = plan.clone().start().await;
         if sealed {
-            rig.client.update_stream(&plan.dead_letters(field, value).dead_letters).await;
+            rig.client
+                .update_stream(&plan.dead_letters(field, value).dead_letters)
+                .await;
         }
         rig.client.publish_many("src.bad", oversized(1)).await;
         let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
-        eventually(SOON, &format!("{field}: jetsink exits or is not ready, and says why"), async || {
-            let refused = daemon.ended().is_some_and(|status| !status.success());
-            let not_ready =
-                daemon.readiness().await.is_ok_and(|seen| seen.body.contains("dead_letter_unavailable"));
-            let log = daemon.log();
-            if log.contains(word) && (refused || not_ready) { Ok(()) } else { Err(log) }
-        })
+        eventually(
+            SOON,
+            &format!("{field}: jetsink exits or is not ready, and says why"),
+            async || {
+                let refused = daemon.ended().is_some_and(|status| !status.success());
+                let not_ready = daemon
+                    .readiness()
+                    .await
+                    .is_ok_and(|seen| seen.body.contains("dead_letter_unavailable"));
+                let log = daemon.log();
+                if log.contains(word) && (refused || not_ready) {
+                    Ok(())
+                } else {
+                    Err(log)
+                }
+            },
+        )
         .await;
         let info = rig.client.consumer_info("SRC", "w").await;
-        assert_eq!(info["ack_floor"]["stream_seq"], 0, "{field}: the original is not settled: {info}");
+        assert_eq!(
+            info["ack_floor"]["stream_seq"], 0,
+            "{field}: the original is not settled: {info}"
+        );
     }
 }
 
@@ -190,11 +253,21 @@ async fn without_a_dead_letter_subject_a_rejected_message_stays_and_readiness_sa
     let good = rig.client.publish_many("src.good", small(3)).await;
     let mut daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&good, SOON).await;
-    daemon.not_ready_because("dead_letter_not_configured", SOON).await;
-    eventually(SOON, "every message but the rejected one is settled", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"] == 1 { Ok(()) } else { Err(info.to_string()) }
-    })
+    daemon
+        .not_ready_because("dead_letter_not_configured", SOON)
+        .await;
+    eventually(
+        SOON,
+        "every message but the rejected one is settled",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_ack_pending"] == 1 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
     daemon.stop().await;
 }
@@ -218,14 +291,28 @@ impl Change {
         match self {
             Self::Interest => {
                 rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
-                rig.client.create_stream(&changed("retention", json!("interest"))).await;
+                rig.client
+                    .create_stream(&changed("retention", json!("interest")))
+                    .await;
             }
-            Self::NoAck => rig.client.update_stream(&changed("no_ack", json!(true))).await,
-            Self::Sealed => rig.client.update_stream(&changed("sealed", json!(true))).await,
+            Self::NoAck => {
+                rig.client
+                    .update_stream(&changed("no_ack", json!(true)))
+                    .await
+            }
+            Self::Sealed => {
+                rig.client
+                    .update_stream(&changed("sealed", json!(true)))
+                    .await
+            }
             Self::Removed => {
                 rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
             }
-            Self::Full => rig.client.update_stream(&changed("max_bytes", json!(400))).await,
+            Self::Full => {
+                rig.client
+                    .update_stream(&changed("max_bytes", json!(400)))
+                    .await
+            }
         }
     }
 
@@ -252,7 +339,9 @@ impl Change {
     }
 }
 
-async fn a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(kind: ServerKind) {
+async fn a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(
+    kind: ServerKind,
+) {
     let [one, two, three, four] =
         Change::ALL.map(|change| Box::pin(changed_behind_a_lost_connection(kind, change)));
     tokio::join!(one, two, three, four);
@@ -275,11 +364,20 @@ async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
     let good = rig.client.publish_many("src.good", small(10)).await;
     daemon.signal(Signal::CONT);
     rig.sink_holds(&good, SOON).await;
-    eventually(SOON, &format!("readiness names the stream's fault: {change:?}"), async || {
-        let seen = daemon.readiness().await?;
-        let said = seen.body.contains("dead_letter_unavailable") && seen.body.contains(change.word());
-        if !seen.ready && said { Ok(()) } else { Err(format!("{seen:?}")) }
-    })
+    eventually(
+        SOON,
+        &format!("readiness names the stream's fault: {change:?}"),
+        async || {
+            let seen = daemon.readiness().await?;
+            let said =
+                seen.body.contains("dead_letter_unavailable") && seen.body.contains(change.word());
+            if !seen.ready && said {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        },
+    )
     .await;
     // A message can come twice. The client can send a pull of the old connection on the new one. And server 2.9 gives the durable
     // another `created` at its restart, so the daemon sends no in-progress for the messages of this pull.
@@ -287,20 +385,34 @@ async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
     change.mend(&plan, &rig).await;
     rig.drained(SOON).await;
     daemon.ready().await;
-    let before = if change == Change::NoAck { &[1][..] } else { &[] };
+    let before = if change == Change::NoAck {
+        &[1][..]
+    } else {
+        &[]
+    };
     let expected = [before, &[2, 3]].concat();
-    assert_eq!(rig.dead_letters().await, expected, "{change:?}: the repaired stream has each letter once");
+    assert_eq!(
+        rig.dead_letters().await,
+        expected,
+        "{change:?}: the repaired stream has each letter once"
+    );
     daemon.stop().await;
 }
 
 #[tokio::test]
 async fn a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again() {
-    Box::pin(a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(ServerKind::New)).await;
+    Box::pin(
+        a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(ServerKind::New),
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on_an_old_server() {
-    Box::pin(a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(ServerKind::Old)).await;
+    Box::pin(
+        a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_on(ServerKind::Old),
+    )
+    .await;
 }
 
 async fn told_without_a_rejection(change: Change) {
@@ -309,13 +421,23 @@ async fn told_without_a_rejection(change: Change) {
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     change.make(&plan, &rig).await;
-    daemon.not_ready_because(change.word(), Duration::from_secs(10)).await;
+    daemon
+        .not_ready_because(change.word(), Duration::from_secs(10))
+        .await;
     let good = rig.client.publish_many("src.good", small(10)).await;
     rig.sink_holds(&good, SOON).await;
-    stays(Duration::from_secs(2), "the daemon is not ready while good messages flow", async || {
-        let seen = daemon.readiness().await?;
-        if seen.body.contains(change.word()) { Ok(()) } else { Err(format!("{seen:?}")) }
-    })
+    stays(
+        Duration::from_secs(2),
+        "the daemon is not ready while good messages flow",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.body.contains(change.word()) {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        },
+    )
     .await;
     change.mend(&plan, &rig).await;
     daemon.ready().await;
@@ -331,9 +453,20 @@ async fn a_stream_that_takes_no_letters_is_told_before_a_message_is_rejected() {
 
 /// The message id of the dead letter for a message of `SRC`. Anyone who can read the stream can compute it.
 async fn foreseen_id(rig: &Rig, sequence: u64) -> HeaderMap {
-    let stored = rig.client.api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence })).await;
+    let stored = rig
+        .client
+        .api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence }))
+        .await;
     let stored_at = Timestamp::from_rfc3339(stored["message"]["time"].as_str().unwrap()).unwrap();
-    let id = message_id(Identity { sequence, stored_at }, "SRC", "w", PartNumber::Whole);
+    let id = message_id(
+        Identity {
+            sequence,
+            stored_at,
+        },
+        "SRC",
+        "w",
+        PartNumber::Whole,
+    );
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Msg-Id", id.as_str());
     headers
@@ -341,7 +474,10 @@ async fn foreseen_id(rig: &Rig, sequence: u64) -> HeaderMap {
 
 #[tokio::test]
 async fn a_message_with_the_id_of_a_dead_letter_and_another_body_is_no_proof() {
-    let rig = RigPlan::patient().source("retention", "workqueue").start().await;
+    let rig = RigPlan::patient()
+        .source("retention", "workqueue")
+        .start()
+        .await;
     let bodies = oversized(2);
     rig.client.publish_many("src.bad", bodies.clone()).await;
     let forged = foreseen_id(&rig, 1).await;
@@ -349,23 +485,37 @@ async fn a_message_with_the_id_of_a_dead_letter_and_another_body_is_no_proof() {
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     rig.drained(SOON).await;
     let letters = rig.client.messages("DLQ").await;
-    let kept = letters.iter().skip(1).map(|letter| letter.json()["payload_base64"].clone());
-    let mut kept = kept.map(|body| STANDARD.decode(body.as_str().unwrap()).unwrap()).collect::<Vec<_>>();
+    let kept = letters
+        .iter()
+        .skip(1)
+        .map(|letter| letter.json()["payload_base64"].clone());
+    let mut kept = kept
+        .map(|body| STANDARD.decode(body.as_str().unwrap()).unwrap())
+        .collect::<Vec<_>>();
     kept.sort();
     assert_eq!(kept, bodies, "the dead letters have both bodies");
     let unproven = async |daemon: &Daemon| {
-        daemon.metrics().await.unwrap().sum("jetsink_dead_letters_unproven_total", &[])
+        daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_dead_letters_unproven_total", &[])
     };
     assert_eq!(unproven(&daemon).await, 0.0);
     daemon.ready().await;
     daemon.stop().await;
     // The stream still knows the ids of purged messages. So the dead letter gets another id.
     let sequence = rig.client.publish_many("src.bad", oversized(1)).await[0];
-    rig.client.publish_with("dlq.src", foreseen_id(&rig, sequence).await, "nothing").await;
+    rig.client
+        .publish_with("dlq.src", foreseen_id(&rig, sequence).await, "nothing")
+        .await;
     rig.client.api("STREAM.PURGE.DLQ", &Value::Null).await;
     let daemon = Daemon::start(&rig.settings_for_small(), &[]);
     rig.drained(SOON).await;
-    assert_eq!((rig.dead_letters().await, unproven(&daemon).await), (vec![sequence], 0.0));
+    assert_eq!(
+        (rig.dead_letters().await, unproven(&daemon).await),
+        (vec![sequence], 0.0)
+    );
     daemon.stop().await;
 }
 
@@ -381,16 +531,22 @@ authorization {
 /// new id, and the work queue loses no body.
 #[tokio::test]
 async fn a_duplicate_that_jetsink_cannot_read_is_no_proof() {
-    let mut plan = RigPlan::patient().source("retention", "workqueue").server(USERS);
+    let mut plan = RigPlan::patient()
+        .source("retention", "workqueue")
+        .server(USERS);
     plan.login = Some(("admin", "secret-of-admin"));
     let rig = plan.start().await;
     let bodies = oversized(1);
     rig.client.publish_many("src.bad", bodies.clone()).await;
-    rig.client.publish_with("dlq.src", foreseen_id(&rig, 1).await, "nothing").await;
+    rig.client
+        .publish_with("dlq.src", foreseen_id(&rig, 1).await, "nothing")
+        .await;
     let password = rig.folder().join("password");
     std::fs::write(&password, "secret-of-daemon\n").unwrap();
     let mut settings = rig.settings_for_small();
-    settings.set("nats.user", "daemon").set("nats.password_file", password.to_str().unwrap());
+    settings
+        .set("nats.user", "daemon")
+        .set("nats.password_file", password.to_str().unwrap());
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     let letters = rig.client.messages("DLQ").await;
@@ -405,16 +561,23 @@ async fn a_duplicate_that_jetsink_cannot_read_is_no_proof() {
 async fn a_stream_that_takes_one_letter_of_a_subject_holds_the_others_on(kind: ServerKind) {
     let plan = RigPlan::patient().on(kind);
     let limited = plan.clone().dead_letters("max_msgs_per_subject", 1);
-    let rig = limited.dead_letters("discard_new_per_subject", true).start().await;
+    let rig = limited
+        .dead_letters("discard_new_per_subject", true)
+        .start()
+        .await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     rig.client.publish_many("src.bad", oversized(3)).await;
     let good = rig.client.publish_many("src.good", small(5)).await;
     rig.sink_holds(&good, SOON).await;
-    daemon.not_ready_because("dead_letter_unavailable", SOON).await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", SOON)
+        .await;
     wait_unsettled(&rig, &mut daemon, 2, Duration::from_secs(3)).await;
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 1);
-    rig.client.update_stream(&plan.dead_letters("max_msgs_per_subject", -1).dead_letters).await;
+    rig.client
+        .update_stream(&plan.dead_letters("max_msgs_per_subject", -1).dead_letters)
+        .await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [1, 2, 3]);
     daemon.ready().await;
@@ -434,22 +597,46 @@ async fn a_stream_that_takes_one_letter_of_a_subject_holds_the_others_on_an_old_
 /// The dead-letter stream accepts small messages only. One body fits into one message, one needs two, and one does not fit at
 /// all: its letter leaves the body out, since the source stream keeps it.
 async fn a_stream_for_small_letters_on(kind: ServerKind) {
-    for (retention, sizes) in [("limits", &[2_000, 10_000, 40_000][..]), ("workqueue", &[2_000, 10_000])] {
+    for (retention, sizes) in [
+        ("limits", &[2_000, 10_000, 40_000][..]),
+        ("workqueue", &[2_000, 10_000]),
+    ] {
         let plan = RigPlan::patient().on(kind).source("retention", retention);
         let rig = plan.dead_letters("max_msg_size", 8_000).start().await;
         let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
         daemon.ready().await;
-        rig.client.publish_many("src.bad", sizes.iter().map(|size| vec![b'x'; *size]).collect()).await;
+        rig.client
+            .publish_many(
+                "src.bad",
+                sizes.iter().map(|size| vec![b'x'; *size]).collect(),
+            )
+            .await;
         let good = rig.client.publish_many("src.good", small(3)).await;
         rig.sink_holds(&good, SOON).await;
         rig.drained(SOON).await;
         let last = sizes.len();
-        let expected = if last == 3 { &[1, 2, 2, 3][..] } else { &[1, 2, 2] };
+        let expected = if last == 3 {
+            &[1, 2, 2, 3][..]
+        } else {
+            &[1, 2, 2]
+        };
         assert_eq!(rig.dead_letters().await, expected, "{retention}");
         let original = format!("{last}..{last}");
-        let find = ["ls", "--stream", "DLQ", "--original-sequence", &original, "--format", "json"];
+        let find = [
+            "ls",
+            "--stream",
+            "DLQ",
+            "--original-sequence",
+            &original,
+            "--format",
+            "json",
+        ];
         let sequence = dlq(&rig.server, &find).await.fine().lines()[0]["sequence"].to_string();
-        let shown = dlq(&rig.server, &["show", &sequence, "--stream", "DLQ", "--raw"]).await;
+        let shown = dlq(
+            &rig.server,
+            &["show", &sequence, "--stream", "DLQ", "--raw"],
+        )
+        .await;
         match retention {
             "workqueue" => assert_eq!(shown.fine().out, vec![b'x'; 10_000]),
             _ => assert!(shown.err.contains("exceeds_max_payload"), "{}", shown.err),

@@ -30,7 +30,11 @@ fn users_who_may_not(publish: &str, subscribe: &str) -> String {
 }
 
 async fn started(kind: ServerKind) -> (Rig, Daemon) {
-    let mut plan = RigPlan::patient().server(users("\"nothing\"").replace("max_payload: 65536", "").trim());
+    let mut plan = RigPlan::patient().server(
+        users("\"nothing\"")
+            .replace("max_payload: 65536", "")
+            .trim(),
+    );
     plan.login = Some(("admin", "secret-of-admin"));
     plan.server.kind = kind;
     let rig = plan.start().await;
@@ -65,16 +69,35 @@ async fn denied_and_permitted(kind: ServerKind) {
     eventually(TRUTH, "readiness names the denied subject", async || {
         let seen = daemon.readiness().await?;
         let is_named = seen.body.contains("permission_denied") && seen.body.contains(subject);
-        if !seen.ready && is_named { Ok(()) } else { Err(format!("{seen:?}")) }
+        if !seen.ready && is_named {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
     })
     .await;
-    stays(LASTS, "the daemon is not ready while the permission is missing", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Err(format!("{seen:?}")) } else { Ok(()) }
-    })
+    stays(
+        LASTS,
+        "the daemon is not ready while the permission is missing",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready {
+                Err(format!("{seen:?}"))
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
-    let denials = daemon.metrics().await.unwrap().sum("jetsink_permission_violations_total", &[]);
-    assert!((2.0..30.0).contains(&denials), "the daemon does not try without a pause: {denials} denials");
+    let denials = daemon
+        .metrics()
+        .await
+        .unwrap()
+        .sum("jetsink_permission_violations_total", &[]);
+    assert!(
+        (2.0..30.0).contains(&denials),
+        "the daemon does not try without a pause: {denials} denials"
+    );
     rig.server.configure(&users("\"nothing\""));
     rig.server.reload();
     rig.drained(SOON).await;
@@ -94,19 +117,32 @@ async fn without_replies(kind: ServerKind) {
     let (rig, mut daemon) = started(kind).await;
     let before = rig.client.publish_many("src.a", small(10)).await;
     rig.sink_holds(&before, SOON).await;
-    rig.server.configure(&users_who_may_not("\"nothing\"", "\"_INBOX.>\""));
+    rig.server
+        .configure(&users_who_may_not("\"nothing\"", "\"_INBOX.>\""));
     rig.server.reload();
     eventually(TRUTH, "readiness names the denied subject", async || {
         let seen = daemon.readiness().await?;
         let is_named = seen.body.contains("permission_denied") && seen.body.contains("_INBOX.");
-        if !seen.ready && is_named { Ok(()) } else { Err(format!("{seen:?}")) }
+        if !seen.ready && is_named {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
     })
     .await;
     let expected = rig.client.publish_many("src.a", small(50)).await;
-    stays(LASTS, "the daemon is not ready while the permission is missing", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Err(format!("{seen:?}")) } else { Ok(()) }
-    })
+    stays(
+        LASTS,
+        "the daemon is not ready while the permission is missing",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready {
+                Err(format!("{seen:?}"))
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     rig.server.configure(&users("\"nothing\""));
     rig.server.reload();

@@ -10,7 +10,10 @@ use tokio::time::timeout;
 use crate::harness::{RawClient, Rig, RigPlan, SOON, ServerKind, dlq, letter, start_dlq};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
-const BLOCKS: [&[u8]; 2] = [b"NATS/1.0\r\nno colon\r\n\r\n", b"NATS/1.0\r\nX-A: \xff\xfe\r\n\r\n"];
+const BLOCKS: [&[u8]; 2] = [
+    b"NATS/1.0\r\nno colon\r\n\r\n",
+    b"NATS/1.0\r\nX-A: \xff\xfe\r\n\r\n",
+];
 const LETTERS: u64 = 300;
 
 /// Stores 300 dead letters, with two broken messages after each hundred.
@@ -20,7 +23,12 @@ async fn filled(kind: ServerKind) -> Rig {
     for (from, to) in [(1, 100), (101, 200), (201, LETTERS)] {
         let parts = (from..=to).flat_map(|number| {
             let body = format!("{{\"number\":{number}}}");
-            letter(&envelope(number).payload(body).build(), SIZE, Format::Json, 65_536)
+            letter(
+                &envelope(number).payload(body).build(),
+                SIZE,
+                Format::Json,
+                65_536,
+            )
         });
         rig.client.store_parts("dlq.src", parts.collect()).await;
         for block in BLOCKS {
@@ -32,26 +40,70 @@ async fn filled(kind: ServerKind) -> Rig {
 
 async fn read_whole(kind: ServerKind) {
     let rig = filled(kind).await;
-    let all =
-        dlq(&rig.server, &["ls", "--stream", "DLQ", "--format", "json", "--limit", "1000"]).await.fine();
-    let mut originals: Vec<_> =
-        all.lines().iter().map(|line| line["stream_sequence"].as_u64().unwrap()).collect();
+    let all = dlq(
+        &rig.server,
+        &[
+            "ls", "--stream", "DLQ", "--format", "json", "--limit", "1000",
+        ],
+    )
+    .await
+    .fine();
+    let mut originals: Vec<_> = all
+        .lines()
+        .iter()
+        .map(|line| line["stream_sequence"].as_u64().unwrap())
+        .collect();
     originals.sort_unstable();
     assert_eq!(originals, (1..=LETTERS).collect::<Vec<_>>(), "each once");
-    let stats = dlq(&rig.server, &["stats", "--stream", "DLQ", "--format", "json"]).await.fine();
+    let stats = dlq(
+        &rig.server,
+        &["stats", "--stream", "DLQ", "--format", "json"],
+    )
+    .await
+    .fine();
     assert_eq!(stats.lines()[0]["letters"], LETTERS, "{}", stats.text());
-    let tail = dlq(&rig.server, &["tail", "--stream", "DLQ", "-n", "250", "--no-follow"]).await.fine();
-    assert_eq!(tail.text().lines().count(), 1 + 2 * 250, "a head, and two lines a letter");
-    let exported = dlq(&rig.server, &["export", "--stream", "DLQ"]).await.fine();
+    let tail = dlq(
+        &rig.server,
+        &["tail", "--stream", "DLQ", "-n", "250", "--no-follow"],
+    )
+    .await
+    .fine();
+    assert_eq!(
+        tail.text().lines().count(),
+        1 + 2 * 250,
+        "a head, and two lines a letter"
+    );
+    let exported = dlq(&rig.server, &["export", "--stream", "DLQ"])
+        .await
+        .fine();
     assert_eq!(exported.lines().len() as u64, LETTERS);
     let again = json!({ "name": "AGAIN", "subjects": ["again"], "storage": "file" });
     rig.client.create_stream(&again).await;
-    let redriven = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--to", "again", "--yes"]).await.fine();
-    let mut numbers: Vec<_> =
-        rig.client.messages("AGAIN").await.iter().map(|one| one.json()["number"].as_u64().unwrap()).collect();
+    let redriven = dlq(
+        &rig.server,
+        &["redrive", "--stream", "DLQ", "--to", "again", "--yes"],
+    )
+    .await
+    .fine();
+    let mut numbers: Vec<_> = rig
+        .client
+        .messages("AGAIN")
+        .await
+        .iter()
+        .map(|one| one.json()["number"].as_u64().unwrap())
+        .collect();
     numbers.sort_unstable();
-    assert_eq!(numbers, (1..=LETTERS).collect::<Vec<_>>(), "each letter once: {}", redriven.err);
-    assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 6, "the six broken messages stay");
+    assert_eq!(
+        numbers,
+        (1..=LETTERS).collect::<Vec<_>>(),
+        "each letter once: {}",
+        redriven.err
+    );
+    assert_eq!(
+        rig.client.stream_info("DLQ").await["state"]["messages"],
+        6,
+        "the six broken messages stay"
+    );
     for ran in [&all, &stats, &exported, &redriven] {
         assert!(!ran.err.contains("panicked"), "{}", ran.err);
     }
@@ -69,7 +121,8 @@ async fn every_command_reads_past_them_on_an_old_server() {
 
 /// Stores the dead letters of these messages, in this order.
 async fn store(rig: &Rig, numbers: std::ops::RangeInclusive<u64>) {
-    let parts = numbers.flat_map(|number| letter(&envelope(number).build(), SIZE, Format::Json, 65_536));
+    let parts =
+        numbers.flat_map(|number| letter(&envelope(number).build(), SIZE, Format::Json, 65_536));
     rig.client.store_parts("dlq.src", parts.collect()).await;
 }
 
@@ -92,12 +145,28 @@ async fn nothing_is_hidden(kind: ServerKind) {
         store(&rig, 6..=20).await;
         let expected = if first { 15 } else { 20 };
         for words in [&["ls", "--format", "json"][..], &["export"]] {
-            let ran = dlq(&rig.server, &[words, &["--stream", "DLQ"]].concat()).await.fine();
-            assert_eq!(ran.lines().len(), expected, "{kind:?} {words:?}: {}", ran.err);
+            let ran = dlq(&rig.server, &[words, &["--stream", "DLQ"]].concat())
+                .await
+                .fine();
+            assert_eq!(
+                ran.lines().len(),
+                expected,
+                "{kind:?} {words:?}: {}",
+                ran.err
+            );
         }
-        let stats = dlq(&rig.server, &["stats", "--stream", "DLQ", "--format", "json"]).await.fine();
+        let stats = dlq(
+            &rig.server,
+            &["stats", "--stream", "DLQ", "--format", "json"],
+        )
+        .await
+        .fine();
         let stats = &stats.lines()[0];
-        assert_eq!((&stats["letters"], &stats["no_dead_letters"]), (&json!(expected), &json!(4)), "{kind:?}");
+        assert_eq!(
+            (&stats["letters"], &stats["no_dead_letters"]),
+            (&json!(expected), &json!(4)),
+            "{kind:?}"
+        );
     }
 }
 
@@ -114,11 +183,20 @@ async fn a_stored_message_that_looks_like_an_answer_hides_nothing_on_an_old_serv
 async fn followed(kind: ServerKind) {
     let mut rig = RigPlan::default().on(kind).start().await;
     store(&rig, 1..=1).await;
-    let mut child = start_dlq(&rig.server, &["tail", "--stream", "DLQ", "-n", "1", "--format", "json"]);
+    let mut child = start_dlq(
+        &rig.server,
+        &["tail", "--stream", "DLQ", "-n", "1", "--format", "json"],
+    );
     let mut out = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut next = async || {
-        let line = timeout(SOON, out.next_line()).await.expect("no line").unwrap().unwrap();
-        serde_json::from_str::<Value>(&line).unwrap()["stream_sequence"].as_u64().unwrap()
+        let line = timeout(SOON, out.next_line())
+            .await
+            .expect("no line")
+            .unwrap()
+            .unwrap();
+        serde_json::from_str::<Value>(&line).unwrap()["stream_sequence"]
+            .as_u64()
+            .unwrap()
     };
     assert_eq!(next().await, 1);
     let mut raw = RawClient::connect(&rig.server).await;
@@ -134,7 +212,11 @@ async fn followed(kind: ServerKind) {
     let large = envelope(40).payload(vec![b'z'; 65_536]).build();
     for part in letter(&large, SIZE, Format::Json, 65_536) {
         rig.client.store_parts("dlq.src", vec![part]).await;
-        let other = if rig.client.stream_info("DLQ").await["state"]["last_seq"] == 42 { 41 } else { 42 };
+        let other = if rig.client.stream_info("DLQ").await["state"]["last_seq"] == 42 {
+            41
+        } else {
+            42
+        };
         store(&rig, other..=other).await;
         if other == 41 {
             assert_eq!(next().await, 41, "the first half alone is no letter yet");
@@ -154,7 +236,13 @@ async fn followed(kind: ServerKind) {
     assert_eq!(next().await, 60);
     child.kill().await.unwrap();
     let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).await.unwrap();
+    child
+        .stderr
+        .take()
+        .unwrap()
+        .read_to_string(&mut said)
+        .await
+        .unwrap();
     assert!(!said.contains("panicked"), "{said}");
 }
 
@@ -175,20 +263,35 @@ async fn a_letter_that_cannot_be_published_again_keeps_no_other_from_being_impor
     store(&rig, 1..=3).await;
     for (number, block) in (4..).zip(BLOCKS) {
         for part in letter(&envelope(number).build(), SIZE, Format::Json, 65_536) {
-            let own: String =
-                part.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+            let own: String = part
+                .headers
+                .iter()
+                .map(|(name, value)| format!("{name}: {value}\r\n"))
+                .collect();
             let tail = block.strip_prefix(b"NATS/1.0\r\n").unwrap();
             let block = [b"NATS/1.0\r\n", own.as_bytes(), tail].concat();
             raw.publish_with_block("dlq.src", &block, &part.body).await;
         }
     }
     store(&rig, 6..=8).await;
-    let exported = dlq(&rig.server, &["export", "--stream", "DLQ"]).await.fine();
+    let exported = dlq(&rig.server, &["export", "--stream", "DLQ"])
+        .await
+        .fine();
     assert_eq!(exported.lines().len(), 8);
     let file = rig.folder().join("letters");
     std::fs::write(&file, &exported.out).unwrap();
-    rig.client.create_stream(&json!({ "name": "COPY", "subjects": ["copy.>"], "storage": "file" })).await;
-    let words = ["import", file.to_str().unwrap(), "--stream", "COPY", "--to", "copy.src", "--yes"];
+    rig.client
+        .create_stream(&json!({ "name": "COPY", "subjects": ["copy.>"], "storage": "file" }))
+        .await;
+    let words = [
+        "import",
+        file.to_str().unwrap(),
+        "--stream",
+        "COPY",
+        "--to",
+        "copy.src",
+        "--yes",
+    ];
     let ran = dlq(&rig.server, &words).await;
     assert_eq!(ran.code, Some(1));
     assert!(
@@ -196,7 +299,13 @@ async fn a_letter_that_cannot_be_published_again_keeps_no_other_from_being_impor
         "{}",
         ran.text()
     );
-    assert!(ran.err.contains("line 4: refused") && ran.err.contains("line 5: refused"), "{}", ran.err);
-    let listed = dlq(&rig.server, &["ls", "--stream", "COPY", "--format", "json"]).await.fine();
+    assert!(
+        ran.err.contains("line 4: refused") && ran.err.contains("line 5: refused"),
+        "{}",
+        ran.err
+    );
+    let listed = dlq(&rig.server, &["ls", "--stream", "COPY", "--format", "json"])
+        .await
+        .fine();
     assert_eq!(listed.lines().len(), 6);
 }

@@ -10,9 +10,15 @@ const MIB: u64 = 1 << 20;
 
 /// A rig with the source stream only.
 async fn limited(kind: ServerKind, extra: &str) -> Rig {
-    let server = Server::start(&ServerPlan { kind, extra: extra.into() }).await;
+    let server = Server::start(&ServerPlan {
+        kind,
+        extra: extra.into(),
+    })
+    .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
-    client.create_stream(&json!({ "name": "SRC", "subjects": ["src.>"], "max_bytes": MIB })).await;
+    client
+        .create_stream(&json!({ "name": "SRC", "subjects": ["src.>"], "max_bytes": MIB }))
+        .await;
     Rig::on(server, client)
 }
 
@@ -25,7 +31,11 @@ fn account(limits: &str) -> String {
 async fn init(rig: &Rig, flags: &[&str]) -> Ran {
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, rig.settings().text()).unwrap();
-    dlq(&rig.server, &[&["init", "-c", file.to_str().unwrap()], flags].concat()).await
+    dlq(
+        &rig.server,
+        &[&["init", "-c", file.to_str().unwrap()], flags].concat(),
+    )
+    .await
 }
 
 async fn field(rig: &Rig, stream: &str, name: &str) -> Value {
@@ -59,9 +69,16 @@ async fn sizes_give_way_to_the_limit_of_a_stream() {
 #[tokio::test]
 async fn default_sizes_leave_most_of_the_account_to_others() {
     on_both(async |kind| {
-        let rig = limited(kind, &account("max_bytes_required: true, max_file: 300MB, max_streams: 2")).await;
+        let rig = limited(
+            kind,
+            &account("max_bytes_required: true, max_file: 300MB, max_streams: 2"),
+        )
+        .await;
         let ran = init(&rig, &[]).await;
-        assert!(ran.code == Some(69) && ran.err.contains("--without-advisories"), "{ran:?}");
+        assert!(
+            ran.code == Some(69) && ran.err.contains("--without-advisories"),
+            "{ran:?}"
+        );
         assert_eq!(field(&rig, "DLQ", "max_bytes").await, 30 * MIB);
     })
     .await;
@@ -71,16 +88,29 @@ async fn default_sizes_leave_most_of_the_account_to_others() {
 async fn the_duplicate_window_gives_way_to_the_server() {
     on_both(async |kind| {
         let store = tempfile::tempdir().unwrap();
-        let limits =
-            format!("jetstream {{ store_dir: {:?}, limits {{ duplicate_window: 60s }} }}", store.path());
+        let limits = format!(
+            "jetstream {{ store_dir: {:?}, limits {{ duplicate_window: 60s }} }}",
+            store.path()
+        );
         let rig = limited(kind, &limits).await;
         let refused = init(&rig, &["--duplicate-window", "10m", "--without-advisories"]).await;
-        assert!(refused.code == Some(69) && refused.err.contains("--duplicate-window"), "{refused:?}");
+        assert!(
+            refused.code == Some(69) && refused.err.contains("--duplicate-window"),
+            "{refused:?}"
+        );
         for _first_and_again in 0..2 {
             let ran = init(&rig, &[]).await.fine();
-            assert!(ran.err.contains("the duplicate_window of stream DLQ is 60s"), "{}", ran.err);
+            assert!(
+                ran.err
+                    .contains("the duplicate_window of stream DLQ is 60s"),
+                "{}",
+                ran.err
+            );
         }
-        assert_eq!(field(&rig, ADVISORIES, "duplicate_window").await, 60_000_000_000_u64);
+        assert_eq!(
+            field(&rig, ADVISORIES, "duplicate_window").await,
+            60_000_000_000_u64
+        );
     })
     .await;
 }
@@ -89,7 +119,13 @@ async fn the_duplicate_window_gives_way_to_the_server() {
 async fn the_duplicate_window_gives_way_to_the_age_and_replicas_name_their_flag() {
     let rig = limited(ServerKind::New, "").await;
     let refused = init(&rig, &["--replicas", "3"]).await;
-    assert!(refused.code == Some(69) && refused.err.matches("--replicas").count() == 2, "{refused:?}");
+    assert!(
+        refused.code == Some(69) && refused.err.matches("--replicas").count() == 2,
+        "{refused:?}"
+    );
     init(&rig, &["--max-age", "90s"]).await.fine();
-    assert_eq!(field(&rig, "DLQ", "duplicate_window").await, 90_000_000_000_u64);
+    assert_eq!(
+        field(&rig, "DLQ", "duplicate_window").await,
+        90_000_000_000_u64
+    );
 }

@@ -19,7 +19,10 @@ async fn letters(rig: &Rig, count: u64) {
     let parts = (1..=count).flat_map(|number| {
         let body = format!("{{\"number\":{number}}}");
         let id = format!("order-{number}");
-        let original = envelope(number).header("Tenant", "a").header("Nats-Msg-Id", id).payload(body);
+        let original = envelope(number)
+            .header("Tenant", "a")
+            .header("Nats-Msg-Id", id)
+            .payload(body);
         letter(&original.build(), SIZE, Format::Json, 65_536)
     });
     rig.client.store_parts("dlq.src", parts.collect()).await;
@@ -29,13 +32,17 @@ async fn letters(rig: &Rig, count: u64) {
 async fn numbers(rig: &Rig, stream: &str) -> BTreeMap<u64, usize> {
     let mut found = BTreeMap::new();
     for message in rig.client.messages(stream).await {
-        *found.entry(message.json()["number"].as_u64().unwrap()).or_default() += 1;
+        *found
+            .entry(message.json()["number"].as_u64().unwrap())
+            .or_default() += 1;
     }
     found
 }
 
 async fn left(rig: &Rig) -> u64 {
-    rig.client.stream_info("DLQ").await["state"]["messages"].as_u64().unwrap()
+    rig.client.stream_info("DLQ").await["state"]["messages"]
+        .as_u64()
+        .unwrap()
 }
 
 #[tokio::test]
@@ -48,37 +55,106 @@ async fn originals_come_back_as_they_were_and_in_their_order() {
         .header("Nats-Expected-Last-Sequence", "99")
         .header("Nmqtt-Pub", "1");
     let mut parts = letter(&first.build(), SIZE, Format::Json, 65_536);
-    parts.extend(letter(&envelope(2).payload(&b"\x00\xff"[..]).build(), SIZE, Format::Original, 65_536));
-    parts.extend(letter(&envelope(3).subject("elsewhere").build(), SIZE, Format::Json, 65_536));
+    parts.extend(letter(
+        &envelope(2).payload(&b"\x00\xff"[..]).build(),
+        SIZE,
+        Format::Original,
+        65_536,
+    ));
+    parts.extend(letter(
+        &envelope(3).subject("elsewhere").build(),
+        SIZE,
+        Format::Json,
+        65_536,
+    ));
     rig.client.store_parts("dlq.src", parts).await;
-    let dry =
-        dlq(&rig.server, &["redrive", "--stream", "DLQ", "--subject", "src.>", "--dry-run"]).await.fine();
-    assert!(dry.text().contains("would redrive 2 to their original subjects, keep 0"), "{}", dry.text());
+    let dry = dlq(
+        &rig.server,
+        &[
+            "redrive",
+            "--stream",
+            "DLQ",
+            "--subject",
+            "src.>",
+            "--dry-run",
+        ],
+    )
+    .await
+    .fine();
+    assert!(
+        dry.text()
+            .contains("would redrive 2 to their original subjects, keep 0"),
+        "{}",
+        dry.text()
+    );
     assert_eq!(left(&rig).await, 3, "a dry run changes nothing");
     let refused = dlq(&rig.server, &["redrive", "--stream", "DLQ"]).await;
-    assert!(refused.code == Some(1) && refused.err.contains("--yes"), "{}", refused.err);
-    assert_eq!(left(&rig).await, 3, "without a confirmation the command does nothing");
+    assert!(
+        refused.code == Some(1) && refused.err.contains("--yes"),
+        "{}",
+        refused.err
+    );
+    assert_eq!(
+        left(&rig).await,
+        3,
+        "without a confirmation the command does nothing"
+    );
 
     let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
     assert_eq!(ran.code, Some(1), "one letter cannot be redriven");
     assert!(ran.text().contains("redriven 2, kept 1"), "{}", ran.text());
-    assert!(ran.err.contains("3: kept: elsewhere: no stream captures"), "{}", ran.err);
+    assert!(
+        ran.err.contains("3: kept: elsewhere: no stream captures"),
+        "{}",
+        ran.err
+    );
     assert_eq!(left(&rig).await, 1);
     let stored = rig.client.messages("SRC").await;
     assert_eq!(stored.len(), 2);
-    assert_eq!((stored[0].subject.as_str(), stored[0].payload.as_slice()), ("src.a", &b"{}"[..]));
+    assert_eq!(
+        (stored[0].subject.as_str(), stored[0].payload.as_slice()),
+        ("src.a", &b"{}"[..])
+    );
     assert_eq!(stored[1].payload, b"\x00\xff");
     let first = &stored[0];
-    assert_eq!(first.header("Jetsink-Original-nats-msg-id"), Some("order-1"));
+    assert_eq!(
+        first.header("Jetsink-Original-nats-msg-id"),
+        Some("order-1")
+    );
     assert_eq!(first.header("Jetsink-Original-nmqtt-pub"), Some("1"));
     assert_eq!(first.header("Jetsink-Redrive-Count"), Some("1"));
-    assert!(first.header("Nats-Msg-Id").unwrap().starts_with("jetsink.redrive.DLQ.1."));
+    assert!(
+        first
+            .header("Nats-Msg-Id")
+            .unwrap()
+            .starts_with("jetsink.redrive.DLQ.1.")
+    );
     assert!(first.headers.find("Tenant: a").unwrap() < first.headers.find("Tenant: b").unwrap());
-    let to =
-        dlq(&rig.server, &["redrive", "3", "--stream", "DLQ", "--yes", "--to", "src.repaired"]).await.fine();
+    let to = dlq(
+        &rig.server,
+        &[
+            "redrive",
+            "3",
+            "--stream",
+            "DLQ",
+            "--yes",
+            "--to",
+            "src.repaired",
+        ],
+    )
+    .await
+    .fine();
     assert!(to.text().contains("redriven 1, kept 0"), "{}", to.text());
-    assert_eq!(rig.client.message("SRC", 3).await.unwrap().subject, "src.repaired");
-    let back = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--to", "dlq.src"]).await.fine();
+    assert_eq!(
+        rig.client.message("SRC", 3).await.unwrap().subject,
+        "src.repaired"
+    );
+    let back = dlq(
+        &rig.server,
+        &["redrive", "--stream", "DLQ", "--yes", "--to", "dlq.src"],
+    )
+    .await
+    .fine();
     assert!(back.text().contains("redriven 0, kept 0"));
 }
 
@@ -87,18 +163,31 @@ async fn originals_come_back_as_they_were_and_in_their_order() {
 async fn a_letter_stays_when_another_message_has_the_id_of_its_redrive() {
     let rig = Rig::start().await;
     letters(&rig, 1).await;
-    let letter = rig.client.api("STREAM.MSG.GET.DLQ", &json!({ "seq": 1 })).await;
+    let letter = rig
+        .client
+        .api("STREAM.MSG.GET.DLQ", &json!({ "seq": 1 }))
+        .await;
     let stored_at: jiff::Timestamp = letter["message"]["time"].as_str().unwrap().parse().unwrap();
     let id = format!("jetsink.redrive.DLQ.1.{}.1", stored_at.as_nanosecond());
     let mut headers = async_nats::HeaderMap::new();
     headers.insert("Nats-Msg-Id", id.as_str());
-    rig.client.publish_with("src.evil", headers, "{\"number\":99}").await;
+    rig.client
+        .publish_with("src.evil", headers, "{\"number\":99}")
+        .await;
     let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
-    assert!(ran.code == Some(1) && ran.err.contains("that one is another message"), "{ran:?}");
+    assert!(
+        ran.code == Some(1) && ran.err.contains("that one is another message"),
+        "{ran:?}"
+    );
     assert_eq!(left(&rig).await, 1);
-    rig.client.api("STREAM.MSG.DELETE.SRC", &json!({ "seq": 1 })).await;
+    rig.client
+        .api("STREAM.MSG.DELETE.SRC", &json!({ "seq": 1 }))
+        .await;
     let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
-    assert!(ran.code == Some(1) && ran.err.contains("cannot be read"), "{ran:?}");
+    assert!(
+        ran.code == Some(1) && ran.err.contains("cannot be read"),
+        "{ran:?}"
+    );
     assert_eq!(left(&rig).await, 1);
 }
 
@@ -107,49 +196,105 @@ async fn nothing_is_sent_to_where_the_server_obeys() {
     let rig = Rig::start().await;
     letters(&rig, 1).await;
     rig.client.publish("src.a", "{}").await;
-    for service in ["$JS.API.STREAM.PURGE.SRC", "$JS.API.STREAM.DELETE.SRC", "$SYS.REQ.SERVER.PING"] {
-        for command in [&["redrive", "--yes"][..], &["redrive", "--dry-run"], &["import", "--yes"]] {
-            let ran = dlq(&rig.server, &[command, &["--stream", "DLQ", "--to", service]].concat()).await;
-            assert!(ran.code == Some(2) && ran.err.contains("commands to the server"), "{ran:?}");
+    for service in [
+        "$JS.API.STREAM.PURGE.SRC",
+        "$JS.API.STREAM.DELETE.SRC",
+        "$SYS.REQ.SERVER.PING",
+    ] {
+        for command in [
+            &["redrive", "--yes"][..],
+            &["redrive", "--dry-run"],
+            &["import", "--yes"],
+        ] {
+            let ran = dlq(
+                &rig.server,
+                &[command, &["--stream", "DLQ", "--to", service]].concat(),
+            )
+            .await;
+            assert!(
+                ran.code == Some(2) && ran.err.contains("commands to the server"),
+                "{ran:?}"
+            );
         }
     }
-    assert_eq!((left(&rig).await, rig.client.messages("SRC").await.len()), (1, 1));
+    assert_eq!(
+        (left(&rig).await, rig.client.messages("SRC").await.len()),
+        (1, 1)
+    );
 }
 
 #[tokio::test]
 async fn letters_of_nats_sinks_come_back_with_body_and_headers() {
     let rig = Rig::start().await;
-    rig.client.store_parts("dlq.src", vec![of_nats_sinks("src.a"), of_nats_sinks("src.b")]).await;
+    rig.client
+        .store_parts(
+            "dlq.src",
+            vec![of_nats_sinks("src.a"), of_nats_sinks("src.b")],
+        )
+        .await;
     let words = ["redrive", "--stream", "DLQ", "--yes"];
     let ran = dlq(&rig.server, &words).await;
-    assert!(ran.err.contains("from stream OLD; --to-stream SRC"), "{}", ran.err);
-    let ran = dlq(&rig.server, &[&words[..], &["--to-stream", "SRC"]].concat()).await.fine();
+    assert!(
+        ran.err.contains("from stream OLD; --to-stream SRC"),
+        "{}",
+        ran.err
+    );
+    let ran = dlq(&rig.server, &[&words[..], &["--to-stream", "SRC"]].concat())
+        .await
+        .fine();
     assert!(ran.text().contains("redriven 2, kept 0"), "{}", ran.text());
     assert_eq!(left(&rig).await, 0);
     let stored = rig.client.messages("SRC").await;
-    let seen: Vec<_> = stored.iter().map(|message| (message.subject.as_str(), &*message.payload)).collect();
+    let seen: Vec<_> = stored
+        .iter()
+        .map(|message| (message.subject.as_str(), &*message.payload))
+        .collect();
     assert_eq!(seen, [("src.a", &b"hi"[..]), ("src.b", &b"hi"[..])]);
     assert_eq!(stored[0].header("Tenant"), Some("b"));
-    assert_eq!(stored[0].header("Jetsink-Original-nats-msg-id"), Some("id-1"));
+    assert_eq!(
+        stored[0].header("Jetsink-Original-nats-msg-id"),
+        Some("id-1")
+    );
 }
 
 /// Stream `ALL` sources its dead letters from `DLQ`. The server adds a header about the source to each letter.
 #[tokio::test]
 async fn letters_are_read_and_redriven_from_a_stream_that_sources_them() {
     let rig = Rig::start().await;
-    rig.client.create_stream(&json!({ "name": "ALL", "sources": [{ "name": "DLQ" }] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "ALL", "sources": [{ "name": "DLQ" }] }))
+        .await;
     letters(&rig, 3).await;
-    eventually(SOON, "stream ALL has sourced the three letters", async || {
-        let count = rig.client.stream_info("ALL").await["state"]["messages"].clone();
-        if count == 3 { Ok(()) } else { Err(count.to_string()) }
-    })
+    eventually(
+        SOON,
+        "stream ALL has sourced the three letters",
+        async || {
+            let count = rig.client.stream_info("ALL").await["state"]["messages"].clone();
+            if count == 3 {
+                Ok(())
+            } else {
+                Err(count.to_string())
+            }
+        },
+    )
     .await;
-    let ls = dlq(&rig.server, &["ls", "--stream", "ALL", "--format", "json"]).await.fine();
-    let originals: Vec<_> = ls.lines().iter().map(|line| line["stream_sequence"].clone()).collect();
+    let ls = dlq(&rig.server, &["ls", "--stream", "ALL", "--format", "json"])
+        .await
+        .fine();
+    let originals: Vec<_> = ls
+        .lines()
+        .iter()
+        .map(|line| line["stream_sequence"].clone())
+        .collect();
     assert_eq!(originals, [3, 2, 1]);
-    let ran = dlq(&rig.server, &["redrive", "--stream", "ALL", "--yes"]).await.fine();
+    let ran = dlq(&rig.server, &["redrive", "--stream", "ALL", "--yes"])
+        .await
+        .fine();
     assert!(ran.text().contains("redriven 3, kept 0"), "{}", ran.text());
-    assert_eq!(numbers(&rig, "SRC").await, BTreeMap::from([(1, 1), (2, 1), (3, 1)]));
+    assert_eq!(
+        numbers(&rig, "SRC").await,
+        BTreeMap::from([(1, 1), (2, 1), (3, 1)])
+    );
     assert!(
         rig.client
             .messages("SRC")
@@ -163,9 +308,16 @@ async fn letters_are_read_and_redriven_from_a_stream_that_sources_them() {
 async fn a_letter_is_not_sent_to_its_own_stream() {
     let rig = Rig::start().await;
     letters(&rig, 1).await;
-    let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--to", "dlq.again"]).await;
+    let ran = dlq(
+        &rig.server,
+        &["redrive", "--stream", "DLQ", "--yes", "--to", "dlq.again"],
+    )
+    .await;
     assert!(
-        ran.code == Some(1) && ran.err.contains("captured by the dead-letter stream itself"),
+        ran.code == Some(1)
+            && ran
+                .err
+                .contains("captured by the dead-letter stream itself"),
         "{}",
         ran.err
     );
@@ -181,19 +333,37 @@ async fn a_message_that_fails_again_and_again_is_left_alone_at_the_cap() {
     for round in 1..=4 {
         rig.drained(SOON).await;
         eventually(SOON, "the dead letter is there", async || {
-            if left(&rig).await == 1 { Ok(()) } else { Err("not yet".into()) }
+            if left(&rig).await == 1 {
+                Ok(())
+            } else {
+                Err("not yet".into())
+            }
         })
         .await;
         let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
         if round <= 3 {
             assert!(ran.fine().text().contains("redriven 1"));
-            eventually(SOON, "the source stream has the redriven message", async || {
-                let last = rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64().unwrap();
-                if last == round + 1 { Ok(()) } else { Err(last.to_string()) }
-            })
+            eventually(
+                SOON,
+                "the source stream has the redriven message",
+                async || {
+                    let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
+                        .as_u64()
+                        .unwrap();
+                    if last == round + 1 {
+                        Ok(())
+                    } else {
+                        Err(last.to_string())
+                    }
+                },
+            )
             .await;
         } else {
-            assert!(ran.code == Some(1) && ran.err.contains("3 times already"), "{}", ran.err);
+            assert!(
+                ran.code == Some(1) && ran.err.contains("3 times already"),
+                "{}",
+                ran.err
+            );
         }
     }
     assert_eq!(left(&rig).await, 1);
@@ -210,21 +380,44 @@ async fn killed_and_run_again(kind: ServerKind) {
     letters(&rig, 1000).await;
     // The test kills the redrive three times, at different points.
     for enough in [50, 300, 600] {
-        let mut child = start_dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--rate", "2000"]);
-        eventually(SOON, "the redrive is in the middle of its work", async || {
-            let last = rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64().unwrap();
-            if last >= enough { Ok(()) } else { Err(last.to_string()) }
-        })
+        let mut child = start_dlq(
+            &rig.server,
+            &["redrive", "--stream", "DLQ", "--yes", "--rate", "2000"],
+        );
+        eventually(
+            SOON,
+            "the redrive is in the middle of its work",
+            async || {
+                let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
+                    .as_u64()
+                    .unwrap();
+                if last >= enough {
+                    Ok(())
+                } else {
+                    Err(last.to_string())
+                }
+            },
+        )
         .await;
         child.kill().await.unwrap();
     }
-    assert!(left(&rig).await > 0, "the redrive was killed before its end");
-    dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await.fine();
+    assert!(
+        left(&rig).await > 0,
+        "the redrive was killed before its end"
+    );
+    dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"])
+        .await
+        .fine();
     assert_eq!(left(&rig).await, 0);
-    assert_eq!(numbers(&rig, "SRC").await, (1..=1000).map(|number| (number, 1)).collect());
+    assert_eq!(
+        numbers(&rig, "SRC").await,
+        (1..=1000).map(|number| (number, 1)).collect()
+    );
     let stored = rig.client.messages("SRC").await;
     assert!(
-        stored.windows(2).all(|pair| pair[0].json()["number"].as_u64() < pair[1].json()["number"].as_u64())
+        stored
+            .windows(2)
+            .all(|pair| pair[0].json()["number"].as_u64() < pair[1].json()["number"].as_u64())
     );
 }
 
@@ -236,9 +429,18 @@ async fn a_redrive_into_a_work_queue_leaves_little_unfinished() {
         "authorization { users: [ { user: admin, password: admin }, { user: sender, password: secret, permissions: \
          { publish: { deny: \"$JS.API.STREAM.MSG.DELETE.>\" } } } ] }",
     );
-    let rig = RigPlan { login: Some(("admin", "admin")), ..plan }.start().await;
+    let rig = RigPlan {
+        login: Some(("admin", "admin")),
+        ..plan
+    }
+    .start()
+    .await;
     letters(&rig, 300).await;
-    let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--user", "sender"]).await;
+    let ran = dlq(
+        &rig.server,
+        &["redrive", "--stream", "DLQ", "--yes", "--user", "sender"],
+    )
+    .await;
     assert_ne!(ran.code, Some(0), "nothing could be deleted");
     let sent = numbers(&rig, "SRC").await.len();
     assert!((1..=16).contains(&sent), "{sent} letters are unfinished");
@@ -253,10 +455,14 @@ async fn of_every_kind(rig: &Rig) {
         envelope(3).subject("dlq.again").build(),
         envelope(4).header("Cookie", "s").build(),
         envelope(5).header("A", &b"\xff"[..]).build(),
-        envelope(6).source(jetsink::envelope::SourceNames::shared("OTHER", "w")).build(),
+        envelope(6)
+            .source(jetsink::envelope::SourceNames::shared("OTHER", "w"))
+            .build(),
         envelope(7).payload(vec![b'x'; 2000]).build(),
     ];
-    let parts = letters.iter().flat_map(|own| letter(own, SIZE, Format::Json, 65_536));
+    let parts = letters
+        .iter()
+        .flat_map(|own| letter(own, SIZE, Format::Json, 65_536));
     rig.client.store_parts("dlq.src", parts.collect()).await;
 }
 
@@ -269,14 +475,36 @@ async fn a_dry_run_says_what_the_run_does() {
         std::fs::write(&file, rig.settings_for_small().text()).unwrap();
         let mut words = vec!["redrive", "--yes", "-c", file.to_str().unwrap()];
         words.extend(through.then_some("--through-pipeline"));
-        let dry = dlq(&rig.server, &[&words[..], &["--dry-run", "--format", "json"]].concat()).await.fine();
-        let stays: Vec<_> = dry.lines().iter().filter(|line| line["redrive"] == false).cloned().collect();
-        let stays: Vec<_> = stays.iter().map(|line| line["sequence"].as_u64().unwrap()).collect();
+        let dry = dlq(
+            &rig.server,
+            &[&words[..], &["--dry-run", "--format", "json"]].concat(),
+        )
+        .await
+        .fine();
+        let stays: Vec<_> = dry
+            .lines()
+            .iter()
+            .filter(|line| line["redrive"] == false)
+            .cloned()
+            .collect();
+        let stays: Vec<_> = stays
+            .iter()
+            .map(|line| line["sequence"].as_u64().unwrap())
+            .collect();
         assert_eq!(stays, kept, "{}", dry.text());
         let ran = dlq(&rig.server, &words).await;
-        assert!(ran.text().contains(&format!("redriven {}, kept {}", 7 - kept.len(), kept.len())), "{ran:?}");
+        assert!(
+            ran.text()
+                .contains(&format!("redriven {}, kept {}", 7 - kept.len(), kept.len())),
+            "{ran:?}"
+        );
         let info = rig.client.messages("DLQ").await;
-        assert_eq!(info.iter().map(|letter| letter.sequence).collect::<Vec<_>>(), kept);
+        assert_eq!(
+            info.iter()
+                .map(|letter| letter.sequence)
+                .collect::<Vec<_>>(),
+            kept
+        );
     }
 }
 
@@ -286,9 +514,18 @@ async fn what_was_published_and_not_deleted_is_there_already() {
         "authorization { users: [ { user: admin, password: admin }, { user: sender, password: secret, permissions: \
          { publish: { deny: \"$JS.API.STREAM.MSG.DELETE.>\" } } } ] }",
     );
-    let rig = RigPlan { login: Some(("admin", "admin")), ..plan }.start().await;
+    let rig = RigPlan {
+        login: Some(("admin", "admin")),
+        ..plan
+    }
+    .start()
+    .await;
     letters(&rig, 300).await;
-    let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes", "--user", "sender"]).await;
+    let ran = dlq(
+        &rig.server,
+        &["redrive", "--stream", "DLQ", "--yes", "--user", "sender"],
+    )
+    .await;
     assert_ne!(ran.code, Some(0));
     assert!(ran.err.contains("the server denies"), "{}", ran.err);
     assert_eq!(left(&rig).await, 300, "nothing could be deleted");
@@ -296,18 +533,38 @@ async fn what_was_published_and_not_deleted_is_there_already() {
     assert!(sent > 0);
     std::fs::write(rig.folder().join("password"), "admin").unwrap();
     let password = rig.folder().join("password");
-    let admin = ["--user", "admin", "--password-file", password.to_str().unwrap()];
-    let words = [&["redrive", "--stream", "DLQ", "--yes", "--format", "json"], &admin[..]].concat();
+    let admin = [
+        "--user",
+        "admin",
+        "--password-file",
+        password.to_str().unwrap(),
+    ];
+    let words = [
+        &["redrive", "--stream", "DLQ", "--yes", "--format", "json"],
+        &admin[..],
+    ]
+    .concat();
     let result = &dlq(&rig.server, &words).await.fine().lines()[0];
-    assert_eq!((&result["redriven"], &result["already_there"]), (&json!(300), &json!(sent)));
+    assert_eq!(
+        (&result["redriven"], &result["already_there"]),
+        (&json!(300), &json!(sent))
+    );
     assert_eq!(left(&rig).await, 0);
-    assert_eq!(numbers(&rig, "SRC").await, (1..=300).map(|number| (number, 1)).collect());
+    assert_eq!(
+        numbers(&rig, "SRC").await,
+        (1..=300).map(|number| (number, 1)).collect()
+    );
 }
 
 #[tokio::test]
 async fn a_body_of_max_payload_comes_back_byte_for_byte() {
-    let rig = RigPlan::default().source("retention", "workqueue").start().await;
-    let body: Vec<u8> = (0..65_536_u32).map(|index| (index % 251).to_le_bytes()[0]).collect();
+    let rig = RigPlan::default()
+        .source("retention", "workqueue")
+        .start()
+        .await;
+    let body: Vec<u8> = (0..65_536_u32)
+        .map(|index| (index % 251).to_le_bytes()[0])
+        .collect();
     rig.client.publish("src.bad", body.clone()).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
@@ -316,10 +573,14 @@ async fn a_body_of_max_payload_comes_back_byte_for_byte() {
     assert_eq!(left(&rig).await, 2, "the letter has two parts");
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);
     for part in ["1", "2"] {
-        let shown = dlq(&rig.server, &["show", part, "--raw", "--stream", "DLQ"]).await.fine();
+        let shown = dlq(&rig.server, &["show", part, "--raw", "--stream", "DLQ"])
+            .await
+            .fine();
         assert!(shown.out == body, "part {part} shows another body");
     }
-    let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await.fine();
+    let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"])
+        .await
+        .fine();
     assert!(ran.text().contains("redriven 1, kept 0"), "{}", ran.text());
     assert!(ran.err.contains("without a message id"), "{}", ran.err);
     assert_eq!(left(&rig).await, 0, "both parts are gone");
@@ -334,11 +595,20 @@ async fn an_id_that_is_kept_is_not_taken_for_a_redrive_when_the_stream_swallows_
     headers.insert("Nats-Msg-Id", "order-1");
     rig.client.publish_with("src.a", headers, "{}").await;
     let own = envelope(1).header("Nats-Msg-Id", "order-1").build();
-    rig.client.store_parts("dlq.src", letter(&own, SIZE, Format::Json, 65_536)).await;
+    rig.client
+        .store_parts("dlq.src", letter(&own, SIZE, Format::Json, 65_536))
+        .await;
     let words = ["redrive", "--stream", "DLQ", "--yes", "--keep-message-id"];
     let ran = dlq(&rig.server, &words).await;
-    assert!(ran.code == Some(1) && ran.err.contains("has its Nats-Msg-Id (duplicate window)"), "{}", ran.err);
-    assert_eq!((left(&rig).await, rig.client.messages("SRC").await.len()), (1, 1));
+    assert!(
+        ran.code == Some(1) && ran.err.contains("has its Nats-Msg-Id (duplicate window)"),
+        "{}",
+        ran.err
+    );
+    assert_eq!(
+        (left(&rig).await, rig.client.messages("SRC").await.len()),
+        (1, 1)
+    );
     let ran = dlq(&rig.server, &[&words[..], &["--to", "src2.a"]].concat()).await;
     assert!(ran.err.contains("no stream captures"), "{}", ran.err);
     rig.client
@@ -347,6 +617,15 @@ async fn an_id_that_is_kept_is_not_taken_for_a_redrive_when_the_stream_swallows_
                                       "num_replicas": 1, "discard": "old" }),
         )
         .await;
-    dlq(&rig.server, &[&words[..], &["--to", "src2.a"]].concat()).await.fine();
-    assert_eq!(rig.client.message("SRC2", 1).await.unwrap().header("Nats-Msg-Id"), Some("order-1"));
+    dlq(&rig.server, &[&words[..], &["--to", "src2.a"]].concat())
+        .await
+        .fine();
+    assert_eq!(
+        rig.client
+            .message("SRC2", 1)
+            .await
+            .unwrap()
+            .header("Nats-Msg-Id"),
+        Some("order-1")
+    );
 }

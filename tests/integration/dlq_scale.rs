@@ -22,12 +22,18 @@ async fn fill(rig: &Rig, numbers: RangeInclusive<u64>) {
     let mut parts: Vec<Part> = Vec::new();
     for number in numbers {
         let body = format!("{{\"number\":{number},\"pad\":\"{}\"}}", "x".repeat(480));
-        let reasons = [ReasonCode::PayloadTooLarge, ReasonCode::SinkRefused, ReasonCode::AttemptsExhausted];
+        let reasons = [
+            ReasonCode::PayloadTooLarge,
+            ReasonCode::SinkRefused,
+            ReasonCode::AttemptsExhausted,
+        ];
         let reason = reasons[usize::try_from(number % 3).unwrap()];
         let own = envelope(number).header("Tenant", "a").payload(body).build();
         parts.extend(letter(&own, (Stage::Sink, reason), Format::Json, 65_536));
         if parts.len() >= 5000 {
-            rig.client.store_parts("dlq.src", std::mem::take(&mut parts)).await;
+            rig.client
+                .store_parts("dlq.src", std::mem::take(&mut parts))
+                .await;
         }
     }
     rig.client.store_parts("dlq.src", parts).await;
@@ -56,7 +62,13 @@ async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
         }
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
         let own = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let own = own.and_then(|own| own.trim().trim_end_matches(" kB").trim().parse::<u64>().ok());
+        let own = own.and_then(|own| {
+            own.trim()
+                .trim_end_matches(" kB")
+                .trim()
+                .parse::<u64>()
+                .ok()
+        });
         peak = peak.max(own.unwrap_or(0));
     }
     assert!(child.wait().await.unwrap().success());
@@ -65,14 +77,19 @@ async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
 
 #[tokio::test]
 async fn many_letters_take_little_memory_and_time() {
-    let count =
-        std::env::var("JETSINK_DLQ_LETTERS").ok().and_then(|text| text.parse().ok()).unwrap_or(2_000u64);
+    let count = std::env::var("JETSINK_DLQ_LETTERS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(2_000u64);
     let rig = Rig::start().await;
     fill(&rig, 1..=count).await;
     let third = usize::try_from(count / 3).unwrap();
     let all = usize::try_from(count).unwrap();
     for (words, expected) in [
-        (&["ls", "--reason", "sink_refused", "--format", "json"][..], third),
+        (
+            &["ls", "--reason", "sink_refused", "--format", "json"][..],
+            third,
+        ),
         (&["ls", "--format", "json"], all),
         (&["stats", "--format", "json"], 1),
         (&["redrive", "--dry-run", "--format", "json"], all),
@@ -81,7 +98,10 @@ async fn many_letters_take_little_memory_and_time() {
         println!("{count} letters: {words:?}: {took:?}, peak {peak} KiB");
         assert!(lines.abs_diff(expected) <= 1, "{words:?}: {lines} lines");
         assert!(peak < PEAK_KIB, "{words:?}: {peak} KiB");
-        assert!(took < DURATION || cfg!(debug_assertions), "{words:?}: {took:?}");
+        assert!(
+            took < DURATION || cfg!(debug_assertions),
+            "{words:?}: {took:?}"
+        );
     }
 }
 
@@ -95,7 +115,12 @@ async fn large_letters_behind_many_small_ones_are_read_few_at_a_time() {
     fill(&rig, 1..=1000).await;
     for number in 1001..=1020 {
         let own = envelope(number).payload(vec![b'x'; 6_000_000]).build();
-        let parts = letter(&own, (Stage::Sink, ReasonCode::SinkRefused), Format::Json, 8 << 20);
+        let parts = letter(
+            &own,
+            (Stage::Sink, ReasonCode::SinkRefused),
+            Format::Json,
+            8 << 20,
+        );
         rig.client.store_parts("dlq.src", parts).await;
     }
     let (lines, _, peak) = measured(&rig, &["stats", "--format", "json", "--stream", "DLQ"]).await;
@@ -110,11 +135,21 @@ async fn the_other_part_of_a_letter_is_looked_for_where_it_is() {
     let rig = Rig::start().await;
     fill(&rig, 1..=300).await;
     let own = envelope(301).payload(vec![b'z'; 65_536]).build();
-    let parts = letter(&own, (Stage::Sink, ReasonCode::SinkRefused), Format::Json, 65_536);
+    let parts = letter(
+        &own,
+        (Stage::Sink, ReasonCode::SinkRefused),
+        Format::Json,
+        65_536,
+    );
     let parts = rig.client.store_parts("dlq.src", parts).await;
     fill(&rig, 302..=600).await;
     for part in parts {
-        let mut asked = rig.client.core().subscribe("$JS.API.STREAM.MSG.GET.DLQ").await.unwrap();
+        let mut asked = rig
+            .client
+            .core()
+            .subscribe("$JS.API.STREAM.MSG.GET.DLQ")
+            .await
+            .unwrap();
         let words = ["show", &part.to_string(), "--raw", "--stream", "DLQ"];
         let shown = dlq(&rig.server, &words).await.fine();
         assert_eq!(shown.out.len(), 65_536);
@@ -134,10 +169,19 @@ async fn a_window_grows_over_gaps() {
     fill(&rig, 1..=1).await;
     rig.client.publish_many("dlq.gap", small(20_000)).await;
     fill(&rig, 2..=2).await;
-    rig.client.api("STREAM.PURGE.DLQ", &json!({ "filter": "dlq.gap" })).await;
-    let mut asked = rig.client.core().subscribe("$JS.API.STREAM.MSG.GET.DLQ").await.unwrap();
+    rig.client
+        .api("STREAM.PURGE.DLQ", &json!({ "filter": "dlq.gap" }))
+        .await;
+    let mut asked = rig
+        .client
+        .core()
+        .subscribe("$JS.API.STREAM.MSG.GET.DLQ")
+        .await
+        .unwrap();
     rig.client.core().flush().await.unwrap();
-    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"]).await.fine();
+    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"])
+        .await
+        .fine();
     assert_eq!(listed.lines().len(), 2);
     // The answer arrives after every request of the command.
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 2);
@@ -155,10 +199,21 @@ async fn a_window_that_shrinks_among_large_letters_lists_each_once() {
     // Together they have more than the 4 MiB of a window.
     for number in 1..=150 {
         let own = envelope(number).payload(vec![b'x'; 40_000]).build();
-        let parts = letter(&own, (Stage::Sink, ReasonCode::SinkRefused), Format::Json, 65_536);
+        let parts = letter(
+            &own,
+            (Stage::Sink, ReasonCode::SinkRefused),
+            Format::Json,
+            65_536,
+        );
         rig.client.store_parts("dlq.src", parts).await;
     }
-    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"]).await.fine().lines();
-    let found: Vec<_> = listed.iter().map(|line| line["sequence"].as_u64().unwrap()).collect();
+    let listed = dlq(&rig.server, &["ls", "--format", "json", "--stream", "DLQ"])
+        .await
+        .fine()
+        .lines();
+    let found: Vec<_> = listed
+        .iter()
+        .map(|line| line["sequence"].as_u64().unwrap())
+        .collect();
     assert_eq!(found, (1..=150).rev().collect::<Vec<u64>>());
 }

@@ -12,7 +12,8 @@ use crate::nats_wire::{connect, connection_settings};
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
 async fn letters(rig: &Rig, numbers: std::ops::RangeInclusive<u64>) {
-    let parts = numbers.flat_map(|number| letter(&envelope(number).build(), SIZE, Format::Json, 65_536));
+    let parts =
+        numbers.flat_map(|number| letter(&envelope(number).build(), SIZE, Format::Json, 65_536));
     rig.client.store_parts("dlq.src", parts.collect()).await;
 }
 
@@ -21,16 +22,30 @@ async fn what_was_stored_long_before_is_not_read() {
     let rig = Rig::start().await;
     // The commands count each message that they read and that is not a dead letter.
     rig.client.publish_many("dlq.src", small(3_000)).await;
-    for command in [&["ls"][..], &["stats"], &["export"], &["redrive", "--dry-run"]] {
+    for command in [
+        &["ls"][..],
+        &["stats"],
+        &["export"],
+        &["redrive", "--dry-run"],
+    ] {
         let looked_at = async |since| {
             let words = [command, &["--stream", "DLQ", "--since", since]].concat();
             let said = dlq(&rig.server, &words).await.fine().err;
             let count = said.split_once(" messages are not dead letters and were skipped");
-            count.map_or(0, |(count, _)| count.lines().last().unwrap().parse::<u64>().unwrap())
+            count.map_or(0, |(count, _)| {
+                count.lines().last().unwrap().parse::<u64>().unwrap()
+            })
         };
-        assert_eq!(looked_at("2000-01-01T00:00:00Z").await, 3_000, "{command:?}");
+        assert_eq!(
+            looked_at("2000-01-01T00:00:00Z").await,
+            3_000,
+            "{command:?}"
+        );
         let looked_at = looked_at("2099-01-01T00:00:00Z").await;
-        assert!(looked_at <= 500, "{command:?}: {looked_at} messages that are all too old");
+        assert!(
+            looked_at <= 500,
+            "{command:?}: {looked_at} messages that are all too old"
+        );
     }
 }
 
@@ -39,18 +54,31 @@ async fn the_beginning_of_a_time_is_found_among_gaps() {
     for kind in [ServerKind::New, ServerKind::Old] {
         let rig = RigPlan::default().on(kind).start().await;
         letters(&rig, 1..=6_000).await;
-        let gone: Vec<u64> = (1_000..=5_000).filter(|sequence| sequence % 700 != 0).collect();
+        let gone: Vec<u64> = (1_000..=5_000)
+            .filter(|sequence| sequence % 700 != 0)
+            .collect();
         rig.client.delete_many("DLQ", &gone).await;
         let connection = connect(&connection_settings(&rig.server)).await;
         let (mut pages, state) = StreamPages::open(&connection, "DLQ").await.unwrap();
         for wanted in [1, 999, 1_400, 3_500, 5_001, 6_000] {
             let time = pages.get(wanted).await.unwrap().unwrap().stored_at;
-            let found = pages.first_since(time, (state.first, state.last)).await.unwrap();
-            let needless = (found..wanted).filter(|sequence| !gone.contains(sequence)).count();
-            assert!(found <= wanted && needless <= 500, "{kind:?}: {found} for {wanted}");
+            let found = pages
+                .first_since(time, (state.first, state.last))
+                .await
+                .unwrap();
+            let needless = (found..wanted)
+                .filter(|sequence| !gone.contains(sequence))
+                .count();
+            assert!(
+                found <= wanted && needless <= 500,
+                "{kind:?}: {found} for {wanted}"
+            );
         }
         let later = Timestamp(i64::MAX);
-        let found = pages.first_since(later, (state.first, state.last)).await.unwrap();
+        let found = pages
+            .first_since(later, (state.first, state.last))
+            .await
+            .unwrap();
         assert!(found > 5_500, "{kind:?}: {found}");
     }
 }

@@ -14,13 +14,22 @@ async fn letters(rig: &Rig, numbers: RangeInclusive<u64>) {
     let own = |number| {
         let body = format!("{{\"number\":{number}}}");
         let own = envelope(number).payload(body).build();
-        letter(&own, (Stage::Size, ReasonCode::PayloadTooLarge), Format::Json, 65_536)
+        letter(
+            &own,
+            (Stage::Size, ReasonCode::PayloadTooLarge),
+            Format::Json,
+            65_536,
+        )
     };
-    rig.client.store_parts("dlq.src", numbers.flat_map(own).collect()).await;
+    rig.client
+        .store_parts("dlq.src", numbers.flat_map(own).collect())
+        .await;
 }
 
 async fn left(rig: &Rig) -> u64 {
-    rig.client.stream_info("DLQ").await["state"]["messages"].as_u64().unwrap()
+    rig.client.stream_info("DLQ").await["state"]["messages"]
+        .as_u64()
+        .unwrap()
 }
 
 #[tokio::test]
@@ -34,8 +43,19 @@ async fn only_a_yes_on_the_terminal_is_one() {
         terminal.shows(question).await;
         assert_eq!(left(&rig).await, 3, "nothing happens before the answer");
         terminal.types(answer);
-        assert_eq!(terminal.ends().await, Some(code), "{answer}: {}", terminal.text());
-        terminal.shows(if code == 0 { "discarded 3, kept 0" } else { "nothing was done" }).await;
+        assert_eq!(
+            terminal.ends().await,
+            Some(code),
+            "{answer}: {}",
+            terminal.text()
+        );
+        terminal
+            .shows(if code == 0 {
+                "discarded 3, kept 0"
+            } else {
+                "nothing was done"
+            })
+            .await;
         assert_eq!(left(&rig).await, remain, "{answer}");
     }
 }
@@ -50,9 +70,15 @@ async fn long_work_says_how_far_it_is_on_a_terminal_and_never_in_a_pipe() {
     assert_eq!(terminal.ends().await, Some(0), "{}", terminal.text());
     terminal.shows("\r\u{1b}[Kredriven 8, kept 0").await;
     letters(&rig, 9..=16).await;
-    let piped = timeout(SOON, start_dlq(&rig.server, &words).wait_with_output()).await.unwrap().unwrap();
+    let piped = timeout(SOON, start_dlq(&rig.server, &words).wait_with_output())
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(String::from_utf8_lossy(&piped.stderr), "");
-    assert_eq!(String::from_utf8_lossy(&piped.stdout), "redriven 8, kept 0\n");
+    assert_eq!(
+        String::from_utf8_lossy(&piped.stdout),
+        "redriven 8, kept 0\n"
+    );
 }
 
 #[tokio::test]
@@ -60,13 +86,21 @@ async fn a_terminal_gets_what_fits_on_it() {
     let rig = Rig::start().await;
     letters(&rig, 1..=101).await;
     let mut terminal = Terminal::dlq(&rig.server, &["ls", "--stream", "DLQ"]);
-    terminal.shows("these are the newest ones; --limit N shows more").await;
+    terminal
+        .shows("these are the newest ones; --limit N shows more")
+        .await;
     assert_eq!(terminal.ends().await, Some(0));
     let text = terminal.text();
     let lines: Vec<_> = text.lines().collect();
     assert_eq!(lines.len(), 1 + 100 + 1, "{text}");
-    assert!(lines.iter().all(|line| line.trim_end().len() < 80), "{text}");
-    assert!(lines[1].trim_start().starts_with("101 ") && lines[1].contains("payload_too_large"), "{text}");
+    assert!(
+        lines.iter().all(|line| line.trim_end().len() < 80),
+        "{text}"
+    );
+    assert!(
+        lines[1].trim_start().starts_with("101 ") && lines[1].contains("payload_too_large"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -74,20 +108,49 @@ async fn an_interrupted_discard_tells_what_it_did() {
     let rig = Rig::start().await;
     letters(&rig, 1..=10_000).await;
     let audit = rig.folder().join("audit");
-    let words = ["discard", "--stream", "DLQ", "--all", "--because", "x", "--yes", "--audit-file"];
-    let child = start_dlq(&rig.server, &[&words[..], &[audit.to_str().unwrap()]].concat());
+    let words = [
+        "discard",
+        "--stream",
+        "DLQ",
+        "--all",
+        "--because",
+        "x",
+        "--yes",
+        "--audit-file",
+    ];
+    let child = start_dlq(
+        &rig.server,
+        &[&words[..], &[audit.to_str().unwrap()]].concat(),
+    );
     eventually(SOON, "the discard has begun", async || {
         let left = left(&rig).await;
-        if left < 10_000 { Ok(()) } else { Err(left.to_string()) }
+        if left < 10_000 {
+            Ok(())
+        } else {
+            Err(left.to_string())
+        }
     })
     .await;
     let id = Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap();
     kill_process(id, Signal::INT).unwrap();
-    let output = timeout(SOON, child.wait_with_output()).await.unwrap().unwrap();
+    let output = timeout(SOON, child.wait_with_output())
+        .await
+        .unwrap()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(1) && said.contains("interrupted"), "{output:?}");
+    assert!(
+        output.status.code() == Some(1) && said.contains("interrupted"),
+        "{output:?}"
+    );
     let discarded = 10_000 - left(&rig).await;
-    assert_eq!(String::from_utf8_lossy(&output.stdout), format!("discarded {discarded}, kept 0\n"));
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        format!("discarded {discarded}, kept 0\n")
+    );
     let audited = std::fs::read_to_string(audit).unwrap().lines().count();
-    assert_eq!(u64::try_from(audited).unwrap(), discarded, "one audit line for each letter");
+    assert_eq!(
+        u64::try_from(audited).unwrap(),
+        discarded,
+        "one audit line for each letter"
+    );
 }

@@ -13,7 +13,11 @@ const MESSAGES: usize = 1000;
 async fn at_least(rig: &Rig, count: usize) {
     eventually(SOON, "the sink has enough records", async || {
         let found = records(&rig.sink()).len();
-        if found >= count { Ok(()) } else { Err(format!("{found} of {count}")) }
+        if found >= count {
+            Ok(())
+        } else {
+            Err(format!("{found} of {count}"))
+        }
     })
     .await;
 }
@@ -31,19 +35,28 @@ async fn twenty_stops_in_the_middle_of_work_repeat_nothing() {
         let place = usize::try_from(round * 7 % 50).unwrap();
         at_least(&rig, (published - 50 + place).min(published)).await;
         eventually(SOON, "the daemon is ready", async || {
-            daemon.readiness().await.and_then(|seen| if seen.ready { Ok(()) } else { Err(seen.body) })
+            daemon
+                .readiness()
+                .await
+                .and_then(|seen| if seen.ready { Ok(()) } else { Err(seen.body) })
         })
         .await;
         daemon.stop().await;
         let info = rig.client.consumer_info("SRC", "w").await;
-        assert_eq!(info["num_ack_pending"], 0, "round {round}: every ack has arrived: {info}");
+        assert_eq!(
+            info["num_ack_pending"], 0,
+            "round {round}: every ack has arrived: {info}"
+        );
     }
     let mut daemon = rig.daemon();
     daemon.ready().await;
     rig.drained(SOON).await;
     daemon.stop().await;
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(info["delivered"]["consumer_seq"], MESSAGES, "no message was delivered twice: {info}");
+    assert_eq!(
+        info["delivered"]["consumer_seq"], MESSAGES,
+        "no message was delivered twice: {info}"
+    );
     assert_eq!(sequences(&rig.sink()), (1..=1000).collect::<Vec<_>>());
 }
 
@@ -62,7 +75,11 @@ async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice
         rig.server.restart().await;
         // The last acks may or may not have arrived here. But the stop must end in time.
         let code = daemon.exit_code(Duration::from_secs(20)).await;
-        assert!(code.is_some(), "the daemon ended by itself:\n{}", daemon.log());
+        assert!(
+            code.is_some(),
+            "the daemon ended by itself:\n{}",
+            daemon.log()
+        );
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
@@ -70,7 +87,10 @@ async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice
     daemon.stop().await;
     rig.all_accounted_for().await;
     let found = sequences(&rig.sink());
-    assert!(found.windows(2).all(|pair| pair[0] < pair[1]), "each once: {found:?}");
+    assert!(
+        found.windows(2).all(|pair| pair[0] < pair[1]),
+        "each once: {found:?}"
+    );
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 

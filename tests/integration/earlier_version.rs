@@ -7,10 +7,14 @@ use std::process::Command;
 use async_nats::ConnectOptions;
 use serde_json::json;
 
-use crate::harness::{Client, Daemon, Rig, SOON, Server, ServerPlan, Settings, copy_folder, dlq, sequences};
+use crate::harness::{
+    Client, Daemon, Rig, SOON, Server, ServerPlan, Settings, copy_folder, dlq, sequences,
+};
 
 fn written(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/0.1.0").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/vectors/0.1.0")
+        .join(name)
 }
 
 /// A server with the streams of that time. The durable is new, so the server delivers each message again.
@@ -20,7 +24,12 @@ async fn server_that_repeats_all(durable: &str) -> Rig {
     server.set_back("", written("server"));
     server.restart().await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
-    client.create_consumer("ORDERS", &json!({ "durable_name": durable, "ack_policy": "explicit" })).await;
+    client
+        .create_consumer(
+            "ORDERS",
+            &json!({ "durable_name": durable, "ack_policy": "explicit" }),
+        )
+        .await;
     Rig::on(server, client)
 }
 
@@ -28,7 +37,9 @@ async fn server_that_repeats_all(durable: &str) -> Rig {
 async fn run(rig: &Rig, durable: &str, place: (&str, &Path)) {
     let configuration = fs::read_to_string(written(&format!("{durable}.toml"))).unwrap();
     let mut settings = Settings::parse(&configuration);
-    settings.set("nats.servers", vec![rig.server.url()]).set(place.0, place.1.to_str().unwrap());
+    settings
+        .set("nats.servers", vec![rig.server.url()])
+        .set(place.0, place.1.to_str().unwrap());
     rig.client.publish("orders.new", "{\"order\":5}").await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
@@ -52,29 +63,65 @@ async fn no_message_is_in_the_table_twice() {
     fs::copy(written("orders.db"), &path).unwrap();
     run(&rig, "to-sqlite", ("sink.sqlite.path", &path)).await;
     let database = rusqlite::Connection::open(&path).unwrap();
-    let mut rows = database.prepare("SELECT stream_sequence FROM orders ORDER BY 1").unwrap();
-    let found: Vec<i64> = rows.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
+    let mut rows = database
+        .prepare("SELECT stream_sequence FROM orders ORDER BY 1")
+        .unwrap();
+    let found: Vec<i64> = rows
+        .query_map([], |row| row.get(0))
+        .unwrap()
+        .map(Result::unwrap)
+        .collect();
     assert_eq!(found, [1, 2, 3, 4, 5]);
 }
 
 #[tokio::test]
 async fn its_dead_letters_can_be_read_moved_and_sent_again() {
     let rig = server_that_repeats_all("to-files").await;
-    let shown = dlq(&rig.server, &["show", "1", "--stream", "ORDERS_DLQ"]).await.fine().text();
-    assert!(shown.contains("payload_too_large") && shown.contains("\"order\":3"), "{shown}");
-    rig.client.create_stream(&json!({ "name": "COPY", "subjects": ["copy.dlq"] })).await;
+    let shown = dlq(&rig.server, &["show", "1", "--stream", "ORDERS_DLQ"])
+        .await
+        .fine()
+        .text();
+    assert!(
+        shown.contains("payload_too_large") && shown.contains("\"order\":3"),
+        "{shown}"
+    );
+    rig.client
+        .create_stream(&json!({ "name": "COPY", "subjects": ["copy.dlq"] }))
+        .await;
     let letters = written("letters.jsonl");
-    let import = ["import", letters.to_str().unwrap(), "--stream", "COPY", "--to", "copy.dlq", "--yes"];
+    let import = [
+        "import",
+        letters.to_str().unwrap(),
+        "--stream",
+        "COPY",
+        "--to",
+        "copy.dlq",
+        "--yes",
+    ];
     dlq(&rig.server, &import).await.fine();
-    dlq(&rig.server, &["redrive", "--stream", "COPY", "--yes"]).await.fine();
+    dlq(&rig.server, &["redrive", "--stream", "COPY", "--yes"])
+        .await
+        .fine();
     let again = rig.client.message("ORDERS", 5).await.unwrap();
-    assert_eq!((&*again.subject, &again.json()["order"]), ("orders.new", &json!(3)));
+    assert_eq!(
+        (&*again.subject, &again.json()["order"]),
+        ("orders.new", &json!(3))
+    );
 }
 
 /// The file has every key that has a default, as `show-config` of that version wrote it.
 #[test]
 fn its_settings_are_valid() {
     let mut check = Command::new(env!("CARGO_BIN_EXE_jetsink"));
-    let told = check.arg("check").arg("-c").arg(written("settings.toml")).output().unwrap();
-    assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
+    let told = check
+        .arg("check")
+        .arg("-c")
+        .arg(written("settings.toml"))
+        .output()
+        .unwrap();
+    assert!(
+        told.status.success(),
+        "{}",
+        String::from_utf8_lossy(&told.stderr)
+    );
 }

@@ -12,8 +12,12 @@ async fn config(rig: &Rig) -> Value {
 
 #[tokio::test]
 async fn every_field_that_differs_is_named_with_both_values_and_nothing_is_changed() {
-    let plan = RigPlan::default().durable("max_deliver", 7).durable("filter_subject", "src.a");
-    let runs = BOTH.iter().flat_map(|kind| ["bind", "create_if_missing"].map(|mode| (*kind, mode)));
+    let plan = RigPlan::default()
+        .durable("max_deliver", 7)
+        .durable("filter_subject", "src.a");
+    let runs = BOTH
+        .iter()
+        .flat_map(|kind| ["bind", "create_if_missing"].map(|mode| (*kind, mode)));
     for (kind, mode) in runs {
         let rig = plan.clone().on(kind).start().await;
         let before = config(&rig).await;
@@ -24,8 +28,21 @@ async fn every_field_that_differs_is_named_with_both_values_and_nothing_is_chang
             .set("consumer.ack_wait", "45s")
             .set("consumer.filter_subjects", vec!["src.b"]);
         let log = Daemon::start(&settings, &[]).refuses().await;
-        for word in ["max_deliver", "7", "9", "ack_wait", "45s", "2s", "filter_subjects", "src.a", "src.b"] {
-            assert!(log.contains(word), "{word} is missing in the difference:\n{log}");
+        for word in [
+            "max_deliver",
+            "7",
+            "9",
+            "ack_wait",
+            "45s",
+            "2s",
+            "filter_subjects",
+            "src.a",
+            "src.b",
+        ] {
+            assert!(
+                log.contains(word),
+                "{word} is missing in the difference:\n{log}"
+            );
         }
         assert_eq!(config(&rig).await, before);
     }
@@ -33,7 +50,10 @@ async fn every_field_that_differs_is_named_with_both_values_and_nothing_is_chang
 
 #[tokio::test]
 async fn so_is_what_only_a_new_durable_could_get() {
-    let rig = RigPlan::default().durable("metadata", json!({ "team": "sales" })).start().await;
+    let rig = RigPlan::default()
+        .durable("metadata", json!({ "team": "sales" }))
+        .start()
+        .await;
     let before = config(&rig).await;
     let mut settings = rig.settings();
     settings
@@ -51,14 +71,21 @@ async fn so_is_what_only_a_new_durable_could_get() {
         "deliver_policy: the server has all, the file says start at 2026-01-01T00:00:00.000000000Z",
     ] {
         let logged = log.replace('\\', "");
-        assert!(logged.contains(difference), "{difference} is missing:\n{log}");
+        assert!(
+            logged.contains(difference),
+            "{difference} is missing:\n{log}"
+        );
     }
     assert_eq!(config(&rig).await, before);
 }
 
 #[tokio::test]
 async fn what_the_file_does_not_say_is_the_operators_own_business() {
-    let rig = RigPlan::default().durable("max_deliver", 7).durable("filter_subject", "src.a").start().await;
+    let rig = RigPlan::default()
+        .durable("max_deliver", 7)
+        .durable("filter_subject", "src.a")
+        .start()
+        .await;
     let before = config(&rig).await;
     rig.client.publish_many("src.a", small(2)).await;
     rig.client.publish_many("src.b", small(2)).await;
@@ -72,7 +99,9 @@ async fn what_the_file_does_not_say_is_the_operators_own_business() {
 
 #[tokio::test]
 async fn only_explicit_acks_are_accepted() {
-    let runs = BOTH.iter().flat_map(|kind| ["none", "all"].map(|policy| (*kind, policy)));
+    let runs = BOTH
+        .iter()
+        .flat_map(|kind| ["none", "all"].map(|policy| (*kind, policy)));
     for (kind, policy) in runs {
         let mut plan = RigPlan::default().durable("ack_policy", policy);
         if policy == "none" {
@@ -88,7 +117,11 @@ async fn only_explicit_acks_are_accepted() {
 #[tokio::test]
 async fn a_push_consumer_is_refused() {
     on_both(async |kind| {
-        let rig = RigPlan::default().durable("deliver_subject", "push.here").on(kind).start().await;
+        let rig = RigPlan::default()
+            .durable("deliver_subject", "push.here")
+            .on(kind)
+            .start()
+            .await;
         let log = rig.daemon().refuses().await;
         assert!(log.contains("push"), "{log}");
     })

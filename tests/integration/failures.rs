@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::given_up::take;
-use crate::harness::{Daemon, Endpoint, Rig, RigPlan, Settings, Tmpfs, eventually, oversized, small};
+use crate::harness::{
+    Daemon, Endpoint, Rig, RigPlan, Settings, Tmpfs, eventually, oversized, small,
+};
 
 const TRUTH: Duration = Duration::from_secs(10);
 const REASON: &str = "jetsink_not_ready";
@@ -27,9 +29,17 @@ async fn all_name(daemon: &mut Daemon, metric: &str, code: &str, within: Duratio
             status.contains("\n    -> "),
             headline.contains(code),
             ready.body.lines().any(is_named) && ready.ready == (metric == WARNING),
-            daemon.metrics().await?.sum(metric, &[&format!("=\"{code}\"")]) == 1.0,
+            daemon
+                .metrics()
+                .await?
+                .sum(metric, &[&format!("=\"{code}\"")])
+                == 1.0,
         ];
-        if agree == [true; 6] { Ok(()) } else { Err(format!("{agree:?}\n{status}\n{}", ready.body)) }
+        if agree == [true; 6] {
+            Ok(())
+        } else {
+            Err(format!("{agree:?}\n{status}\n{}", ready.body))
+        }
     })
     .await;
 }
@@ -43,7 +53,10 @@ async fn started(settings: &mut Settings) -> Daemon {
 
 fn with_endpoint(rig: &Rig, endpoint: &Endpoint) -> Settings {
     let mut settings = rig.settings();
-    settings.unset("sink.file").set("sink.type", "http").set("sink.http.url", endpoint.url());
+    settings
+        .unset("sink.file")
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url());
     settings
 }
 
@@ -68,7 +81,10 @@ async fn the_sink_is_down() {
 async fn the_disk_is_full() {
     let (rig, mount) = (Rig::start().await, Tmpfs::mount("1m"));
     let mut settings = rig.settings();
-    settings.set("sink.file.directory", mount.path().join("sink").to_str().unwrap());
+    settings.set(
+        "sink.file.directory",
+        mount.path().join("sink").to_str().unwrap(),
+    );
     let mut daemon = started(&mut settings).await;
     rig.has_open_pull().await;
     mount.fill();
@@ -89,9 +105,14 @@ async fn a_permission_is_missing() {
     let password = rig.folder().join("password");
     std::fs::write(&password, "d").unwrap();
     let mut settings = rig.settings();
-    settings.set("nats.user", "daemon").set("nats.password_file", password.to_str().unwrap());
+    settings
+        .set("nats.user", "daemon")
+        .set("nats.password_file", password.to_str().unwrap());
     let mut daemon = started(&mut settings).await;
-    rig.server.configure(&format!("max_payload: 65536\n{}", users("$JS.API.CONSUMER.MSG.NEXT.SRC.w")));
+    rig.server.configure(&format!(
+        "max_payload: 65536\n{}",
+        users("$JS.API.CONSUMER.MSG.NEXT.SRC.w")
+    ));
     rig.server.reload();
     all_name(&mut daemon, REASON, "permission_denied", TRUTH).await;
 }
@@ -100,7 +121,12 @@ async fn a_permission_is_missing() {
 async fn the_durable_is_paused_and_then_deleted() {
     let rig = Rig::start().await;
     let mut daemon = started(&mut rig.settings()).await;
-    rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({ "pause_until": "2100-01-01T00:00:00Z" })).await;
+    rig.client
+        .api(
+            "CONSUMER.PAUSE.SRC.w",
+            &json!({ "pause_until": "2100-01-01T00:00:00Z" }),
+        )
+        .await;
     all_name(&mut daemon, WARNING, "durable_paused", TRUTH).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     all_name(&mut daemon, REASON, "consumer_gone", TRUTH).await;
@@ -126,7 +152,11 @@ async fn many_messages_are_rejected() {
 
 #[tokio::test]
 async fn the_stream_is_nearly_full() {
-    let rig = RigPlan::default().source("max_msgs", 10).source("discard", "new").start().await;
+    let rig = RigPlan::default()
+        .source("max_msgs", 10)
+        .source("discard", "new")
+        .start()
+        .await;
     let mut daemon = started(&mut rig.settings()).await;
     rig.client.publish_many("src.a", small(9)).await;
     all_name(&mut daemon, WARNING, "limit_fill", TRUTH).await;
@@ -134,7 +164,9 @@ async fn the_stream_is_nearly_full() {
 
 #[tokio::test]
 async fn publishes_vanish() {
-    let plan = RigPlan::default().source("retention", "interest").durable("filter_subject", "src.a");
+    let plan = RigPlan::default()
+        .source("retention", "interest")
+        .durable("filter_subject", "src.a");
     let rig = plan.start().await;
     let mut daemon = started(&mut rig.settings()).await;
     rig.client.publish_many("src.b", small(3)).await;
@@ -143,7 +175,11 @@ async fn publishes_vanish() {
 
 #[tokio::test]
 async fn a_work_queue_keeps_what_exceeded_max_deliver() {
-    let rig = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1).start().await;
+    let rig = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1)
+        .start()
+        .await;
     rig.client.publish("src.a", "{}").await;
     take(&rig).await;
     let mut settings = rig.settings();
@@ -175,7 +211,10 @@ async fn the_sink_is_slow() {
 #[tokio::test]
 async fn the_main_loop_stands_still() {
     let rig = Rig::start().await;
-    let mut daemon = Daemon::start(&rig.settings(), &[("JETSINK_FAILPOINT", "runner.tick:hang")]);
+    let mut daemon = Daemon::start(
+        &rig.settings(),
+        &[("JETSINK_FAILPOINT", "runner.tick:hang")],
+    );
     all_name(&mut daemon, REASON, "no_progress", 5 * TRUTH).await;
     assert_eq!(daemon.alive().await, Ok(false));
 }

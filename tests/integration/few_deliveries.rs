@@ -15,7 +15,9 @@ async fn publish_on(client: &Client, stop: &CancellationToken) -> Vec<u64> {
 
 fn settings(rig: &Rig) -> Settings {
     let mut settings = rig.settings_with_usual_limits();
-    settings.set("delivery.batch_size", 100).set("delivery.watch_interval", "1s");
+    settings
+        .set("delivery.batch_size", 100)
+        .set("delivery.watch_interval", "1s");
     settings
 }
 
@@ -34,7 +36,11 @@ async fn one_kill_dead_letters_nothing() {
         let mut killed = Daemon::start(&settings(&rig), &[]);
         eventually(SOON, "the daemon has 50 messages in memory", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
-            if info["num_ack_pending"].as_u64() >= Some(50) { Ok(()) } else { Err(info.to_string()) }
+            if info["num_ack_pending"].as_u64() >= Some(50) {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
         })
         .await;
         killed.kill();
@@ -53,11 +59,23 @@ async fn a_limit_of_pulls_that_is_set_meanwhile_dead_letters_nothing() {
     daemon.ready().await;
     let (published, ()) = tokio::join!(publish_on(&rig.client, &stop), async {
         for limit in [5, 0, 5, 0] {
-            let before = daemon.log().matches("jetsink has bound the durable").count();
-            rig.client.create_consumer("SRC", &plan.clone().durable("max_batch", limit).durable).await;
+            let before = daemon
+                .log()
+                .matches("jetsink has bound the durable")
+                .count();
+            rig.client
+                .create_consumer("SRC", &plan.clone().durable("max_batch", limit).durable)
+                .await;
             eventually(SOON, "jetsink checks the durable again", async || {
-                let now = daemon.log().matches("jetsink has bound the durable").count();
-                if now > before { Ok(()) } else { Err(now.to_string()) }
+                let now = daemon
+                    .log()
+                    .matches("jetsink has bound the durable")
+                    .count();
+                if now > before {
+                    Ok(())
+                } else {
+                    Err(now.to_string())
+                }
             })
             .await;
         }

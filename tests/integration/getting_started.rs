@@ -14,7 +14,10 @@ const LONG: Duration = Duration::from_secs(240);
 /// The code blocks of one language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let begin = format!("\n```{language}\n");
-    page.split(&*begin).skip(1).map(|rest| rest.split("\n```").next().unwrap()).collect()
+    page.split(&*begin)
+        .skip(1)
+        .map(|rest| rest.split("\n```").next().unwrap())
+        .collect()
 }
 
 /// A text that the output of each of these commands must contain in the end.
@@ -42,23 +45,34 @@ fn script(page: &str) -> String {
 "#,
     );
     for (command, _) in EXPECTED {
-        assert!(page.contains(&format!("\n{command}")), "{command} is not on the page");
+        assert!(
+            page.contains(&format!("\n{command}")),
+            "{command} is not on the page"
+        );
     }
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     // The test skips the first block, which builds jetsink and fetches the tools.
-    for line in blocks(page, "sh")[1..].iter().flat_map(|block| block.lines()) {
+    for line in blocks(page, "sh")[1..]
+        .iter()
+        .flat_map(|block| block.lines())
+    {
         if line.starts_with("nats-server ") {
             // The harness has started the server already. `tail` takes its place, so that later jobs keep their numbers.
             script += "tail -f /dev/null &\n";
         } else if line.ends_with('&') || line.starts_with("kill ") || line.contains("cd ") {
             script += &format!("{line}\n");
         } else {
-            let expected =
-                EXPECTED.iter().find(|(command, _)| line.starts_with(command)).map_or("", |found| found.1);
+            let expected = EXPECTED
+                .iter()
+                .find(|(command, _)| line.starts_with(command))
+                .map_or("", |found| found.1);
             script += &format!("soon {} {}\n", quoted(line), quoted(expected));
         }
         if line.starts_with("nats stream add") {
-            script += &format!("cat >jetsink.toml <<'TOML'\n{}\nTOML\n", blocks(page, "toml")[0]);
+            script += &format!(
+                "cat >jetsink.toml <<'TOML'\n{}\nTOML\n",
+                blocks(page, "toml")[0]
+            );
         }
     }
     script
@@ -73,11 +87,21 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
     let script = script(include_str!("../../docs/getting-started.md"))
-        .replace("/tmp/first-try", folder.path().join("first-try").to_str().unwrap())
+        .replace(
+            "/tmp/first-try",
+            folder.path().join("first-try").to_str().unwrap(),
+        )
         .replace("4222", &server.port().to_string())
         .replace("9464", &free_port().to_string());
-    let own = std::path::Path::new(env!("CARGO_BIN_EXE_jetsink")).parent().unwrap();
-    let path = format!("{}:{}:{}", own.display(), tools.display(), std::env::var("PATH").unwrap_or_default());
+    let own = std::path::Path::new(env!("CARGO_BIN_EXE_jetsink"))
+        .parent()
+        .unwrap();
+    let path = format!(
+        "{}:{}:{}",
+        own.display(),
+        tools.display(),
+        std::env::var("PATH").unwrap_or_default()
+    );
     let running = Command::new("bash")
         .args(["-c", &script])
         .env("PATH", path)
@@ -86,6 +110,13 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(LONG, running).await.expect("the commands of the page end").unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    let output = timeout(LONG, running)
+        .await
+        .expect("the commands of the page end")
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }

@@ -38,13 +38,23 @@ pub(crate) async fn take(rig: &Rig) -> String {
     let inbox = client.new_inbox();
     let mut taken = client.subscribe(inbox.clone()).await.unwrap();
     let pull = r#"{"batch":1,"expires":10000000000}"#;
-    client.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox, pull.into()).await.unwrap();
-    let delivery = timeout(SOON, taken.next()).await.expect("a delivery").unwrap();
+    client
+        .publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox, pull.into())
+        .await
+        .unwrap();
+    let delivery = timeout(SOON, taken.next())
+        .await
+        .expect("a delivery")
+        .unwrap();
     delivery.reply.unwrap().to_string()
 }
 
 pub(crate) async fn answer(rig: &Rig, reply: &str, word: &'static str) {
-    rig.client.core().request(reply.to_owned(), word.into()).await.unwrap();
+    rig.client
+        .core()
+        .request(reply.to_owned(), word.into())
+        .await
+        .unwrap();
 }
 
 /// Takes a message and gives it back until the server gives up on it. The server does so at the next pull.
@@ -56,15 +66,22 @@ pub(crate) async fn exhaust(rig: &Rig, times: usize) {
 }
 
 async fn advisories(rig: &Rig) -> u64 {
-    rig.client.stream_info("ADV").await["state"]["messages"].as_u64().unwrap()
+    rig.client.stream_info("ADV").await["state"]["messages"]
+        .as_u64()
+        .unwrap()
 }
 
 /// Every advisory was read and acknowledged.
 pub(crate) async fn advisories_done(rig: &Rig) {
     eventually(SOON, "every advisory is acknowledged", async || {
         let info = rig.client.consumer_info("ADV", DURABLE).await;
-        let left = info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-        if left == 0 { Ok(()) } else { Err(info.to_string()) }
+        let left =
+            info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
+        if left == 0 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
 }
@@ -73,7 +90,11 @@ pub(crate) async fn advisories_done(rig: &Rig) {
 async fn letters(rig: &Rig, expected: &[u64]) -> Vec<Stored> {
     eventually(SOON, "the dead letters are there", async || {
         let found = rig.dead_letters().await;
-        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     rig.client.messages("DLQ").await
@@ -81,8 +102,11 @@ async fn letters(rig: &Rig, expected: &[u64]) -> Vec<Stored> {
 
 fn letter(letters: &[Stored], sequence: u64) -> Value {
     let sequence = sequence.to_string();
-    let own = letters.iter().find(|own| own.header("Jetsink-Stream-Sequence") == Some(&*sequence));
-    own.unwrap_or_else(|| panic!("{sequence} has a letter")).json()
+    let own = letters
+        .iter()
+        .find(|own| own.header("Jetsink-Stream-Sequence") == Some(&*sequence));
+    own.unwrap_or_else(|| panic!("{sequence} has a letter"))
+        .json()
 }
 
 fn verdict(letter: &Value) -> Value {
@@ -91,45 +115,82 @@ fn verdict(letter: &Value) -> Value {
 
 /// While no daemon runs, the server gives up on one message, and another client terminates another one.
 async fn while_nobody_looked(kind: ServerKind, retention: &str) {
-    let rig = start(RigPlan::default().source("retention", retention).durable("max_deliver", 2), kind).await;
+    let rig = start(
+        RigPlan::default()
+            .source("retention", retention)
+            .durable("max_deliver", 2),
+        kind,
+    )
+    .await;
     rig.client.publish("src.a", "given up").await;
     exhaust(&rig, 2).await;
     rig.client.publish("src.a", "terminated").await;
     // At this pull the server gives up on the first message.
     let reply = take(&rig).await;
-    let word = if kind == ServerKind::New { "+TERM not my order" } else { "+TERM" };
+    let word = if kind == ServerKind::New {
+        "+TERM not my order"
+    } else {
+        "+TERM"
+    };
     answer(&rig, &reply, word).await;
     rig.client.publish("src.a", "{}").await;
     eventually(SOON, "both advisories are stored", async || {
         let stored = advisories(&rig).await;
-        if stored == 2 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 2 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     let mut daemon = rig.daemon();
     let letters = letters(&rig, &[1, 2]).await;
     let given_up = letter(&letters, 1);
-    assert_eq!(verdict(&given_up), json!(["delivery", "AttemptsExhaustedError", "deliveries_exhausted"]));
+    assert_eq!(
+        verdict(&given_up),
+        json!(["delivery", "AttemptsExhaustedError", "deliveries_exhausted"])
+    );
     assert_eq!(given_up["payload_base64"], "Z2l2ZW4gdXA=");
-    assert_eq!((&given_up["delivery_count"], &given_up["subject"]), (&json!(2), &json!("src.a")));
+    assert_eq!(
+        (&given_up["delivery_count"], &given_up["subject"]),
+        (&json!(2), &json!("src.a"))
+    );
     let terminated = letter(&letters, 2);
     if retention == "workqueue" {
         // A term removes the message from a work queue, so its body is gone.
-        assert_eq!(verdict(&terminated), json!(["delivery", "UndeliverableMessageError", "message_lost"]));
+        assert_eq!(
+            verdict(&terminated),
+            json!(["delivery", "UndeliverableMessageError", "message_lost"])
+        );
     } else {
         assert_eq!(
             verdict(&terminated),
-            json!(["delivery", "UndeliverableMessageError", "terminated_elsewhere"])
+            json!([
+                "delivery",
+                "UndeliverableMessageError",
+                "terminated_elsewhere"
+            ])
         );
     }
     if kind == ServerKind::New {
-        assert!(terminated["error"].as_str().unwrap().contains("not my order"), "{terminated}");
+        assert!(
+            terminated["error"]
+                .as_str()
+                .unwrap()
+                .contains("not my order"),
+            "{terminated}"
+        );
     }
     rig.drained(SOON).await;
     rig.sink_holds(&[3], SOON).await;
     advisories_done(&rig).await;
     daemon.ready().await;
     if retention == "workqueue" {
-        assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0, "the queue is empty");
+        assert_eq!(
+            rig.client.stream_info("SRC").await["state"]["messages"],
+            0,
+            "the queue is empty"
+        );
     }
     daemon.stop().await;
 }
@@ -137,7 +198,10 @@ async fn while_nobody_looked(kind: ServerKind, retention: &str) {
 #[tokio::test]
 async fn what_happened_while_no_daemon_ran_is_dead_lettered_at_its_start() {
     on_both(async |kind| {
-        tokio::join!(while_nobody_looked(kind, "limits"), while_nobody_looked(kind, "workqueue"));
+        tokio::join!(
+            while_nobody_looked(kind, "limits"),
+            while_nobody_looked(kind, "workqueue")
+        );
     })
     .await;
 }
@@ -145,9 +209,14 @@ async fn what_happened_while_no_daemon_ran_is_dead_lettered_at_its_start() {
 /// Publishes a message that the sink can never write, because a folder has the name of its file. The sink works for other
 /// messages.
 async fn blocked(rig: &Rig, settings: &mut Settings) -> u64 {
-    settings.set("sink.file.layout", "one_file_per_message").set("delivery.retry.max", "300ms");
+    settings
+        .set("sink.file.layout", "one_file_per_message")
+        .set("delivery.retry.max", "300ms");
     let sequence = rig.client.publish("src.a", "blocked").await;
-    let answer = rig.client.api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence })).await;
+    let answer = rig
+        .client
+        .api("STREAM.MSG.GET.SRC", &json!({ "seq": sequence }))
+        .await;
     let stored_at: jiff::Timestamp = answer["message"]["time"].as_str().unwrap().parse().unwrap();
     let name = format!("SRC-{sequence:020}-{}.json", stored_at.as_nanosecond());
     std::fs::create_dir_all(rig.sink().join(name).join("in-the-way")).unwrap();
@@ -175,19 +244,32 @@ async fn the_daemons_own_limit_acts_before_the_servers() {
 
 /// The test kills the daemon while it has the last delivery of a message in memory.
 async fn killed_during_the_last_delivery(kind: ServerKind, retention: &str) {
-    let plan = RigPlan::default().source("retention", retention).durable("max_deliver", 1);
+    let plan = RigPlan::default()
+        .source("retention", retention)
+        .durable("max_deliver", 1);
     let rig = start(plan, kind).await;
     let mut settings = rig.settings();
     settings.set("delivery.max_attempts", 1000);
     let sequence = blocked(&rig, &mut settings).await;
     let mut daemon = Daemon::start(&settings, &[]);
     let retries = async |daemon: &Daemon| {
-        daemon.metrics().await.map(|metrics| metrics.sum("jetsink_retries_total", &[]))
+        daemon
+            .metrics()
+            .await
+            .map(|metrics| metrics.sum("jetsink_retries_total", &[]))
     };
-    eventually(SOON, "the message is in memory and tried again", async || {
-        let retries = retries(&daemon).await?;
-        if retries >= 1.0 { Ok(()) } else { Err(retries.to_string()) }
-    })
+    eventually(
+        SOON,
+        "the message is in memory and tried again",
+        async || {
+            let retries = retries(&daemon).await?;
+            if retries >= 1.0 {
+                Ok(())
+            } else {
+                Err(retries.to_string())
+            }
+        },
+    )
     .await;
     daemon.kill();
     let daemon = Daemon::start(&settings, &[]);
@@ -230,21 +312,32 @@ async fn a_lowered_limit_is_dead_lettered_where_the_server_tells() {
 
 #[tokio::test]
 async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
-    let plan = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1);
+    let plan = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
     let count = 60;
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); count]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); count])
+        .await;
     for _ in 0..count {
         take(&rig).await;
     }
     let mut second = rig.settings();
-    second.set("sink.file.directory", rig.folder().join("other").to_str().unwrap());
+    second.set(
+        "sink.file.directory",
+        rig.folder().join("other").to_str().unwrap(),
+    );
     let daemons = [rig.daemon(), Daemon::start(&second, &[])];
     let all = (1..=60).collect::<Vec<_>>();
     eventually(SOON, "each message has a dead letter", async || {
         let mut found = rig.dead_letters().await;
         found.dedup();
-        if found == all { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == all {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     advisories_done(&rig).await;
@@ -260,7 +353,10 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
     // read the first letter in time publishes a second one.
     assert!(handed_over.iter().sum::<f64>() >= 60.0, "{handed_over:?}");
     let mut letters = rig.dead_letters().await;
-    assert!(letters.len() as f64 <= 60.0 + repeated, "{repeated} {letters:?}");
+    assert!(
+        letters.len() as f64 <= 60.0 + repeated,
+        "{repeated} {letters:?}"
+    );
     letters.dedup();
     assert_eq!(letters, all);
 }
@@ -274,10 +370,18 @@ async fn own_terms(kind: ServerKind) {
     let daemon = Daemon::start(&settings, &[]);
     let sequences = rig.client.publish_many("src.a", oversized(20)).await;
     letters(&rig, &sequences).await;
-    eventually(SOON, "each term raises an advisory, one that was sent again raises two", async || {
-        let stored = advisories(&rig).await;
-        if stored >= 20 { Ok(()) } else { Err(stored.to_string()) }
-    })
+    eventually(
+        SOON,
+        "each term raises an advisory, one that was sent again raises two",
+        async || {
+            let stored = advisories(&rig).await;
+            if stored >= 20 {
+                Ok(())
+            } else {
+                Err(stored.to_string())
+            }
+        },
+    )
     .await;
     rig.drained(SOON).await;
     advisories_done(&rig).await;
@@ -304,9 +408,13 @@ async fn a_term_of_our_own_leads_to_no_second_letter() {
 }
 
 async fn body_gone(kind: ServerKind) {
-    let plan = RigPlan::default().durable("max_deliver", 1).durable("filter_subject", "src.a");
+    let plan = RigPlan::default()
+        .durable("max_deliver", 1)
+        .durable("filter_subject", "src.a");
     let rig = start(plan, kind).await;
-    rig.client.publish_many("src.a", vec![b"gone".to_vec(); 2]).await;
+    rig.client
+        .publish_many("src.a", vec![b"gone".to_vec(); 2])
+        .await;
     take(&rig).await;
     eventually(SOON, "the server gives up", async || {
         // An old server gives up only when a client pulls.
@@ -328,21 +436,34 @@ async fn body_gone(kind: ServerKind) {
     let daemon = rig.daemon();
     let letter = eventually(SOON, "the loss is recorded", async || {
         let letters = rig.client.messages("DLQ").await;
-        let own = letters.iter().find(|own| own.header("Jetsink-Stream-Sequence") == Some("1"));
-        own.map(Stored::json).ok_or_else(|| format!("{} letters", letters.len()))
+        let own = letters
+            .iter()
+            .find(|own| own.header("Jetsink-Stream-Sequence") == Some("1"));
+        own.map(Stored::json)
+            .ok_or_else(|| format!("{} letters", letters.len()))
     })
     .await;
-    assert_eq!(verdict(&letter), json!(["delivery", "UndeliverableMessageError", "message_lost"]));
+    assert_eq!(
+        verdict(&letter),
+        json!(["delivery", "UndeliverableMessageError", "message_lost"])
+    );
     assert_eq!(
         (&letter["subject"], &letter["payload_unavailable_reason"]),
         (&json!("src.a"), &json!("message_lost"))
     );
-    assert_eq!((&letter["timestamp"], &letter["payload_base64"]), (&Value::Null, &Value::Null));
+    assert_eq!(
+        (&letter["timestamp"], &letter["payload_base64"]),
+        (&Value::Null, &Value::Null)
+    );
     assert_eq!(letter["payload"]["present"], false);
     advisories_done(&rig).await;
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(metrics.sum("jetsink_messages_lost_total", &[]), 1.0);
-    assert!(daemon.log().contains("a message is lost: its body is gone"), "{}", daemon.log());
+    assert!(
+        daemon.log().contains("a message is lost: its body is gone"),
+        "{}",
+        daemon.log()
+    );
     daemon.stop().await;
 }
 
@@ -356,7 +477,9 @@ async fn a_body_that_is_gone_is_recorded_as_a_loss() {
 
 #[tokio::test]
 async fn what_must_not_be_removed_stays_in_its_queue_and_has_its_letter() {
-    let plan = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1);
+    let plan = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
     rig.client.publish("src.a", "{}").await;
     take(&rig).await;
@@ -372,31 +495,56 @@ async fn what_must_not_be_removed_stays_in_its_queue_and_has_its_letter() {
 /// The server gave up on messages before a stream captured advisories. jetsink counts them, and dead-letters them
 /// where nothing else is unsettled.
 async fn swept(kind: ServerKind, filter: Option<&str>) {
-    let mut plan = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1);
+    let mut plan = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1);
     if let Some(filter) = filter {
         plan = plan.durable("filter_subject", filter);
     }
     plan.server.kind = kind;
     let rig = plan.start().await;
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); 3]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 3])
+        .await;
     for _ in 0..3 {
         take(&rig).await;
     }
     let mut settings = rig.settings();
-    settings.set("delivery.watch_interval", "1s").set("dead_letter.remove_exhausted", false);
+    settings
+        .set("delivery.watch_interval", "1s")
+        .set("dead_letter.remove_exhausted", false);
     let daemon = Daemon::start(&settings, &[]);
     let sequence = rig.client.publish("src.a", "{}").await;
     rig.sink_holds(&[sequence], SOON).await;
     eventually(SOON, "jetsink counts the three messages", async || {
-        let count = daemon.metrics().await?.sum("jetsink_exhausted_messages", &[]);
-        if count == 3.0 { Ok(()) } else { Err(count.to_string()) }
+        let count = daemon
+            .metrics()
+            .await?
+            .sum("jetsink_exhausted_messages", &[]);
+        if count == 3.0 {
+            Ok(())
+        } else {
+            Err(count.to_string())
+        }
     })
     .await;
-    assert!(daemon.log().contains("the work queue keeps messages"), "{}", daemon.log());
-    stays(Duration::from_secs(3), "nothing is dead-lettered", async || {
-        let found = rig.dead_letters().await;
-        if found.is_empty() { Ok(()) } else { Err(format!("{found:?}")) }
-    })
+    assert!(
+        daemon.log().contains("the work queue keeps messages"),
+        "{}",
+        daemon.log()
+    );
+    stays(
+        Duration::from_secs(3),
+        "nothing is dead-lettered",
+        async || {
+            let found = rig.dead_letters().await;
+            if found.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
+        },
+    )
     .await;
     daemon.stop().await;
     settings.unset("dead_letter.remove_exhausted");
@@ -404,11 +552,22 @@ async fn swept(kind: ServerKind, filter: Option<&str>) {
     let letters = letters(&rig, &[1, 2, 3]).await;
     let expected = json!(["delivery", "AttemptsExhaustedError", "deliveries_exhausted"]);
     assert_eq!(verdict(&letter(&letters, 2)), expected);
-    eventually(SOON, "the work queue is empty, and jetsink counts no message", async || {
-        let stored = rig.client.stream_info("SRC").await["state"]["messages"].clone();
-        let count = daemon.metrics().await?.sum("jetsink_exhausted_messages", &[]);
-        if stored == 0 && count == 0.0 { Ok(()) } else { Err(format!("{stored} {count}")) }
-    })
+    eventually(
+        SOON,
+        "the work queue is empty, and jetsink counts no message",
+        async || {
+            let stored = rig.client.stream_info("SRC").await["state"]["messages"].clone();
+            let count = daemon
+                .metrics()
+                .await?
+                .sum("jetsink_exhausted_messages", &[]);
+            if stored == 0 && count == 0.0 {
+                Ok(())
+            } else {
+                Err(format!("{stored} {count}"))
+            }
+        },
+    )
     .await;
     daemon.stop().await;
 }
@@ -424,19 +583,33 @@ async fn what_a_work_queue_keeps_for_nobody_is_counted_and_swept() {
 
 /// jetsink is killed again and again while it dead-letters such messages. It forgets none, and publishes none twice.
 async fn killed_in_the_middle(retention: &str) {
-    let plan = RigPlan::default().source("retention", retention).durable("max_deliver", 1);
+    let plan = RigPlan::default()
+        .source("retention", retention)
+        .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); 200]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 200])
+        .await;
     for _ in 0..200 {
         take(&rig).await;
     }
     let all = (1..=200).collect::<Vec<_>>();
     for step in 1..=8 {
         let mut daemon = rig.daemon();
-        eventually(SOON, "the next twenty dead letters are stored", async || {
-            let found = rig.client.stream_info("DLQ").await["state"]["messages"].as_u64().unwrap();
-            if found >= step * 20 { Ok(()) } else { Err(found.to_string()) }
-        })
+        eventually(
+            SOON,
+            "the next twenty dead letters are stored",
+            async || {
+                let found = rig.client.stream_info("DLQ").await["state"]["messages"]
+                    .as_u64()
+                    .unwrap();
+                if found >= step * 20 {
+                    Ok(())
+                } else {
+                    Err(found.to_string())
+                }
+            },
+        )
         .await;
         daemon.kill();
     }
@@ -445,21 +618,31 @@ async fn killed_in_the_middle(retention: &str) {
     advisories_done(&rig).await;
     assert_eq!(rig.dead_letters().await, all);
     let left = if retention == "workqueue" { 0 } else { 200 };
-    assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], left);
+    assert_eq!(
+        rig.client.stream_info("SRC").await["state"]["messages"],
+        left
+    );
     daemon.stop().await;
 }
 
 #[tokio::test]
 async fn kills_in_the_middle_cost_nothing_and_repeat_nothing() {
-    tokio::join!(killed_in_the_middle("limits"), killed_in_the_middle("workqueue"));
+    tokio::join!(
+        killed_in_the_middle("limits"),
+        killed_in_the_middle("workqueue")
+    );
 }
 
 /// While the dead-letter stream is gone the messages are parked, their advisories are kept, and nothing is settled.
 #[tokio::test]
 async fn without_a_dead_letter_stream_they_wait_and_the_good_ones_flow() {
-    let plan = RigPlan::default().source("retention", "workqueue").durable("max_deliver", 1);
+    let plan = RigPlan::default()
+        .source("retention", "workqueue")
+        .durable("max_deliver", 1);
     let rig = start(plan.clone(), ServerKind::New).await;
-    rig.client.publish_many("src.a", vec![b"{}".to_vec(); 30]).await;
+    rig.client
+        .publish_many("src.a", vec![b"{}".to_vec(); 30])
+        .await;
     for _ in 0..30 {
         take(&rig).await;
     }
@@ -469,19 +652,35 @@ async fn without_a_dead_letter_stream_they_wait_and_the_good_ones_flow() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
-    let already = 30 - rig.client.stream_info("SRC").await["state"]["messages"].as_u64().unwrap();
-    let good = rig.client.publish_many("src.a", vec![b"{}".to_vec(); 5]).await;
+    let already = 30
+        - rig.client.stream_info("SRC").await["state"]["messages"]
+            .as_u64()
+            .unwrap();
+    let good = rig
+        .client
+        .publish_many("src.a", vec![b"{}".to_vec(); 5])
+        .await;
     rig.sink_holds(&good, SOON).await;
     // Longer than three ack waits of the advisories.
     stays(Duration::from_secs(7), "nothing is settled", async || {
-        let stored = rig.client.stream_info("SRC").await["state"]["messages"].as_u64().unwrap();
-        if stored >= 30 - already { Ok(()) } else { Err(stored.to_string()) }
+        let stored = rig.client.stream_info("SRC").await["state"]["messages"]
+            .as_u64()
+            .unwrap();
+        if stored >= 30 - already {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     rig.client.create_stream(&plan.dead_letters).await;
     eventually(SOON, "the queue is empty", async || {
         let stored = rig.client.stream_info("SRC").await["state"]["messages"].clone();
-        if stored == 0 { Ok(()) } else { Err(stored.to_string()) }
+        if stored == 0 {
+            Ok(())
+        } else {
+            Err(stored.to_string())
+        }
     })
     .await;
     advisories_done(&rig).await;

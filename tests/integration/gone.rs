@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, eventually, on_both, records, small, stays};
+use crate::harness::{
+    Daemon, Rig, RigPlan, SOON, ServerKind, eventually, on_both, records, small, stays,
+};
 
 /// Readiness must report a problem within this time.
 const TRUTH: Duration = Duration::from_secs(10);
@@ -15,19 +17,40 @@ async fn waits_and_binds_again(rig: &Rig, plan: &RigPlan, mut daemon: Daemon, be
     daemon.not_ready_because("consumer_gone", TRUTH).await;
     rig.client.create_stream(&plan.source).await;
     rig.client.publish_many("src.again", small(3)).await;
-    stays(Duration::from_secs(3), "the daemon is not ready, and creates no durable", async || {
-        let found = rig.client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await;
-        let seen = daemon.readiness().await?;
-        if found.is_err() && !seen.ready { Ok(()) } else { Err(format!("{found:?} {seen:?}")) }
-    })
+    stays(
+        Duration::from_secs(3),
+        "the daemon is not ready, and creates no durable",
+        async || {
+            let found = rig
+                .client
+                .try_api("CONSUMER.INFO.SRC.w", &Value::Null)
+                .await;
+            let seen = daemon.readiness().await?;
+            if found.is_err() && !seen.ready {
+                Ok(())
+            } else {
+                Err(format!("{found:?} {seen:?}"))
+            }
+        },
+    )
     .await;
     rig.client.create_consumer("SRC", &plan.durable).await;
     daemon.ready().await;
-    eventually(SOON, "the new messages with the old sequences are in the sink", async || {
-        let found = records(&rig.sink()).into_iter().filter(|record| record.json["subject"] == "src.again");
-        let found = found.map(|record| record.sequence()).collect::<Vec<_>>();
-        if found == [1, 2, 3] { Ok(()) } else { Err(format!("{found:?}")) }
-    })
+    eventually(
+        SOON,
+        "the new messages with the old sequences are in the sink",
+        async || {
+            let found = records(&rig.sink())
+                .into_iter()
+                .filter(|record| record.json["subject"] == "src.again");
+            let found = found.map(|record| record.sequence()).collect::<Vec<_>>();
+            if found == [1, 2, 3] {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
+        },
+    )
     .await;
     rig.drained(SOON).await;
     assert_eq!(records(&rig.sink()).len(), before + 3);
@@ -77,7 +100,14 @@ async fn a_durable_deleted_alone_is_noticed() {
     daemon.ready().await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     daemon.not_ready_because("consumer_gone", TRUTH).await;
-    assert_eq!(daemon.metrics().await.unwrap().sum("jetsink_not_ready", &["reason=\"consumer_gone\""]), 1.0);
+    assert_eq!(
+        daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_not_ready", &["reason=\"consumer_gone\""]),
+        1.0
+    );
     daemon.stop().await;
 }
 
@@ -100,15 +130,23 @@ async fn a_durable_that_is_not_there_at_start_is_never_made_when_only_binding_is
     let mut settings = rig.settings();
     settings.set("consumer.mode", "bind");
     let mut daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the daemon exits with an error or is not ready", async || match daemon.ended() {
-        Some(status) if !status.success() => Ok(()),
-        Some(status) => Err(status.to_string()),
-        None => match daemon.readiness().await? {
-            seen if seen.body.contains("consumer_unbound") => Ok(()),
-            seen => Err(format!("{seen:?}")),
+    eventually(
+        SOON,
+        "the daemon exits with an error or is not ready",
+        async || match daemon.ended() {
+            Some(status) if !status.success() => Ok(()),
+            Some(status) => Err(status.to_string()),
+            None => match daemon.readiness().await? {
+                seen if seen.body.contains("consumer_unbound") => Ok(()),
+                seen => Err(format!("{seen:?}")),
+            },
         },
-    })
+    )
     .await;
-    let found = rig.client.try_api("CONSUMER.NAMES.SRC", &json!({})).await.unwrap();
+    let found = rig
+        .client
+        .try_api("CONSUMER.NAMES.SRC", &json!({}))
+        .await
+        .unwrap();
     assert_eq!(found["total"], 0);
 }

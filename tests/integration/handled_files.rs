@@ -8,14 +8,23 @@ use std::process::Command;
 use crate::harness::{Daemon, Rig, SOON, Trace, eventually, sequences, small};
 
 fn with_ending(directory: &Path, ending: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let mut found: Vec<_> = entries.filter(|path| path.extension() == Some(OsStr::new(ending))).collect();
+    let entries = fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let mut found: Vec<_> = entries
+        .filter(|path| path.extension() == Some(OsStr::new(ending)))
+        .collect();
     found.sort();
     found
 }
 
 fn gzip(arguments: &[&str], file: &Path) {
-    let status = Command::new("gzip").args(arguments).arg("--quiet").arg(file).status().unwrap();
+    let status = Command::new("gzip")
+        .args(arguments)
+        .arg("--quiet")
+        .arg(file)
+        .status()
+        .unwrap();
     // Exit code 2 is a warning: the file grew while gzip read it.
     assert!(matches!(status.code(), Some(0 | 2)), "{status}");
 }
@@ -39,7 +48,12 @@ async fn a_host_that_dies_while_segments_are_compressed_loses_nothing() {
         let whole = fs::read(&torn).unwrap();
         fs::write(&torn, &whole[..whole.len() / 2]).unwrap();
         let open = with_ending(&rig.sink(), "open").pop().unwrap();
-        let name = open.file_name().unwrap().to_str().unwrap().replace(".ndjson.open", ".index");
+        let name = open
+            .file_name()
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .replace(".ndjson.open", ".index");
         let index = rig.sink().join(".jetsink").join(name);
         let mut bytes = fs::read(&index).unwrap();
         let middle = bytes.len() / 2;
@@ -53,11 +67,21 @@ async fn a_host_that_dies_while_segments_are_compressed_loses_nothing() {
         rig.drained(SOON).await;
         let log = daemon.log();
         assert!(
-            log.contains(torn.file_stem().unwrap().to_str().unwrap().trim_end_matches(".ndjson")),
+            log.contains(
+                torn.file_stem()
+                    .unwrap()
+                    .to_str()
+                    .unwrap()
+                    .trim_end_matches(".ndjson")
+            ),
             "{log}"
         );
         daemon.stop().await;
-        assert_eq!(fs::read(&torn).unwrap().len(), whole.len() / 2, "the operator's file stays as it is");
+        assert_eq!(
+            fs::read(&torn).unwrap().len(),
+            whole.len() / 2,
+            "the operator's file stays as it is"
+        );
         fs::remove_file(torn).unwrap();
         assert_eq!(sequences(&rig.sink()), expected);
     }
@@ -77,7 +101,13 @@ async fn segments_that_are_rotated_or_compressed_while_they_are_written_lose_not
             // The daemon writes a removed segment again, and for a moment under this name. So the file may be gone.
             let rotated = archive.path().join(format!("{round}.ndjson"));
             match round % 3 {
-                0 => drop(Command::new("gzip").args(["--force", "--quiet"]).arg(&open).status().unwrap()),
+                0 => drop(
+                    Command::new("gzip")
+                        .args(["--force", "--quiet"])
+                        .arg(&open)
+                        .status()
+                        .unwrap(),
+                ),
                 1 if fs::rename(&open, &rotated).is_ok() => gzip(&[], &rotated),
                 // The copy of an open segment can end in the middle of a line, so it keeps the ending of one.
                 2 if fs::copy(&open, rotated.with_extension("ndjson.open")).is_ok() => {
@@ -112,9 +142,15 @@ async fn a_directory_without_its_disk_is_named_at_the_start() {
         rig.client.publish_many("src.a", small(5)).await;
         rig.drained(SOON).await;
         let log = daemon.log();
-        let said =
-            format!("settled messages up to 10, and nothing was ever written to {}", rig.sink().display());
-        assert_eq!(log.contains("directory_unused") && log.contains(&said), !is_there, "{log}");
+        let said = format!(
+            "settled messages up to 10, and nothing was ever written to {}",
+            rig.sink().display()
+        );
+        assert_eq!(
+            log.contains("directory_unused") && log.contains(&said),
+            !is_there,
+            "{log}"
+        );
         daemon.stop().await;
     }
 }
@@ -133,10 +169,19 @@ async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
     let before = length();
     let under_way = rig.client.publish_many("src.a", small(5)).await;
     eventually(SOON, "the next batch is written", async || {
-        if length() > before { Ok(()) } else { Err(String::new()) }
+        if length() > before {
+            Ok(())
+        } else {
+            Err(String::new())
+        }
     })
     .await;
-    fs::File::options().write(true).open(&open).unwrap().set_len(0).unwrap();
+    fs::File::options()
+        .write(true)
+        .open(&open)
+        .unwrap()
+        .set_len(0)
+        .unwrap();
     rig.drained(SOON).await;
     let log = daemon.log();
     daemon.stop().await;
@@ -149,7 +194,9 @@ async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
 async fn hundreds_of_subjects_on_a_slow_disk_are_ready_soon() {
     let rig = Rig::start().await;
     let mut settings = rig.settings();
-    settings.set("sink.file.partition", "subject").set("delivery.batch_size", 1000);
+    settings
+        .set("sink.file.partition", "subject")
+        .set("delivery.batch_size", 1000);
     let mut daemon = Daemon::start(&settings, &[]);
     for number in 0..200 {
         rig.client.publish(&format!("src.{number}"), "{}").await;
@@ -168,13 +215,19 @@ async fn hundreds_of_subjects_on_a_slow_disk_are_ready_soon() {
 async fn a_process_that_may_open_few_files_writes_every_subject_all_the_same() {
     let rig = Rig::start().await;
     let mut settings = rig.settings();
-    settings.set("sink.file.partition", "subject").set("sink.file.max_open_files", 500);
+    settings
+        .set("sink.file.partition", "subject")
+        .set("sink.file.max_open_files", 500);
     let launcher = ["sh", "-c", "ulimit -n 60; exec \"$@\"", "sh"].map(str::to_owned);
     let mut daemon = Daemon::start_under(&launcher, &settings, &[]);
     daemon.ready().await;
     let mut expected = Vec::new();
     for number in 0..200 {
-        expected.extend(rig.client.publish_many(&format!("src.{number}"), small(1)).await);
+        expected.extend(
+            rig.client
+                .publish_many(&format!("src.{number}"), small(1))
+                .await,
+        );
     }
     rig.sink_holds(&expected, SOON).await;
     rig.drained(SOON).await;

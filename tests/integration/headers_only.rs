@@ -7,11 +7,18 @@ use crate::harness::{Daemon, RigPlan, SOON, ServerKind, on_both, whole_records};
 #[tokio::test]
 async fn a_durable_that_leaves_bodies_out_is_refused_unless_it_is_expected() {
     on_both(async |kind| {
-        let rig = RigPlan::default().durable("headers_only", true).on(kind).start().await;
+        let rig = RigPlan::default()
+            .durable("headers_only", true)
+            .on(kind)
+            .start()
+            .await;
         rig.client.publish("src.a", vec![b'x'; 5000]).await;
         let log = rig.daemon().refuses().await;
         assert!(log.contains("headers_only"), "{log}");
-        assert_eq!(rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"], 0);
+        assert_eq!(
+            rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"],
+            0
+        );
     })
     .await;
 }
@@ -22,7 +29,11 @@ async fn when_expected_the_records_say_that_the_bodies_are_not_there() {
 }
 
 async fn records_without_bodies(kind: ServerKind) {
-    let rig = RigPlan::default().durable("headers_only", true).on(kind).start().await;
+    let rig = RigPlan::default()
+        .durable("headers_only", true)
+        .on(kind)
+        .start()
+        .await;
     rig.client.publish("src.a", vec![b'x'; 5000]).await;
     rig.client.publish("src.a", "").await;
     let mut settings = rig.settings();
@@ -36,7 +47,10 @@ async fn records_without_bodies(kind: ServerKind) {
     for (record, size) in records.iter().zip([5000, 0]) {
         let text = record.json.to_string();
         assert!(text.contains("omitted"), "{text}");
-        assert!(text.contains(&format!("\"original_size_bytes\":{size}")), "{text}");
+        assert!(
+            text.contains(&format!("\"original_size_bytes\":{size}")),
+            "{text}"
+        );
         assert!(record.json["payload"].is_null(), "{text}");
     }
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
@@ -62,6 +76,10 @@ async fn forged_size_header(kind: ServerKind) {
     assert_eq!(records[1].json["payload"]["a"], 1);
     for record in records {
         assert_eq!(record.json["headers"]["Nats-Msg-Size"], "5000");
-        assert!(record.json.get("payload_omitted").is_none(), "{}", record.json);
+        assert!(
+            record.json.get("payload_omitted").is_none(),
+            "{}",
+            record.json
+        );
     }
 }

@@ -12,13 +12,19 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     for _ in 0..3 {
         rig.client.publish("src.a", "{}").await;
     }
-    assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0, "confirmed, and not kept");
+    assert_eq!(
+        rig.client.stream_info("SRC").await["state"]["messages"],
+        0,
+        "confirmed, and not kept"
+    );
     let mut settings = rig.settings();
     settings.set("consumer.mode", "create_if_missing");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     assert!(
-        daemon.log().contains("interest retention, new durable: earlier data is gone"),
+        daemon
+            .log()
+            .contains("interest retention, new durable: earlier data is gone"),
         "{}",
         daemon.log()
     );
@@ -30,14 +36,24 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     rig.drained(SOON).await;
     daemon.stop().await;
     // The durable stays when the daemon stops, so the stream keeps new messages for the next daemon.
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["created"], created);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["created"],
+        created
+    );
     rig.client.publish("src.a", "{}").await;
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 1);
     let daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&[4, 5, 6, 7], SOON).await;
-    assert!(!daemon.log().contains("earlier data is gone"), "it was there already: {}", daemon.log());
+    assert!(
+        !daemon.log().contains("earlier data is gone"),
+        "it was there already: {}",
+        daemon.log()
+    );
     daemon.stop().await;
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["created"], created);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["created"],
+        created
+    );
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 

@@ -15,18 +15,34 @@ async fn a_reader_of_the_logs_that_stands_still_holds_nothing_up() {
     let pipe = directory.path().join("logs");
     mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
     let flags = i32::try_from(OFlags::NONBLOCK.bits()).unwrap();
-    let mut reader = File::options().read(true).write(true).custom_flags(flags).open(&pipe).unwrap();
+    let mut reader = File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(flags)
+        .open(&pipe)
+        .unwrap();
     let launcher = ["sh", "-c", r#"exec "$@" 2>"$0""#, pipe.to_str().unwrap()].map(str::to_owned);
     let mut settings = rig.settings();
     settings.set("logging.filter", "trace");
     let mut daemon = Daemon::start_under(&launcher, &settings, &[]);
     daemon.ready().await;
     let mut expected = Vec::new();
-    eventually(SOON, "jetsink logs more than the pipe can hold", async || {
-        expected.extend(rig.client.publish_many("src.a", small(200)).await);
-        let left_out = daemon.metrics().await?.sum("jetsink_log_lines_left_out_total", &[]);
-        if left_out > 100.0 { Ok(()) } else { Err(format!("{left_out} lines left out")) }
-    })
+    eventually(
+        SOON,
+        "jetsink logs more than the pipe can hold",
+        async || {
+            expected.extend(rig.client.publish_many("src.a", small(200)).await);
+            let left_out = daemon
+                .metrics()
+                .await?
+                .sum("jetsink_log_lines_left_out_total", &[]);
+            if left_out > 100.0 {
+                Ok(())
+            } else {
+                Err(format!("{left_out} lines left out"))
+            }
+        },
+    )
     .await;
     rig.drained(SOON).await;
     daemon.ready().await;
@@ -35,7 +51,11 @@ async fn a_reader_of_the_logs_that_stands_still_holds_nothing_up() {
         while let Ok(length) = reader.read(&mut buffer) {
             read.push_str(&String::from_utf8_lossy(&buffer[..length]));
         }
-        if read.contains("left out log lines") { Ok(()) } else { Err(format!("{} bytes", read.len())) }
+        if read.contains("left out log lines") {
+            Ok(())
+        } else {
+            Err(format!("{} bytes", read.len()))
+        }
     })
     .await;
     // Nobody reads the pipe any more. The daemon must stop all the same.

@@ -7,12 +7,16 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::harness::{Daemon, RawClient, Rig, RigPlan, SOON, Tmpfs, eventually, records, sequences, small};
+use crate::harness::{
+    Daemon, RawClient, Rig, RigPlan, SOON, Tmpfs, eventually, records, sequences, small,
+};
 
 /// Starts a daemon whose batches wait in memory for this time before the sink writes them.
 async fn lingering(rig: &Rig, linger: &str) -> Daemon {
     let mut settings = rig.settings_with_usual_limits();
-    settings.set("delivery.batch_size", 100).set("delivery.linger", linger);
+    settings
+        .set("delivery.batch_size", 100)
+        .set("delivery.linger", linger);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     daemon
@@ -21,7 +25,11 @@ async fn lingering(rig: &Rig, linger: &str) -> Daemon {
 async fn in_memory(rig: &Rig, count: u64) {
     eventually(SOON, "the daemon has all messages in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"] == count { Ok(()) } else { Err(info.to_string()) }
+        if info["num_ack_pending"] == count {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
     assert!(records(&rig.sink()).is_empty(), "nothing is written yet");
@@ -29,13 +37,19 @@ async fn in_memory(rig: &Rig, count: u64) {
 
 #[tokio::test]
 async fn a_deleted_durable_of_an_interest_stream_costs_no_message_in_memory() {
-    let plan = RigPlan::patient().source("retention", "interest").durable("ack_wait", 30_000_000_000_u64);
+    let plan = RigPlan::patient()
+        .source("retention", "interest")
+        .durable("ack_wait", 30_000_000_000_u64);
     let rig = plan.clone().start().await;
     let mut daemon = lingering(&rig, "3s").await;
     let published = rig.client.publish_many("src.a", small(20)).await;
     in_memory(&rig, 20).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0, "the stream removed them");
+    assert_eq!(
+        rig.client.stream_info("SRC").await["state"]["messages"],
+        0,
+        "the stream removed them"
+    );
     rig.client.create_consumer("SRC", &plan.durable).await;
     rig.sink_holds(&published, SOON).await;
     daemon.ready().await;
@@ -49,14 +63,19 @@ async fn a_lost_connection_costs_no_value_that_was_replaced_meanwhile() {
     let rig = plan.start().await;
     let daemon = lingering(&rig, "3s").await;
     for number in 0..10 {
-        rig.client.publish(&format!("src.{number}"), "{\"old\":1}").await;
+        rig.client
+            .publish(&format!("src.{number}"), "{\"old\":1}")
+            .await;
     }
     in_memory(&rig, 10).await;
     for number in 0..10 {
-        rig.client.publish(&format!("src.{number}"), "{\"new\":1}").await;
+        rig.client
+            .publish(&format!("src.{number}"), "{\"new\":1}")
+            .await;
     }
     let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block("src.poison", b"NATS/1.0\r\nX: \xff\r\n\r\n", b"{}").await;
+    raw.publish_with_block("src.poison", b"NATS/1.0\r\nX: \xff\r\n\r\n", b"{}")
+        .await;
     rig.sink_holds(&(1..=20).collect::<Vec<_>>(), SOON).await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [21]);
@@ -66,7 +85,10 @@ async fn a_lost_connection_costs_no_value_that_was_replaced_meanwhile() {
 /// The server loses its last messages, and gives their sequences to new messages.
 #[tokio::test]
 async fn a_stream_that_was_set_back_loses_no_message_in_memory() {
-    let mut rig = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64).start().await;
+    let mut rig = RigPlan::patient()
+        .durable("ack_wait", 30_000_000_000_u64)
+        .start()
+        .await;
     rig.server.stop().await;
     let saved = rig.server.saved("");
     rig.server.restart().await;
@@ -78,16 +100,29 @@ async fn a_stream_that_was_set_back_loses_no_message_in_memory() {
     rig.server.restart().await;
     rig.client.publish_many("src.new", small(10)).await;
     let stored = |subject: &str| {
-        let mut found: Vec<_> =
-            records(&rig.sink()).into_iter().filter(|own| own.json["subject"] == subject).collect();
+        let mut found: Vec<_> = records(&rig.sink())
+            .into_iter()
+            .filter(|own| own.json["subject"] == subject)
+            .collect();
         found.sort_unstable_by_key(|own| own.sequence());
-        found.into_iter().map(|own| own.sequence()).collect::<Vec<_>>()
+        found
+            .into_iter()
+            .map(|own| own.sequence())
+            .collect::<Vec<_>>()
     };
-    eventually(SOON, "both messages of each sequence are stored", async || {
-        let (lost, new) = (stored("src.lost"), stored("src.new"));
-        let all = (1..=10).collect::<Vec<u64>>();
-        if lost == all && new == all { Ok(()) } else { Err(format!("{lost:?} {new:?}")) }
-    })
+    eventually(
+        SOON,
+        "both messages of each sequence are stored",
+        async || {
+            let (lost, new) = (stored("src.lost"), stored("src.new"));
+            let all = (1..=10).collect::<Vec<u64>>();
+            if lost == all && new == all {
+                Ok(())
+            } else {
+                Err(format!("{lost:?} {new:?}"))
+            }
+        },
+    )
     .await;
     rig.drained(SOON).await;
     daemon.ready().await;
@@ -101,15 +136,19 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
     for is_mended in [true, false] {
         // In the first run a limit of the stream removes the message, in the second run the test deletes it.
         let most = if is_mended { 1 } else { -1 };
-        let plan =
-            RigPlan::patient().source("max_msgs_per_subject", most).durable("ack_wait", 30_000_000_000_u64);
+        let plan = RigPlan::patient()
+            .source("max_msgs_per_subject", most)
+            .durable("ack_wait", 30_000_000_000_u64);
         let (rig, mount) = (plan.start().await, Tmpfs::mount("1m"));
         let directory = mount.path().join("sink");
         let mut settings = rig.settings_with_usual_limits();
         settings
             .set("sink.file.directory", directory.to_str().unwrap())
             .set("delivery.linger", "10s")
-            .set("delivery.shutdown_timeout", if is_mended { "25s" } else { "4s" });
+            .set(
+                "delivery.shutdown_timeout",
+                if is_mended { "25s" } else { "4s" },
+            );
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish("src.replaced", "{\"old\":1}").await;
@@ -122,11 +161,19 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
             rig.client.delete_many("SRC", &[1]).await;
         }
         daemon.signal(Signal::TERM);
-        eventually(SOON, "the daemon gives back what the stream has", async || {
-            let metrics = daemon.metrics().await?;
-            let naks = metrics.sum("jetsink_naks_sent_total", &[]);
-            if naks >= 1.0 { Ok(()) } else { Err(format!("{naks} naks")) }
-        })
+        eventually(
+            SOON,
+            "the daemon gives back what the stream has",
+            async || {
+                let metrics = daemon.metrics().await?;
+                let naks = metrics.sum("jetsink_naks_sent_total", &[]);
+                if naks >= 1.0 {
+                    Ok(())
+                } else {
+                    Err(format!("{naks} naks"))
+                }
+            },
+        )
         .await;
         if is_mended {
             fs::remove_file(ballast).unwrap();
@@ -135,9 +182,14 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
         } else {
             assert_eq!(daemon.exit_code(SOON).await, Some(1));
             let log = daemon.log();
-            let lost =
-                log.lines().find(|line| line.contains("messages are lost")).expect("the loss is logged");
-            assert!(lost.contains("count=1") && lost.contains("sequences=\"1\""), "{lost}");
+            let lost = log
+                .lines()
+                .find(|line| line.contains("messages are lost"))
+                .expect("the loss is logged");
+            assert!(
+                lost.contains("count=1") && lost.contains("sequences=\"1\""),
+                "{lost}"
+            );
         }
     }
 }

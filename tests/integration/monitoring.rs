@@ -15,15 +15,34 @@ fn project() -> PathBuf {
 /// Runs promtool in the folder of the alerts. It must find nothing to complain about.
 fn promtool(arguments: &[&str], input: &str) {
     let tool = project().join("target/tools/promtool");
-    assert!(tool.is_file(), "{} is missing: run tests/tools.sh", tool.display());
+    assert!(
+        tool.is_file(),
+        "{} is missing: run tests/tools.sh",
+        tool.display()
+    );
     let mut command = Command::new(tool);
-    command.args(arguments).current_dir(project().join("deploy/prometheus"));
-    let mut running =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    running.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    command
+        .args(arguments)
+        .current_dir(project().join("deploy/prometheus"));
+    let mut running = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    running
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
     let ended = running.wait_with_output().unwrap();
     let told = [ended.stdout, ended.stderr].concat();
-    assert!(ended.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&told));
+    assert!(
+        ended.status.success(),
+        "{arguments:?}: {}",
+        String::from_utf8_lossy(&told)
+    );
 }
 
 #[test]
@@ -31,14 +50,26 @@ fn each_alert_fires_and_is_explained() {
     promtool(&["check", "rules", "--lint-fatal", "alerts.yml"], "");
     promtool(&["test", "rules", "alerts-test.yml"], "");
     let read = |path: &str| std::fs::read_to_string(project().join(path)).unwrap();
-    let [rules, tests, page] =
-        ["deploy/prometheus/alerts.yml", "deploy/prometheus/alerts-test.yml", "docs/guides/monitoring.md"]
-            .map(read);
-    let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let [rules, tests, page] = [
+        "deploy/prometheus/alerts.yml",
+        "deploy/prometheus/alerts-test.yml",
+        "docs/guides/monitoring.md",
+    ]
+    .map(read);
+    let alerts: Vec<_> = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .collect();
     assert!(!alerts.is_empty());
     for alert in alerts {
-        assert!(tests.contains(&format!("alertname: {alert}\n")), "{alert} has no test");
-        assert!(page.contains(&format!("| `{alert}` |")), "{alert} is not explained in the guide");
+        assert!(
+            tests.contains(&format!("alertname: {alert}\n")),
+            "{alert} has no test"
+        );
+        assert!(
+            page.contains(&format!("| `{alert}` |")),
+            "{alert} is not explained in the guide"
+        );
     }
 }
 
@@ -49,7 +80,13 @@ fn queries() -> Vec<String> {
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
     let queries = targets.map(|target| target["expr"].as_str().unwrap());
-    queries.map(|query| query.replace("$__rate_interval", "5m").replace("$instance", ".*")).collect()
+    queries
+        .map(|query| {
+            query
+                .replace("$__rate_interval", "5m")
+                .replace("$instance", ".*")
+        })
+        .collect()
 }
 
 #[tokio::test]
@@ -61,8 +98,9 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
     daemon.stop().await;
     promtool(&["check", "metrics"], &metrics);
     let rules = queries().into_iter().enumerate();
-    let rules: Vec<_> =
-        rules.map(|(n, query)| json!({ "record": format!("panel:{n}"), "expr": query })).collect();
+    let rules: Vec<_> = rules
+        .map(|(n, query)| json!({ "record": format!("panel:{n}"), "expr": query }))
+        .collect();
     let rules = json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string();
     promtool(&["check", "rules", "/dev/stdin"], &rules);
     let alerts = std::fs::read_to_string(project().join("deploy/prometheus/alerts.yml")).unwrap();
@@ -70,7 +108,10 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
     let names = used.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
     for name in names.filter(|name| name.starts_with("jetsink_") || name.starts_with("process_")) {
         let name = name.trim_end_matches("_bucket");
-        assert!(metrics.contains(&format!("# TYPE {name} ")), "{name} does not exist");
+        assert!(
+            metrics.contains(&format!("# TYPE {name} ")),
+            "{name} does not exist"
+        );
     }
 }
 
@@ -78,11 +119,20 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
 async fn each_step_of_a_batch_is_timed() {
     let rig = Rig::start().await;
     let daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    rig.client.publish_many("src.a", [small(1), oversized(1)].concat()).await;
+    rig.client
+        .publish_many("src.a", [small(1), oversized(1)].concat())
+        .await;
     for step in ["check", "write", "ack", "dead_letter"] {
         eventually(SOON, step, async || {
-            let count = daemon.metrics().await?.sum(&format!("jetsink_{step}_seconds_count"), &[]);
-            if count >= 1.0 { Ok(()) } else { Err(format!("{count}")) }
+            let count = daemon
+                .metrics()
+                .await?
+                .sum(&format!("jetsink_{step}_seconds_count"), &[]);
+            if count >= 1.0 {
+                Ok(())
+            } else {
+                Err(format!("{count}"))
+            }
         })
         .await;
     }

@@ -19,20 +19,31 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Daemon, Mosquitto, Proxy, Rig, RigPlan, SOON, Server, ServerPlan, Settings, Subscriber, eventually, small,
+    Daemon, Mosquitto, Proxy, Rig, RigPlan, SOON, Server, ServerPlan, Settings, Subscriber,
+    eventually, small,
 };
 
 const OPEN: &str = "allow_anonymous true";
 
 /// Settings for the broker on this loopback port, and these lines.
 fn settings(port: u16, lines: &str) -> MqttSettings {
-    let own_id = if lines.contains("client_id") { "" } else { "client_id = \"jetsink\"\n" };
-    toml::from_str(&format!("url = \"mqtt://127.0.0.1:{port}\"\n{own_id}{lines}")).unwrap()
+    let own_id = if lines.contains("client_id") {
+        ""
+    } else {
+        "client_id = \"jetsink\"\n"
+    };
+    toml::from_str(&format!(
+        "url = \"mqtt://127.0.0.1:{port}\"\n{own_id}{lines}"
+    ))
+    .unwrap()
 }
 
 /// A sink that publishes there.
 pub(crate) async fn open(port: u16, lines: &str) -> Arc<dyn Sink> {
-    settings(port, lines).open(&SourceNames::shared("ORDERS", "sink")).await.unwrap()
+    settings(port, lines)
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
+        .unwrap()
 }
 
 /// config/mqtt.toml for the rig and the broker on this port, with the durable `to-<port>`.
@@ -67,7 +78,11 @@ async fn write_all(sink: &dyn Sink, mut left: Vec<Envelope>) -> (BTreeSet<u64>, 
         }
         failures += again.len();
         left.retain(|envelope| again.contains(&envelope.stream_sequence));
-        if left.is_empty() { Ok(()) } else { Err(format!("{} left: {seen}", left.len())) }
+        if left.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("{} left: {seen}", left.len()))
+        }
     })
     .await;
     (refused, failures)
@@ -76,7 +91,10 @@ async fn write_all(sink: &dyn Sink, mut left: Vec<Envelope>) -> (BTreeSet<u64>, 
 /// A message with this topic in its body, for `topic = "{payload.topic}"`.
 fn to_topic(sequence: u64, topic: &str) -> Envelope {
     let body = json!({ "n": sequence, "topic": topic }).to_string();
-    Envelope { payload: body.into(), ..message(sequence) }
+    Envelope {
+        payload: body.into(),
+        ..message(sequence)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +110,10 @@ async fn the_mqtt_sink_conforms() {
                     subscriber.numbers_now()
                 }),
                 ordered: true,
-                refused: Some(Envelope { subject: "orders/a".into(), ..message(3) }),
+                refused: Some(Envelope {
+                    subject: "orders/a".into(),
+                    ..message(3)
+                }),
                 largest: large_message(2, 9 << 20),
             }
         })
@@ -103,7 +124,10 @@ async fn the_mqtt_sink_conforms() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_mqtt_sink_conforms_with_the_gateway_too() {
     conformance::run(async || {
-        let mut plan = ServerPlan { extra: "max_payload: 8MB".into(), ..ServerPlan::default() };
+        let mut plan = ServerPlan {
+            extra: "max_payload: 8MB".into(),
+            ..ServerPlan::default()
+        };
         let port = plan.open_mqtt_gateway();
         let server = Server::start(&plan).await;
         let subscriber = Subscriber::start(port).await;
@@ -114,7 +138,10 @@ async fn the_mqtt_sink_conforms_with_the_gateway_too() {
                 subscriber.numbers_now()
             }),
             ordered: true,
-            refused: Some(Envelope { subject: "orders/a".into(), ..message(3) }),
+            refused: Some(Envelope {
+                subject: "orders/a".into(),
+                ..message(3)
+            }),
             largest: large_message(2, 4 << 20),
         }
     })
@@ -124,20 +151,29 @@ async fn the_mqtt_sink_conforms_with_the_gateway_too() {
 /// Strange topics. Some are illegal, some only one of the brokers takes.
 fn odd_topics() -> Vec<String> {
     let pieces = [
-        "/", "//", ".", "..", "a", "b", "é", "größe", " ", "+", "#", "$", "*", ">", "\t", "\u{1}", "\0",
-        "\u{7f}", "\u{a0}", "\u{feff}", "\u{ffff}", "🦀",
+        "/", "//", ".", "..", "a", "b", "é", "größe", " ", "+", "#", "$", "*", ">", "\t", "\u{1}",
+        "\0", "\u{7f}", "\u{a0}", "\u{feff}", "\u{ffff}", "🦀",
     ];
     let mut seed = 7_u64;
     let mut draw = move |most: usize| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        seed = seed
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(seed >> 33).unwrap() % most
     };
-    let mut topics: Vec<String> =
-        ["", "/", "/a", "a/", "a//b", "a.b/c", "$SYS/a", "a/+/b", "a/#", "a b"].map(str::to_owned).into();
+    let mut topics: Vec<String> = [
+        "", "/", "/a", "a/", "a//b", "a.b/c", "$SYS/a", "a/+/b", "a/#", "a b",
+    ]
+    .map(str::to_owned)
+    .into();
     topics.extend([65_534, 65_535, 65_536].map(|length| "x".repeat(length)));
     while topics.len() < 2000 {
         // Most topics have only plain pieces.
-        let most = if topics.len().is_multiple_of(4) { pieces.len() } else { 8 };
+        let most = if topics.len().is_multiple_of(4) {
+            pieces.len()
+        } else {
+            8
+        };
         let length = 1 + draw(6);
         topics.push((0..length).map(|_| pieces[draw(most)]).collect());
     }
@@ -154,13 +190,17 @@ async fn try_odd_topics(port: u16) {
     let subscriber = Subscriber::start(port).await;
     let sink = open(port, "topic = \"{payload.topic}\"").await;
     let topics = odd_topics();
-    let messages: Vec<_> = (0..).zip(&topics).map(|(sequence, topic)| to_topic(sequence, topic)).collect();
+    let messages: Vec<_> = (0..)
+        .zip(&topics)
+        .map(|(sequence, topic)| to_topic(sequence, topic))
+        .collect();
     let began = Instant::now();
     let (mut refused, mut failures) = (BTreeSet::new(), 0);
     for batch in messages.chunks(500) {
         // A message at which the broker hangs up is refused only while others pass.
         let witnesses = (10_000..10_200).map(|sequence| to_topic(sequence, "witness"));
-        let (own, failed) = write_all(&*sink, batch.iter().cloned().chain(witnesses).collect()).await;
+        let (own, failed) =
+            write_all(&*sink, batch.iter().cloned().chain(witnesses).collect()).await;
         refused.extend(own);
         failures += failed;
     }
@@ -179,8 +219,12 @@ async fn try_odd_topics(port: u16) {
         }
     }
     for (sequence, topic) in (0..).zip(&topics) {
-        let (is_delivered, is_refused) = (delivered.contains(&sequence), refused.contains(&sequence));
-        assert!(is_delivered != is_refused, "{topic:?}: delivered {is_delivered}, refused {is_refused}");
+        let (is_delivered, is_refused) =
+            (delivered.contains(&sequence), refused.contains(&sequence));
+        assert!(
+            is_delivered != is_refused,
+            "{topic:?}: delivered {is_delivered}, refused {is_refused}"
+        );
         assert!(is_delivered || !is_plain(topic), "{topic:?} is refused");
     }
 }
@@ -193,7 +237,10 @@ async fn odd_topics_are_delivered_unchanged_or_refused_alone_by_mosquitto() {
 
 #[tokio::test]
 async fn odd_topics_are_delivered_unchanged_or_refused_alone_by_the_gateway() {
-    let mut plan = ServerPlan { extra: "max_payload: 1MB".into(), ..ServerPlan::default() };
+    let mut plan = ServerPlan {
+        extra: "max_payload: 1MB".into(),
+        ..ServerPlan::default()
+    };
     let port = plan.open_mqtt_gateway();
     let _server = Server::start(&plan).await;
     try_odd_topics(port).await;
@@ -211,7 +258,11 @@ async fn a_broker_that_is_killed_under_load_loses_nothing() {
         let heard_before = subscriber.so_far().len();
         let kill = async {
             eventually(SOON, "the subscriber hears something", async || {
-                if subscriber.so_far().len() > heard_before { Ok(()) } else { Err("nothing new".into()) }
+                if subscriber.so_far().len() > heard_before {
+                    Ok(())
+                } else {
+                    Err("nothing new".into())
+                }
             })
             .await;
             broker.kill();
@@ -222,15 +273,25 @@ async fn a_broker_that_is_killed_under_load_loses_nothing() {
             proxy.open();
         };
         let ((refused, failed), ()) = tokio::join!(write_all(&*sink, messages(sequences)), kill);
-        assert!(refused.is_empty(), "good messages would become dead letters: {refused:?}");
+        assert!(
+            refused.is_empty(),
+            "good messages would become dead letters: {refused:?}"
+        );
         failures += failed;
     }
     let heard = subscriber.numbers().await;
     let distinct: BTreeSet<_> = heard.iter().copied().collect();
-    assert!(distinct.iter().copied().eq(0..40_000), "{} of 40000 messages", distinct.len());
+    assert!(
+        distinct.iter().copied().eq(0..40_000),
+        "{} of 40000 messages",
+        distinct.len()
+    );
     let doubles = heard.len() - distinct.len();
     println!("killed 10 times: {failures} messages were written again, {doubles} came twice");
-    assert!(doubles <= 10 * 20, "{doubles} messages came twice: more than the broker had without an answer");
+    assert!(
+        doubles <= 10 * 20,
+        "{doubles} messages came twice: more than the broker had without an answer"
+    );
 }
 
 /// mosquitto takes 20 messages of QoS 2 at once. A client of MQTT 3.1.1 cannot know this limit.
@@ -246,22 +307,36 @@ async fn qos_2_ends_with_mqtt_3_1_1_too() {
     let sink = open(broker.port(), "version = \"3.1.1\"").await;
     let began = Instant::now();
     for part in 0..20 {
-        assert_eq!(write_now(&*sink, messages(part * 500..(part + 1) * 500)).await, []);
+        assert_eq!(
+            write_now(&*sink, messages(part * 500..(part + 1) * 500)).await,
+            []
+        );
     }
-    println!("20 batches of 500 messages with QoS 1: {:?}", began.elapsed());
+    println!(
+        "20 batches of 500 messages with QoS 1: {:?}",
+        began.elapsed()
+    );
 }
 
 #[tokio::test]
 async fn another_client_with_the_same_id_is_named() {
     let broker = Mosquitto::start(OPEN).await;
-    let remedy = "the client id \"twin\"? Each daemon needs its own JETSINK_INSTANCE or sink.mqtt.client_id";
+    let remedy =
+        "the client id \"twin\"? Each daemon needs its own JETSINK_INSTANCE or sink.mqtt.client_id";
     let names_it = |failed: &[(u64, Fault)]| matches!(failed, [(_, Fault::SinkDown { detail })] if detail.contains(remedy));
-    for lines in ["client_id = \"twin\"", "client_id = \"twin\"\nversion = \"3.1.1\""] {
+    for lines in [
+        "client_id = \"twin\"",
+        "client_id = \"twin\"\nversion = \"3.1.1\"",
+    ] {
         let ours = open(broker.port(), lines).await;
         eventually(SOON, "the fault names the client id", async || {
             let _theirs = open(broker.port(), lines).await;
             let failed = write_now(&*ours, messages([1])).await;
-            if names_it(&failed) { Ok(()) } else { Err(format!("{failed:?}")) }
+            if names_it(&failed) {
+                Ok(())
+            } else {
+                Err(format!("{failed:?}"))
+            }
         })
         .await;
         // The other client has gone.
@@ -272,12 +347,25 @@ async fn another_client_with_the_same_id_is_named() {
 #[tokio::test]
 async fn an_empty_body_deletes_a_retained_message_only_on_request() {
     let broker = Mosquitto::start(OPEN).await;
-    let empty = || vec![Envelope { payload: Vec::new().into(), ..message(3) }];
-    let retained = async || Subscriber::start(broker.port()).await.everything().await.len();
+    let empty = || {
+        vec![Envelope {
+            payload: Vec::new().into(),
+            ..message(3)
+        }]
+    };
+    let retained = async || {
+        Subscriber::start(broker.port())
+            .await
+            .everything()
+            .await
+            .len()
+    };
     let sink = open(broker.port(), "retain = true").await;
     assert_eq!(write_now(&*sink, messages([3])).await, []);
     let failed = write_now(&*sink, empty()).await;
-    assert!(matches!(&failed[..], [(3, Fault::Refused(why))] if why.detail.contains("delete_retained")));
+    assert!(
+        matches!(&failed[..], [(3, Fault::Refused(why))] if why.detail.contains("delete_retained"))
+    );
     assert_eq!(retained().await, 1);
     let sink = open(broker.port(), "retain = true\ndelete_retained = true").await;
     assert_eq!(write_now(&*sink, empty()).await, []);
@@ -291,7 +379,11 @@ async fn the_status_topic_says_whether_jetsink_is_there() {
         eventually(SOON, expected, async || {
             let heard = Subscriber::start(broker.port()).await.everything().await;
             match &heard[..] {
-                [one] if one.topic == "jetsink/status" && one.retained && one.body == expected.as_bytes() => {
+                [one]
+                    if one.topic == "jetsink/status"
+                        && one.retained
+                        && one.body == expected.as_bytes() =>
+                {
                     Ok(())
                 }
                 _ => Err(format!("{heard:?}")),
@@ -309,7 +401,11 @@ async fn the_status_topic_says_whether_jetsink_is_there() {
 async fn a_topic_that_the_user_may_not_use_waits_alone() {
     let broker = Mosquitto::start(OPEN).await;
     let list = broker.folder().join("acl");
-    std::fs::write(&list, "topic readwrite orders/0\ntopic readwrite orders/1\n").unwrap();
+    std::fs::write(
+        &list,
+        "topic readwrite orders/0\ntopic readwrite orders/1\n",
+    )
+    .unwrap();
     broker.configure(&format!("{OPEN}\nacl_file {}", list.display()));
     let mut broker = broker;
     broker.restart().await;
@@ -324,9 +420,10 @@ async fn a_topic_that_the_user_may_not_use_waits_alone() {
 #[tokio::test]
 async fn a_body_above_the_limit_is_refused_alone() {
     // MQTT 5: the broker tells its limit. MQTT 3.1.1: it closes the connection.
-    for (version, most) in
-        [("5", "max_packet_size 2000"), ("3.1.1", "message_size_limit 2000\nmax_packet_size 4000")]
-    {
+    for (version, most) in [
+        ("5", "max_packet_size 2000"),
+        ("3.1.1", "message_size_limit 2000\nmax_packet_size 4000"),
+    ] {
         let broker = Mosquitto::start(&format!("{OPEN}\n{most}")).await;
         let sink = open(broker.port(), &format!("version = \"{version}\"")).await;
         let mut batch = messages(0..50);
@@ -350,14 +447,25 @@ async fn tls_with_a_private_ca_and_a_client_certificate() {
     ));
     let mut broker = broker;
     broker.restart().await;
-    let url = format!("url = \"mqtts://localhost:{}\"\nclient_id = \"jetsink\"\n", broker.port());
+    let url = format!(
+        "url = \"mqtts://localhost:{}\"\nclient_id = \"jetsink\"\n",
+        broker.port()
+    );
     let ca = format!("ca_file = \"{certificate}\"\n");
     let client = format!("certificate_file = \"{certificate}\"\nkey_file = \"{key}\"\n");
     let source = SourceNames::shared("ORDERS", "sink");
-    let open = async |lines: &str| toml::from_str::<MqttSettings>(lines).unwrap().open(&source).await;
+    let open = async |lines: &str| {
+        toml::from_str::<MqttSettings>(lines)
+            .unwrap()
+            .open(&source)
+            .await
+    };
     let sink = open(&format!("{url}{ca}{client}")).await.unwrap();
     assert_eq!(write_now(&*sink, messages(0..10)).await, []);
-    let error = open(&format!("{url}{client}")).await.unwrap_err().to_string();
+    let error = open(&format!("{url}{client}"))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("sink.mqtt.ca_file"), "{error}");
     let error = open(&format!("{url}{ca}")).await.unwrap_err().to_string();
     assert!(error.contains("ertificate"), "{error}");
@@ -374,14 +482,21 @@ async fn the_daemon_brings_messages_to_subscribers() {
         let subscriber = Subscriber::start(port).await;
         let mut settings = daemon_settings(&rig, port);
         // Otherwise so many refusals would stop the daemon.
-        settings.set("dead_letter.breaker.rejected", 1000).set("dead_letter.breaker.of", 1000);
+        settings
+            .set("dead_letter.breaker.rejected", 1000)
+            .set("dead_letter.breaker.of", 1000);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(20)).await;
         eventually(SOON, "nothing is left", async || {
             let info = rig.client.consumer_info("SRC", &format!("to-{port}")).await;
-            let left = info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-            if left == 0 { Ok(()) } else { Err(info.to_string()) }
+            let left =
+                info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
+            if left == 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
         })
         .await;
         daemon.stop().await;
@@ -395,5 +510,10 @@ async fn the_daemon_brings_messages_to_subscribers() {
     }
     // The gateway published each message to the subject that it came from, and jetsink refused it the second time.
     assert!(!rig.dead_letters().await.is_empty());
-    assert!(rig.client.stream_info("SRC").await["state"]["messages"].as_u64().unwrap() < 100);
+    assert!(
+        rig.client.stream_info("SRC").await["state"]["messages"]
+            .as_u64()
+            .unwrap()
+            < 100
+    );
 }

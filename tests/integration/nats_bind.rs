@@ -9,12 +9,17 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::harness::{Rig, RigPlan, SOON, ServerKind, small};
-use crate::nats_wire::{bind_with, connect, connection_settings, consumer_settings, pull_until, source};
+use crate::nats_wire::{
+    bind_with, connect, connection_settings, consumer_settings, pull_until, source,
+};
 
 #[tokio::test]
 async fn two_that_create_at_once_never_rewrite_each_other() {
     let rig = Rig::start().await;
-    let (one, other) = (connection_settings(&rig.server), connection_settings(&rig.server));
+    let (one, other) = (
+        connection_settings(&rig.server),
+        connection_settings(&rig.server),
+    );
     let (one, other) = (connect(&one).await, connect(&other).await);
     let mut seconds_7 = consumer_settings(BindMode::CreateIfMissing);
     seconds_7.ack_wait = Some(Duration::from_secs(7));
@@ -22,13 +27,16 @@ async fn two_that_create_at_once_never_rewrite_each_other() {
     seconds_9.ack_wait = Some(Duration::from_secs(9));
     for _ in 0..20 {
         rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-        let (first, second) = tokio::join!(bind_with(&one, &seconds_7), bind_with(&other, &seconds_9));
+        let (first, second) =
+            tokio::join!(bind_with(&one, &seconds_7), bind_with(&other, &seconds_9));
         let (winner, loser) = match (first, second) {
             (Ok(winner), Err(loser)) | (Err(loser), Ok(winner)) => (winner, loser),
             (first, second) => panic!("{first:?}, {second:?}"),
         };
         assert!(matches!(loser, NatsError::Drift { .. }), "{loser}");
-        let stored = rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"].as_u64().unwrap();
+        let stored = rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"]
+            .as_u64()
+            .unwrap();
         assert_eq!(stored, winner.info.config.ack_wait);
     }
 }
@@ -43,8 +51,14 @@ async fn an_old_server_that_knows_no_list_of_filters_gets_no_durable_without_the
     let mut settings = consumer_settings(BindMode::CreateIfMissing);
     settings.filter_subjects = vec!["src.a".into(), "src.b".into()];
     let error = bind_with(&connection, &settings).await.unwrap_err();
-    assert!(error.is_configuration() && error.to_string().contains("2.10"), "{error}");
-    assert_eq!(rig.client.api("CONSUMER.NAMES.SRC", &Value::Null).await["total"], 0);
+    assert!(
+        error.is_configuration() && error.to_string().contains("2.10"),
+        "{error}"
+    );
+    assert_eq!(
+        rig.client.api("CONSUMER.NAMES.SRC", &Value::Null).await["total"],
+        0
+    );
     settings.filter_subjects.truncate(1);
     let bound = bind_with(&connection, &settings).await.unwrap();
     assert!(bound.created_now);
@@ -73,14 +87,27 @@ async fn a_user_who_may_do_only_what_is_needed_can_work_and_leave() {
     settings.inbox_prefix = Some("_INBOX_run".into());
     settings.request_timeout = Duration::from_secs(2);
     let connection = connect(&settings).await;
-    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind)).await.unwrap();
+    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
+        .await
+        .unwrap();
     assert_eq!(bound.stream, None, "the user may not read the stream");
-    assert!(bound.warnings.iter().any(|warning| warning.contains("cannot be read")));
+    assert!(
+        bound
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("cannot be read"))
+    );
     let (received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10, SOON).await;
-    let naks = received.into_iter().map(|one| one.release(Some(Duration::from_secs(60)))).collect();
+    let naks = received
+        .into_iter()
+        .map(|one| one.release(Some(Duration::from_secs(60))))
+        .collect();
     let settled = NatsAcker::new(&bound).settle(naks, Confirm::Every).await;
     assert!(matches!(settled, Settled::Done), "{settled:?}");
     let began = Instant::now();
     connection.close(SOON).await;
-    assert!(began.elapsed() < Duration::from_secs(1), "closing the connection waits for no denied request");
+    assert!(
+        began.elapsed() < Duration::from_secs(1),
+        "closing the connection waits for no denied request"
+    );
 }

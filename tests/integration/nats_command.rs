@@ -17,11 +17,17 @@ use crate::harness::{Client, RigPlan, SOON, Server, ServerPlan, dlq, eventually,
 const SHOWS: [(&str, &str); 16] = [
     ("nats sub dlq.orders", "Jetsink-Reason: payload_too_large"),
     ("nats sub --stream ORDERS_DLQ --all", "seq: 3"),
-    ("nats sub --stream ORDERS_DLQ --since", "Jetsink-Stage: size"),
+    (
+        "nats sub --stream ORDERS_DLQ --since",
+        "Jetsink-Stage: size",
+    ),
     ("nats sub --stream ORDERS_DLQ --start-sequence", "seq: 2"),
     ("nats stream view ORDERS_DLQ 25", "jetsink.dead_letter.v1"),
     ("nats stream view ORDERS_DLQ", "jetsink.dead_letter.v1"),
-    ("nats stream get ORDERS_DLQ 1 --json | jq -r .hdrs", "Jetsink-Stream-Sequence: 1"),
+    (
+        "nats stream get ORDERS_DLQ 1 --json | jq -r .hdrs",
+        "Jetsink-Stream-Sequence: 1",
+    ),
     (
         "nats stream get ORDERS_DLQ 1 --json | jq -r .data | base64 -d | jq '{",
         "\"reason\": \"payload_too_large\"",
@@ -30,7 +36,10 @@ const SHOWS: [(&str, &str); 16] = [
         "nats stream get ORDERS_DLQ 1 --json | jq -r .data | base64 -d | jq -r .payload_base64",
         "{\"order\":1}",
     ),
-    ("nats stream get ORDERS_DLQ 1", "Jetsink-Reason: payload_too_large"),
+    (
+        "nats stream get ORDERS_DLQ 1",
+        "Jetsink-Reason: payload_too_large",
+    ),
     ("nats stream get ORDERS_DLQ --last-for", "Item: ORDERS_DLQ#"),
     ("nats stream info ORDERS_DLQ", "Messages:"),
     ("nats stream subjects ORDERS_DLQ", "dlq.orders"),
@@ -43,7 +52,9 @@ const SHOWS: [(&str, &str); 16] = [
 pub(crate) fn folder_of_nats() -> Option<PathBuf> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools");
     let path = std::env::var_os("PATH").unwrap_or_default();
-    std::iter::once(own).chain(std::env::split_paths(&path)).find(|folder| folder.join("nats").is_file())
+    std::iter::once(own)
+        .chain(std::env::split_paths(&path))
+        .find(|folder| folder.join("nats").is_file())
 }
 
 fn is_installed(program: &str) -> bool {
@@ -62,14 +73,19 @@ async fn shell(server: &Server, folder: &Path, line: &str) -> Output {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    timeout(SOON, running).await.unwrap_or_else(|_| panic!("{line} does not end")).unwrap()
+    timeout(SOON, running)
+        .await
+        .unwrap_or_else(|_| panic!("{line} does not end"))
+        .unwrap()
 }
 
 /// The lines of the page that begin with `nats `.
 fn commands() -> Vec<&'static str> {
     let page = include_str!("../../docs/guides/dead-letters.md");
     let (_, own) = page.split_once("\n## With the nats command\n").unwrap();
-    own.lines().filter(|line| line.starts_with("nats ")).collect()
+    own.lines()
+        .filter(|line| line.starts_with("nats "))
+        .collect()
 }
 
 #[tokio::test]
@@ -83,18 +99,37 @@ async fn every_command_of_the_page_shows_what_it_promises() {
     let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"], "retention": "limits", "storage": "file",
                          "num_replicas": 1, "discard": "old" });
     client.create_stream(&stream).await;
-    client.create_consumer("ORDERS", &json!({ "durable_name": "sink", "ack_policy": "explicit" })).await;
-    dlq(&server, &["init", "--stream", "ORDERS_DLQ", "--subject", "dlq.orders"]).await.fine();
+    client
+        .create_consumer(
+            "ORDERS",
+            &json!({ "durable_name": "sink", "ack_policy": "explicit" }),
+        )
+        .await;
+    dlq(
+        &server,
+        &["init", "--stream", "ORDERS_DLQ", "--subject", "dlq.orders"],
+    )
+    .await
+    .fine();
     let own = |number: u64| {
         let body = format!("{{\"order\":{number}}}");
         let own = envelope(number).subject("orders.new").payload(body).build();
-        letter(&own, (Stage::Size, ReasonCode::PayloadTooLarge), Format::Json, 65_536)
+        letter(
+            &own,
+            (Stage::Size, ReasonCode::PayloadTooLarge),
+            Format::Json,
+            65_536,
+        )
     };
-    client.store_parts("dlq.orders", (1..=3).flat_map(own).collect()).await;
+    client
+        .store_parts("dlq.orders", (1..=3).flat_map(own).collect())
+        .await;
     let mut number = 3;
     for line in commands() {
-        let (_, expected) =
-            SHOWS.iter().find(|(begins, _)| line.starts_with(begins)).unwrap_or_else(|| panic!("{line}"));
+        let (_, expected) = SHOWS
+            .iter()
+            .find(|(begins, _)| line.starts_with(begins))
+            .unwrap_or_else(|| panic!("{line}"));
         if line.contains("| jq") && !is_installed("jq") {
             skipped(&format!("jq is not installed: {line}"));
             continue;
@@ -113,7 +148,9 @@ async fn every_command_of_the_page_shows_what_it_promises() {
             };
             // On a busy machine these dead letters fill more than one page, and `nats stream view` would ask before it shows the
             // next page.
-            client.delete_many("ORDERS_DLQ", &(4..=number).collect::<Vec<_>>()).await;
+            client
+                .delete_many("ORDERS_DLQ", &(4..=number).collect::<Vec<_>>())
+                .await;
             output
         } else if line.starts_with("nats stream view") {
             // `nats stream view` shows pages only on a terminal.
@@ -121,16 +158,27 @@ async fn every_command_of_the_page_shows_what_it_promises() {
                 skipped(&format!("script is not installed: {line}"));
                 continue;
             }
-            shell(&server, &folder, &format!("script --quiet --return --command '{line}' /dev/null")).await
+            shell(
+                &server,
+                &folder,
+                &format!("script --quiet --return --command '{line}' /dev/null"),
+            )
+            .await
         } else {
             shell(&server, &folder, line).await
         };
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text);
         assert!(output.status.success(), "{line}: {text}");
-        assert!(text.contains(expected), "{line} does not show {expected}: {text}");
+        assert!(
+            text.contains(expected),
+            "{line} does not show {expected}: {text}"
+        );
     }
-    assert!(client.message("ORDERS_DLQ", 1).await.is_none(), "rmm has removed it");
+    assert!(
+        client.message("ORDERS_DLQ", 1).await.is_none(),
+        "rmm has removed it"
+    );
 }
 
 #[tokio::test]
@@ -141,21 +189,52 @@ async fn the_printed_command_makes_the_stream_that_init_makes() {
     };
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
-    for flags in [&[][..], &["--max-age", "36h", "--max-bytes", "1 GiB", "--duplicate-window", "90s"]] {
+    for flags in [
+        &[][..],
+        &[
+            "--max-age",
+            "36h",
+            "--max-bytes",
+            "1 GiB",
+            "--duplicate-window",
+            "90s",
+        ],
+    ] {
         let made = |print: &'static [&'static str]| {
-            [&["init", "--stream", "D", "--subject", "d.orders", "--subject", "d.x"], flags, print].concat()
+            [
+                &[
+                    "init",
+                    "--stream",
+                    "D",
+                    "--subject",
+                    "d.orders",
+                    "--subject",
+                    "d.x",
+                ],
+                flags,
+                print,
+            ]
+            .concat()
         };
         dlq(&server, &made(&[])).await.fine();
         let by_init = client.stream_info("D").await["config"].clone();
-        client.api("STREAM.DELETE.D", &serde_json::Value::Null).await;
+        client
+            .api("STREAM.DELETE.D", &serde_json::Value::Null)
+            .await;
         let printed = dlq(&server, &made(&["--print"])).await.fine().text();
         let output = shell(&server, &folder, &printed).await;
-        assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{printed}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let mut by_command = client.stream_info("D").await["config"].clone();
         // The nats command also sends empty values, which change nothing.
         by_command["metadata"] = by_init["metadata"].clone();
         assert_eq!(by_command, by_init, "{printed}");
-        client.api("STREAM.DELETE.D", &serde_json::Value::Null).await;
+        client
+            .api("STREAM.DELETE.D", &serde_json::Value::Null)
+            .await;
     }
 }
 
@@ -173,11 +252,18 @@ async fn the_printed_commands_make_the_stream_and_durable_of_advisories_that_ini
     // advisories.
     let made = dlq(&rig.server, &words).await;
     assert_eq!(made.code, Some(1), "{}", made.err);
-    assert!(made.text().contains("created stream advisories-SRC-w"), "{}", made.text());
+    assert!(
+        made.text().contains("created stream advisories-SRC-w"),
+        "{}",
+        made.text()
+    );
     let look = async || {
         let mut stream = rig.client.stream_info("advisories-SRC-w").await["config"].clone();
-        let mut durable =
-            rig.client.consumer_info("advisories-SRC-w", "jetsink-SRC-w").await["config"].clone();
+        let mut durable = rig
+            .client
+            .consumer_info("advisories-SRC-w", "jetsink-SRC-w")
+            .await["config"]
+            .clone();
         // The nats command also sends empty values, which change nothing.
         for field in ["metadata", "pause_until"] {
             stream.as_object_mut().unwrap().remove(field);
@@ -186,16 +272,30 @@ async fn the_printed_commands_make_the_stream_and_durable_of_advisories_that_ini
         (stream, durable)
     };
     let by_init = look().await;
-    rig.client.api("STREAM.DELETE.advisories-SRC-w", &serde_json::Value::Null).await;
-    let printed = dlq(&rig.server, &[&words[..], &["--print"]].concat()).await.fine().text();
+    rig.client
+        .api("STREAM.DELETE.advisories-SRC-w", &serde_json::Value::Null)
+        .await;
+    let printed = dlq(&rig.server, &[&words[..], &["--print"]].concat())
+        .await
+        .fine()
+        .text();
     let lines = printed.lines().collect::<Vec<_>>();
     assert_eq!(lines.len(), 3, "{printed}");
     for line in lines.iter().skip(1) {
         let output = shell(&rig.server, &folder, line).await;
-        assert!(output.status.success(), "{line}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{line}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
     assert_eq!(look().await, by_init, "{printed}");
-    let without =
-        dlq(&rig.server, &[&words[..], &["--print", "--without-advisories"]].concat()).await.fine().text();
+    let without = dlq(
+        &rig.server,
+        &[&words[..], &["--print", "--without-advisories"]].concat(),
+    )
+    .await
+    .fine()
+    .text();
     assert_eq!(without.lines().count(), 1, "{without}");
 }

@@ -16,7 +16,9 @@ use crate::nats_wire::{bound, pull_until, pull_until_it_ends, source, stream_seq
 #[tokio::test]
 async fn a_pull_whose_bytes_are_used_up_is_followed_at_once() {
     let rig = Rig::start().await;
-    rig.client.publish_many("src.a", vec![vec![b'x'; 40_000]; 60]).await;
+    rig.client
+        .publish_many("src.a", vec![vec![b'x'; 40_000]; 60])
+        .await;
     let (connection, bound) = bound(&rig.server).await;
     // Each pull has room for three messages. Then the server ends it with "Message Size Exceeds MaxBytes".
     let mut source = source(&bound, 100, 140_000).await;
@@ -39,9 +41,14 @@ async fn what_fits_a_smaller_limit_of_the_durable_flows() {
     rig.client.publish_many("src.a", small(3)).await;
     let (received, refused) = pull_until(&mut source, 4, SOON).await;
     assert!(refused.is_empty(), "{refused:?}");
-    let reasons =
-        received.iter().map(|delivery| delivery.verdict().map(|verdict| verdict.reason)).collect::<Vec<_>>();
-    assert_eq!(reasons, [Some(ReasonCode::MessageTooLarge), None, None, None]);
+    let reasons = received
+        .iter()
+        .map(|delivery| delivery.verdict().map(|verdict| verdict.reason))
+        .collect::<Vec<_>>();
+    assert_eq!(
+        reasons,
+        [Some(ReasonCode::MessageTooLarge), None, None, None]
+    );
 }
 
 #[tokio::test]
@@ -49,19 +56,41 @@ async fn an_empty_budget_receives_and_asks_for_nothing() {
     let rig = Rig::start().await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    let opened =
-        timeout(Duration::from_millis(500), source.pull(Budget { messages: 4, bytes: 1 << 20 })).await;
-    assert!(opened.is_err() && source.open_pulls() == 1, "a pull waits at the server");
+    let opened = timeout(
+        Duration::from_millis(500),
+        source.pull(Budget {
+            messages: 4,
+            bytes: 1 << 20,
+        }),
+    )
+    .await;
+    assert!(
+        opened.is_err() && source.open_pulls() == 1,
+        "a pull waits at the server"
+    );
     rig.client.publish_many("src.a", small(10)).await;
     let mut received = Vec::new();
     while source.open_pulls() > 0 {
-        received.extend(timeout(SOON, source.pull(Budget::default())).await.unwrap().unwrap());
+        received.extend(
+            timeout(SOON, source.pull(Budget::default()))
+                .await
+                .unwrap()
+                .unwrap(),
+        );
     }
     assert_eq!(stream_sequences(&received), [1, 2, 3, 4]);
-    stays(Duration::from_secs(1), "no pull waits at the server", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_waiting"] == 0 { Ok(()) } else { Err(info.to_string()) }
-    })
+    stays(
+        Duration::from_secs(1),
+        "no pull waits at the server",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_waiting"] == 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
 }
 
@@ -71,7 +100,8 @@ async fn a_status_line_that_a_publisher_wrote_is_a_message() {
     plan.server.kind = ServerKind::Old;
     let rig = plan.start().await;
     let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block("src.1", b"NATS/1.0 409 Consumer Deleted\r\n\r\n", b"").await;
+    raw.publish_with_block("src.1", b"NATS/1.0 409 Consumer Deleted\r\n\r\n", b"")
+        .await;
     rig.client.publish("src.a", "second").await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
@@ -85,7 +115,14 @@ async fn a_deleted_durable_ends_pulling() {
     let rig = Rig::start().await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    assert!(timeout(Duration::from_millis(300), source.pull(crate::nats_wire::PLENTY)).await.is_err());
+    assert!(
+        timeout(
+            Duration::from_millis(300),
+            source.pull(crate::nats_wire::PLENTY)
+        )
+        .await
+        .is_err()
+    );
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     let error = pull_until_it_ends(&mut source, SOON).await;
     assert!(matches!(error, SourceError::Gone { .. }), "{error}");
@@ -153,32 +190,47 @@ async fn a_publishers_own_pin_id_is_data() {
     let sequence = rig.client.publish_with("src.a", headers, "{}").await;
     let daemon = rig.daemon();
     rig.sink_holds(&[sequence], SOON).await;
-    assert_eq!(crate::harness::records(&rig.sink())[0].json["headers"]["Nats-Pin-Id"], "mine");
+    assert_eq!(
+        crate::harness::records(&rig.sink())[0].json["headers"]["Nats-Pin-Id"],
+        "mine"
+    );
     daemon.stop().await;
 }
 
 /// The loop drops a pull whenever another event is ready. Here this happens again and again after a short time.
 #[tokio::test]
 async fn what_no_client_can_be_handed_outlives_a_pull_that_is_dropped() {
-    let rig = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64).start().await;
+    let rig = RigPlan::patient()
+        .durable("ack_wait", 60_000_000_000_u64)
+        .start()
+        .await;
     let mut raw = RawClient::connect(&rig.server).await;
     for _ in 0..70 {
-        raw.publish_with_block("src.a", b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n", b"{}").await;
+        raw.publish_with_block("src.a", b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n", b"{}")
+            .await;
     }
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 100, 1 << 20).await;
     let mut found = Vec::new();
-    eventually(SOON, "the source returns each of the 70 messages", async || {
-        for _ in 0..80 {
-            consume_budget().await;
-        }
-        match poll!(source.pull(crate::nats_wire::PLENTY)) {
-            Poll::Ready(Ok(received)) => found.extend(stream_sequences(&received)),
-            Poll::Ready(Err(SourceError::Again { .. })) | Poll::Pending => {}
-            Poll::Ready(Err(error)) => panic!("{error}"),
-        }
-        if found.len() == 70 { Ok(()) } else { Err(format!("{found:?}")) }
-    })
+    eventually(
+        SOON,
+        "the source returns each of the 70 messages",
+        async || {
+            for _ in 0..80 {
+                consume_budget().await;
+            }
+            match poll!(source.pull(crate::nats_wire::PLENTY)) {
+                Poll::Ready(Ok(received)) => found.extend(stream_sequences(&received)),
+                Poll::Ready(Err(SourceError::Again { .. })) | Poll::Pending => {}
+                Poll::Ready(Err(error)) => panic!("{error}"),
+            }
+            if found.len() == 70 {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
+        },
+    )
     .await;
     found.sort_unstable();
     assert_eq!(found, (1..=70).collect::<Vec<_>>());

@@ -30,7 +30,10 @@ async fn publish_markers(rig: &Rig, count: usize) {
 }
 
 fn acks(received: Vec<Received>) -> Vec<Settlement> {
-    received.into_iter().map(|delivery| delivery.into_marker(true).unwrap().acknowledge()).collect()
+    received
+        .into_iter()
+        .map(|delivery| delivery.into_marker(true).unwrap().acknowledge())
+        .collect()
 }
 
 async fn ack_pending(rig: &Rig) -> Value {
@@ -40,22 +43,27 @@ async fn ack_pending(rig: &Rig) -> Value {
 /// Settles again and again until nothing is left unconfirmed.
 async fn settled(acker: &NatsAcker, settlements: Vec<Settlement>) -> Settled {
     let mut rest = Some(settlements);
-    eventually(SOON, "the server confirms, or the durable is another one", async || {
-        match acker.settle(rest.take().unwrap(), Confirm::Last).await {
+    eventually(
+        SOON,
+        "the server confirms, or the durable is another one",
+        async || match acker.settle(rest.take().unwrap(), Confirm::Last).await {
             Settled::Unconfirmed(unsettled) => {
                 rest = Some(unsettled);
                 Err("unconfirmed".into())
             }
             settled @ (Settled::Done | Settled::Gone(_)) => Ok(settled),
-        }
-    })
+        },
+    )
     .await
 }
 
 #[tokio::test]
 async fn every_way_to_confirm_settles_all() {
     // On a busy machine the server must not deliver a message again before its ack arrives.
-    let rig = RigPlan::default().durable("ack_wait", 30_000_000_000_u64).start().await;
+    let rig = RigPlan::default()
+        .durable("ack_wait", 30_000_000_000_u64)
+        .start()
+        .await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 1000, 1 << 20).await;
     let acker = NatsAcker::new(&bound);
@@ -77,7 +85,10 @@ async fn an_ack_to_a_deleted_durable_is_not_confirmed_but_gone() {
         let (received, _) = pull_until(&mut source(&bound, 5, 1 << 20).await, 5, SOON).await;
         rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
         let settled = NatsAcker::new(&bound).settle(acks(received), confirm).await;
-        assert!(matches!(settled, Settled::Gone(_)), "{confirm:?}: {settled:?}");
+        assert!(
+            matches!(settled, Settled::Gone(_)),
+            "{confirm:?}: {settled:?}"
+        );
     }
 }
 
@@ -97,7 +108,10 @@ async fn no_ack_of_an_earlier_life_reaches_the_next_one() {
     let settled = settled(&NatsAcker::new(&bound), acks(received)).await;
     assert!(matches!(settled, Settled::Gone(_)), "{settled:?}");
     let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!((&info["num_pending"], &info["ack_floor"]["stream_seq"]), (&json!(5), &json!(0)));
+    assert_eq!(
+        (&info["num_pending"], &info["ack_floor"]["stream_seq"]),
+        (&json!(5), &json!(0))
+    );
 }
 
 async fn plan_again(rig: &Rig, plan: &RigPlan) {
@@ -121,18 +135,29 @@ async fn a_server_that_is_away_leaves_everything_unconfirmed_and_takes_it_later(
     assert_eq!(rest.len(), 20);
     rig.server.restart().await;
     let settled = settled(&acker, rest).await;
-    assert!(matches!(settled, Settled::Done), "the durable is the same: {settled:?}");
+    assert!(
+        matches!(settled, Settled::Done),
+        "the durable is the same: {settled:?}"
+    );
     assert_eq!(ack_pending(&rig).await, 0);
 }
 
 #[tokio::test]
 async fn an_answer_on_a_new_connection_confirms_nothing_that_went_down_with_the_old_one() {
-    let rig = RigPlan::default().durable("ack_wait", 60_000_000_000_u64).start().await;
+    let rig = RigPlan::default()
+        .durable("ack_wait", 60_000_000_000_u64)
+        .start()
+        .await;
     publish_markers(&rig, 300).await;
     let proxy = Proxy::start(rig.server.port()).await;
-    let through = ConnectionSettings { servers: vec![proxy.url()], ..connection_settings(&rig.server) };
+    let through = ConnectionSettings {
+        servers: vec![proxy.url()],
+        ..connection_settings(&rig.server)
+    };
     let connection = connect(&through).await;
-    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind)).await.unwrap();
+    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
+        .await
+        .unwrap();
     let (received, _) = pull_until(&mut source(&bound, 300, 1 << 20).await, 300, SOON).await;
     let acker = NatsAcker::new(&bound);
     proxy.silence();
@@ -143,12 +168,19 @@ async fn an_answer_on_a_new_connection_confirms_nothing_that_went_down_with_the_
     };
     others_get_on().await;
     let mut settling = acker.settle(acks(received), Confirm::Last);
-    assert!(poll!(&mut settling).is_pending(), "the acker lets other tasks run between its sends");
+    assert!(
+        poll!(&mut settling).is_pending(),
+        "the acker lets other tasks run between its sends"
+    );
     // The client writes what it has, and the network loses it.
     others_get_on().await;
     proxy.refuse();
     eventually(SOON, "the connection is lost", async || {
-        if connection.is_connected() { Err("it is there".into()) } else { Ok(()) }
+        if connection.is_connected() {
+            Err("it is there".into())
+        } else {
+            Ok(())
+        }
     })
     .await;
     proxy.open();
@@ -166,7 +198,10 @@ const MESSAGES: &str = "jetstream/$G/streams/SRC/msgs";
 /// Ten messages are delivered and eight of them settled. Then the server loses the last five, in all of its store or
 /// only in the stream, and stores new messages with the same sequences.
 async fn reused(folder: &str) -> (Rig, BoundConsumer, Vec<Settlement>) {
-    let mut rig = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64).start().await;
+    let mut rig = RigPlan::patient()
+        .durable("ack_wait", 60_000_000_000_u64)
+        .start()
+        .await;
     publish_markers(&rig, 5).await;
     rig.server.stop().await;
     let saved = rig.server.saved(folder);
@@ -175,12 +210,17 @@ async fn reused(folder: &str) -> (Rig, BoundConsumer, Vec<Settlement>) {
     let (_connection, bound) = bound(&rig.server).await;
     let (mut received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10, SOON).await;
     let in_hand = received.split_off(8);
-    let settled = NatsAcker::new(&bound).settle(acks(received), Confirm::Last).await;
+    let settled = NatsAcker::new(&bound)
+        .settle(acks(received), Confirm::Last)
+        .await;
     assert!(matches!(settled, Settled::Done), "{settled:?}");
     rig.server.stop().await;
     rig.server.set_back(folder, &saved);
     rig.server.restart().await;
-    assert_eq!(rig.client.publish_many("src.new", small(5)).await, [6, 7, 8, 9, 10]);
+    assert_eq!(
+        rig.client.publish_many("src.new", small(5)).await,
+        [6, 7, 8, 9, 10]
+    );
     (rig, bound, acks(in_hand))
 }
 
@@ -189,10 +229,16 @@ async fn no_ack_of_a_lost_message_is_sent_to_the_stream_that_lost_it() {
     for folder in ["", MESSAGES] {
         let (_rig, bound, in_hand) = reused(folder).await;
         let settled = settled(&NatsAcker::new(&bound), in_hand).await;
-        assert!(matches!(settled, Settled::Gone(_)), "{folder:?}: {settled:?}");
+        assert!(
+            matches!(settled, Settled::Gone(_)),
+            "{folder:?}: {settled:?}"
+        );
         // The durable must not count as gone: with `on_gone = "exit"` the daemon would end.
         let facts = bound.facts().await;
-        assert!(matches!(facts, Err(SourceError::Disconnected { .. })), "{folder:?}: {facts:?}");
+        assert!(
+            matches!(facts, Err(SourceError::Disconnected { .. })),
+            "{folder:?}: {facts:?}"
+        );
     }
 }
 
@@ -204,8 +250,15 @@ async fn another_daemon_does_not_hide_that_the_server_has_lost_messages() {
         let left = if folder.is_empty() { 10 } else { 5 };
         pull_until(&mut source(&bound, left, 1 << 20).await, left, SOON).await;
         let settled = settled(&NatsAcker::new(&before), in_hand).await;
-        assert!(matches!(settled, Settled::Gone(_)), "{folder:?}: {settled:?}");
-        assert_eq!(ack_pending(&rig).await, left, "{folder:?}: the new messages must not be settled");
+        assert!(
+            matches!(settled, Settled::Gone(_)),
+            "{folder:?}: {settled:?}"
+        );
+        assert_eq!(
+            ack_pending(&rig).await,
+            left,
+            "{folder:?}: the new messages must not be settled"
+        );
     }
 }
 
@@ -220,13 +273,19 @@ async fn a_closing_connection_loses_no_ack() {
     // The socket has unread data now. If the client closes it without a round trip, the kernel resets the connection and drops
     // acks.
     rig.client.publish_many("src.unread", small(200)).await;
-    let settled = NatsAcker::new(&bound).settle(acks(received), Confirm::Nothing).await;
+    let settled = NatsAcker::new(&bound)
+        .settle(acks(received), Confirm::Nothing)
+        .await;
     assert!(matches!(settled, Settled::Done), "{settled:?}");
     connection.close(SOON).await;
     drop(source);
     eventually(SOON, "the server has every ack", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
-        if info["ack_floor"]["stream_seq"] == 500 { Ok(()) } else { Err(info.to_string()) }
+        if info["ack_floor"]["stream_seq"] == 500 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
 }
@@ -243,18 +302,30 @@ async fn a_delayed_nak_waits_as_asked_on_a_durable_with_back_off() {
     let mut waits = Vec::new();
     for delay in [500, 2_500] {
         let (received, _) = pull_until(&mut source, 1, SOON).await;
-        let naks = received.into_iter().map(|one| one.release(Some(Duration::from_millis(delay)))).collect();
+        let naks = received
+            .into_iter()
+            .map(|one| one.release(Some(Duration::from_millis(delay))))
+            .collect();
         let began = Instant::now();
-        assert!(matches!(acker.settle(naks, Confirm::Last).await, Settled::Done));
+        assert!(matches!(
+            acker.settle(naks, Confirm::Last).await,
+            Settled::Done
+        ));
         let (again, _) = pull_until(&mut source, 1, SOON).await;
         waits.push(began.elapsed());
         let naks = again.into_iter().map(|one| one.release(None)).collect();
-        assert!(matches!(acker.settle(naks, Confirm::Last).await, Settled::Done));
+        assert!(matches!(
+            acker.settle(naks, Confirm::Last).await,
+            Settled::Done
+        ));
     }
     // The second delay is for the third delivery. There the server adds two seconds, which jetsink must subtract.
     for (wait, asked) in waits.iter().zip([500, 2_500]) {
         let asked = Duration::from_millis(asked);
-        assert!(*wait > asked.mul_f64(0.8) && *wait < asked + Duration::from_millis(900), "{waits:?}");
+        assert!(
+            *wait > asked.mul_f64(0.8) && *wait < asked + Duration::from_millis(900),
+            "{waits:?}"
+        );
     }
 }
 
@@ -266,16 +337,32 @@ async fn a_lease_that_is_extended_keeps_the_delivery_ours() {
     let (received, _) = pull_until(&mut source(&bound, 3, 1 << 20).await, 3, SOON).await;
     let acker = NatsAcker::new(&bound);
     let mut redelivered_to_another = source(&bound, 3, 1 << 20).await;
-    stays(Duration::from_secs(5), "nothing is delivered again (ack wait 2 s)", async || {
-        let leases = received.iter().map(Received::lease).collect();
-        assert!(acker.extend(leases, Confirm::Last).await, "the server confirms");
-        let pull = jetsink::delivery::Source::pull(&mut redelivered_to_another, crate::nats_wire::PLENTY);
-        match tokio::time::timeout(Duration::from_millis(200), pull).await {
-            Ok(Ok(again)) if !again.is_empty() => Err(format!("{again:?}")),
-            Ok(_) | Err(_) => Ok(()),
-        }
-    })
+    stays(
+        Duration::from_secs(5),
+        "nothing is delivered again (ack wait 2 s)",
+        async || {
+            let leases = received.iter().map(Received::lease).collect();
+            assert!(
+                acker.extend(leases, Confirm::Last).await,
+                "the server confirms"
+            );
+            let pull = jetsink::delivery::Source::pull(
+                &mut redelivered_to_another,
+                crate::nats_wire::PLENTY,
+            );
+            match tokio::time::timeout(Duration::from_millis(200), pull).await {
+                Ok(Ok(again)) if !again.is_empty() => Err(format!("{again:?}")),
+                Ok(_) | Err(_) => Ok(()),
+            }
+        },
+    )
     .await;
-    let naks = received.into_iter().map(|delivery| delivery.release(Some(MINUTE))).collect();
-    assert!(matches!(acker.settle(naks, Confirm::Every).await, Settled::Done));
+    let naks = received
+        .into_iter()
+        .map(|delivery| delivery.release(Some(MINUTE)))
+        .collect();
+    assert!(matches!(
+        acker.settle(naks, Confirm::Every).await,
+        Settled::Done
+    ));
 }

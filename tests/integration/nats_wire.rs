@@ -4,15 +4,18 @@ use std::time::Duration;
 
 use jetsink::delivery::{Budget, Received, Source, SourceError};
 use jetsink::nats::{
-    BindMode, BindPlan, BoundConsumer, Connection, ConnectionSettings, ConsumerSettings, IsolatingSource,
-    NatsError, PullSettings, bind,
+    BindMode, BindPlan, BoundConsumer, Connection, ConnectionSettings, ConsumerSettings,
+    IsolatingSource, NatsError, PullSettings, bind,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use crate::harness::Server;
 
-pub(crate) const PLENTY: Budget = Budget { messages: 10_000, bytes: 64 << 20 };
+pub(crate) const PLENTY: Budget = Budget {
+    messages: 10_000,
+    bytes: 64 << 20,
+};
 
 pub(crate) fn connection_settings(server: &Server) -> ConnectionSettings {
     ConnectionSettings {
@@ -24,7 +27,9 @@ pub(crate) fn connection_settings(server: &Server) -> ConnectionSettings {
 }
 
 pub(crate) async fn connect(settings: &ConnectionSettings) -> Connection {
-    Connection::open(settings, std::sync::Arc::new(())).await.unwrap()
+    Connection::open(settings, std::sync::Arc::new(()))
+        .await
+        .unwrap()
 }
 
 /// Durable `w` of stream `SRC` with the default settings.
@@ -42,21 +47,43 @@ pub(crate) async fn bind_with(
     connection: &Connection,
     settings: &ConsumerSettings,
 ) -> Result<BoundConsumer, NatsError> {
-    bind(connection, settings, BindPlan { wanted_ack_pending: 1000, ..BindPlan::default() }).await
+    bind(
+        connection,
+        settings,
+        BindPlan {
+            wanted_ack_pending: 1000,
+            ..BindPlan::default()
+        },
+    )
+    .await
 }
 
 /// A connection and the durable bound on it.
 pub(crate) async fn bound(server: &Server) -> (Connection, BoundConsumer) {
     let connection = connect(&connection_settings(server)).await;
-    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind)).await.unwrap();
+    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
+        .await
+        .unwrap();
     (connection, bound)
 }
 
-pub(crate) async fn source(bound: &BoundConsumer, messages: usize, bytes: usize) -> IsolatingSource {
+pub(crate) async fn source(
+    bound: &BoundConsumer,
+    messages: usize,
+    bytes: usize,
+) -> IsolatingSource {
     let expires = Duration::from_secs(2);
-    let settings = PullSettings { messages, bytes, bytes_give_way: false, expires, crash_limit: 10 };
+    let settings = PullSettings {
+        messages,
+        bytes,
+        bytes_give_way: false,
+        expires,
+        crash_limit: 10,
+    };
     let (_nobody, given_up) = mpsc::channel(1);
-    IsolatingSource::open(bound, settings, given_up).await.unwrap()
+    IsolatingSource::open(bound, settings, given_up)
+        .await
+        .unwrap()
 }
 
 /// Pulls until `count` deliveries are there; every refusal on the way is returned as well.
@@ -79,10 +106,16 @@ pub(crate) async fn pull_until(
 }
 
 /// Pulls until it fails for good.
-pub(crate) async fn pull_until_it_ends(source: &mut IsolatingSource, deadline: Duration) -> SourceError {
+pub(crate) async fn pull_until_it_ends(
+    source: &mut IsolatingSource,
+    deadline: Duration,
+) -> SourceError {
     let end = Instant::now() + deadline;
     loop {
-        match timeout_at(end, source.pull(PLENTY)).await.expect("pulling does not end") {
+        match timeout_at(end, source.pull(PLENTY))
+            .await
+            .expect("pulling does not end")
+        {
             Ok(_) | Err(SourceError::Again { .. }) => {}
             Err(error) => return error,
         }
@@ -90,5 +123,8 @@ pub(crate) async fn pull_until_it_ends(source: &mut IsolatingSource, deadline: D
 }
 
 pub(crate) fn stream_sequences(received: &[Received]) -> Vec<u64> {
-    received.iter().map(|delivery| delivery.envelope().stream_sequence).collect()
+    received
+        .iter()
+        .map(|delivery| delivery.envelope().stream_sequence)
+        .collect()
 }

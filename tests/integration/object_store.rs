@@ -11,14 +11,20 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::harness::{Bucket, Daemon, Rig, RigPlan, SOON, Settings, eventually, free_port, skipped, small};
+use crate::harness::{
+    Bucket, Daemon, Rig, RigPlan, SOON, Settings, eventually, free_port, skipped, small,
+};
 
 /// After a repair the daemon must work again within this time: the longest delay before the next try is 30 s.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The request and its answer are late by this time, so an upload takes longer than the ack wait of two seconds.
 const LATE: Duration = Duration::from_millis(1200);
 /// Where a daemon ends by itself.
-const BOUNDARIES: [&str; 3] = ["object_store.before_upload", "runner.before_ack", "runner.after_ack"];
+const BOUNDARIES: [&str; 3] = [
+    "object_store.before_upload",
+    "runner.before_ack",
+    "runner.after_ack",
+];
 const WITHOUT_SERVER: &str = "versitygw is missing (tests/tools.sh builds it with go)";
 
 fn settings(rig: &Rig, bucket: &Bucket, format: &str) -> Settings {
@@ -39,7 +45,11 @@ async fn unsettled(rig: &Rig) -> u64 {
 fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
     let sequences = bucket.select("stream_sequence", format);
     let sequences: Vec<_> = sequences.lines().collect();
-    sequences.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned()).collect()
+    sequences
+        .windows(2)
+        .filter(|pair| pair[0] == pair[1])
+        .map(|pair| pair[0].to_owned())
+        .collect()
 }
 
 /// `JETSINK_KILLS` sets how often a daemon is killed; after twelve times everything begins anew.
@@ -72,18 +82,30 @@ async fn survives_twelve_kills(format: &str) {
             let before = unsettled(&rig).await;
             eventually(SOON, "some messages are settled all the same", async || {
                 let now = unsettled(&rig).await;
-                if now < before { Ok(()) } else { Err(format!("{now} of {before} are left")) }
+                if now < before {
+                    Ok(())
+                } else {
+                    Err(format!("{now} of {before} are left"))
+                }
             })
             .await;
             bucket.proxy.open();
         }
         // Somewhere between the first and the last message of the round.
         let wanted = (kill - 1) * 200 + kill * 37 % 190;
-        eventually(SOON, "some messages of this round are settled", async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-            if floor >= wanted { Ok(()) } else { Err(format!("{floor} of {wanted}: {info}")) }
-        })
+        eventually(
+            SOON,
+            "some messages of this round are settled",
+            async || {
+                let info = rig.client.consumer_info("SRC", "w").await;
+                let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+                if floor >= wanted {
+                    Ok(())
+                } else {
+                    Err(format!("{floor} of {wanted}: {info}"))
+                }
+            },
+        )
         .await;
         let number = usize::try_from(kill).unwrap();
         daemons[number % 3].kill();
@@ -95,7 +117,11 @@ async fn survives_twelve_kills(format: &str) {
                 rig.server.restart().await;
             }
             // After a reset to sequence 1 the server can report the old position (docs/internals/nats.md).
-            9 => drop(rig.client.api("CONSUMER.RESET.SRC.w", &json!({ "seq": 2 })).await),
+            9 => drop(
+                rig.client
+                    .api("CONSUMER.RESET.SRC.w", &json!({ "seq": 2 }))
+                    .await,
+            ),
             _ => {}
         }
         daemons[number % 3] = start(number);
@@ -103,7 +129,12 @@ async fn survives_twelve_kills(format: &str) {
     rig.drained(SOON).await;
     daemons.iter_mut().for_each(Daemon::kill);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-    assert_eq!(bucket.counts(format), (2400, 2400), "twice: {:?}", repeated(&bucket, format));
+    assert_eq!(
+        bucket.counts(format),
+        (2400, 2400),
+        "twice: {:?}",
+        repeated(&bucket, format)
+    );
 }
 
 #[tokio::test]
@@ -123,16 +154,27 @@ async fn an_error_names_the_missing_key_or_the_address() {
     let url = format!("http://{address}");
     let mut settings = rig.settings();
     settings.unset("sink");
-    settings.set("sink.type", "object_store").set("sink.object_store.url", "s3://events");
+    settings
+        .set("sink.type", "object_store")
+        .set("sink.object_store.url", "s3://events");
     settings.set("sink.object_store.endpoint", &*url);
     let says = async |settings: &Settings, text: &str| {
         // Where the AWS client asks for the identity of the machine.
-        let mut daemon = Daemon::start(settings, &[("AWS_METADATA_ENDPOINT", &url), ("K", "secret")]);
+        let mut daemon = Daemon::start(
+            settings,
+            &[("AWS_METADATA_ENDPOINT", &url), ("K", "secret")],
+        );
         daemon.not_ready_because("sink_down", SOON).await;
         daemon.logs(text).await;
     };
-    says(&settings, "set access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID").await;
-    settings.set("sink.object_store.access_key_id", "a").set("sink.object_store.secret_access_key_env", "K");
+    says(
+        &settings,
+        "set access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID",
+    )
+    .await;
+    settings
+        .set("sink.object_store.access_key_id", "a")
+        .set("sink.object_store.secret_access_key_env", "K");
     says(&settings, &format!("cannot connect to {address}")).await;
 }
 
@@ -188,21 +230,35 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     settings.set("sink.object_store.access_key_id", "guest");
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]);
     let mut daemon = Daemon::start(&settings, &[]);
-    daemon.not_ready_because("check that the key may list the bucket", SOON).await;
+    daemon
+        .not_ready_because("check that the key may list the bucket", SOON)
+        .await;
 
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]);
     daemon.ready().await;
-    assert!(daemon.log().contains("so it stores each message once"), "{}", daemon.log());
+    assert!(
+        daemon.log().contains("so it stores each message once"),
+        "{}",
+        daemon.log()
+    );
 
     bucket.allow_guest(&["s3:PutObject"]);
     rig.client.publish_many("src.a", small(50)).await;
-    daemon.not_ready_because("the key may no longer get objects", RECOVERY).await;
+    daemon
+        .not_ready_because("the key may no longer get objects", RECOVERY)
+        .await;
     daemon.stop().await;
     assert_eq!(unsettled(&rig).await, 50);
 
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(RECOVERY).await;
-    assert!(daemon.log().contains("so it stores each message at least once"), "{}", daemon.log());
+    assert!(
+        daemon
+            .log()
+            .contains("so it stores each message at least once"),
+        "{}",
+        daemon.log()
+    );
     assert_eq!(bucket.counts("parquet"), (50, 50));
 }
 
@@ -214,7 +270,9 @@ async fn a_store_that_is_silent_at_the_start_is_reported_and_tried_again() {
     let (rig, bucket) = (Rig::start().await, Bucket::start().await);
     bucket.proxy.silence();
     let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &[]);
-    daemon.not_ready_because("the store does not answer", RECOVERY).await;
+    daemon
+        .not_ready_because("the store does not answer", RECOVERY)
+        .await;
     bucket.proxy.open();
     rig.client.publish_many("src.a", small(5)).await;
     rig.drained(RECOVERY).await;
@@ -234,12 +292,17 @@ async fn a_metric_says_what_closed_each_object() {
         .set("delivery.linger", "5s");
     // Two full batches, two large messages that leave no room for the third, and the third.
     rig.client.publish_many("src.a", small(20)).await;
-    rig.client.publish_many("src.a", vec![vec![b'x'; 50_000]; 3]).await;
+    rig.client
+        .publish_many("src.a", vec![vec![b'x'; 50_000]; 3])
+        .await;
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     let metrics = daemon.metrics().await.unwrap();
     let closed_by = |end| metrics.sum("jetsink_batches_total", &[&format!("closed_by=\"{end}\"")]);
-    assert_eq!(["batch_size", "batch_bytes", "linger", "recovery"].map(closed_by), [2.0, 1.0, 1.0, 0.0]);
+    assert_eq!(
+        ["batch_size", "batch_bytes", "linger", "recovery"].map(closed_by),
+        [2.0, 1.0, 1.0, 0.0]
+    );
 }
 
 #[tokio::test]
@@ -249,15 +312,21 @@ async fn a_folder_that_the_store_refuses_makes_no_dead_letters_and_no_small_obje
     }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
-    settings.set("sink.object_store.partition", "subject").set("delivery.max_attempts", 1);
-    settings.set("delivery.batch_size", 100).set("delivery.linger", "10s");
+    settings
+        .set("sink.object_store.partition", "subject")
+        .set("delivery.max_attempts", 1);
+    settings
+        .set("delivery.batch_size", 100)
+        .set("delivery.linger", "10s");
     let blocked = bucket.folder().join("archive/src.a");
     fs::create_dir(blocked.parent().unwrap()).unwrap();
     fs::write(&blocked, "a file where the folder belongs").unwrap();
     rig.client.publish_many("src.a", small(50)).await;
     rig.client.publish_many("src.b", small(50)).await;
     let mut daemon = Daemon::start(&settings, &[]);
-    daemon.not_ready_because("messages that wait for folder /src.a: 50", SOON).await;
+    daemon
+        .not_ready_because("messages that wait for folder /src.a: 50", SOON)
+        .await;
     assert_eq!(bucket.counts("parquet"), (50, 50));
     fs::remove_file(&blocked).unwrap();
     rig.drained(RECOVERY).await;
@@ -306,7 +375,9 @@ async fn duckdb_reads_times_of_all_years_in_microseconds() {
         "9999-12-31T23:59:59Z",
         "2026-12-24T18:00:00",
     ] {
-        rig.client.publish("src.a", json!({ "due": due }).to_string()).await;
+        rig.client
+            .publish("src.a", json!({ "due": due }).to_string())
+            .await;
     }
     let _daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;

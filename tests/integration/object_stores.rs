@@ -35,41 +35,67 @@ async fn conforms_at(
     if let Ok(bucket) = env::var(BUCKET) {
         return conforms(&bucket).await;
     }
-    let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools").join(tool);
+    let binary = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("target/tools")
+        .join(tool);
     if !binary.is_file() {
         return skipped(&format!("{tool} is missing (tests/tools.sh brings it)"));
     }
     let mut server = Command::new(binary);
-    server.arg(port.to_string()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+    server
+        .arg(port.to_string())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true);
     let _server = server.spawn().unwrap();
-    eventually(SOON, "the server creates a bucket", async || match request(port, create, "", SOON).await? {
-        (200 | 201, _) => Ok(()),
-        other => Err(format!("{other:?}")),
-    })
+    eventually(
+        SOON,
+        "the server creates a bucket",
+        async || match request(port, create, "", SOON).await? {
+            (200 | 201, _) => Ok(()),
+            other => Err(format!("{other:?}")),
+        },
+    )
     .await;
     let mut suite = Command::new(env::current_exe().unwrap());
-    suite.args(["--exact", test]).env(BUCKET, bucket).envs(variables.iter().copied()).kill_on_drop(true);
+    suite
+        .args(["--exact", test])
+        .env(BUCKET, bucket)
+        .envs(variables.iter().copied())
+        .kill_on_drop(true);
     let output = suite.output().await.unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }
 
 #[expect(clippy::future_not_send, reason = "each test has a thread of its own")]
 async fn conforms(bucket: &str) {
-    rustls::crypto::ring::default_provider().install_default().unwrap();
+    rustls::crypto::ring::default_provider()
+        .install_default()
+        .unwrap();
     let part = Cell::new(0);
     conformance::run(async || {
         part.set(part.get() + 1);
         let url = format!("{bucket}/{}", part.get());
         let settings = format!("url = {url:?}\nformat = \"ndjson\"\npayload_mode = \"json_only\"");
         let settings: ObjectStoreSettings = toml::from_str(&settings).unwrap();
-        let sink = settings.open(&SourceNames::shared("ORDERS", "sink")).await.unwrap();
+        let sink = settings
+            .open(&SourceNames::shared("ORDERS", "sink"))
+            .await
+            .unwrap();
         sink.note_stream(EPOCH - 1).await;
         let runtime = Handle::current();
         Rig {
             sink,
             stored: Box::new(move || block_in_place(|| runtime.block_on(stored(&url)))),
             ordered: false,
-            refused: Some(Envelope { payload: "no JSON".into(), ..message(3) }),
+            refused: Some(Envelope {
+                payload: "no JSON".into(),
+                ..message(3)
+            }),
             largest: large_message(2, 8 << 20),
         }
     })
@@ -82,9 +108,16 @@ async fn stored(url: &str) -> Vec<u64> {
     let objects: Vec<_> = store.list(Some(&folder)).try_collect().await.unwrap();
     let mut sequences = Vec::new();
     for object in objects {
-        let lines = store.get(&object.location).await.unwrap().bytes().await.unwrap();
+        let lines = store
+            .get(&object.location)
+            .await
+            .unwrap()
+            .bytes()
+            .await
+            .unwrap();
         let records = Deserializer::from_slice(&lines).into_iter::<Value>();
-        sequences.extend(records.map(|record| record.unwrap()["stream_sequence"].as_u64().unwrap()));
+        sequences
+            .extend(records.map(|record| record.unwrap()["stream_sequence"].as_u64().unwrap()));
     }
     sequences
 }
@@ -108,9 +141,13 @@ async fn the_sink_conforms_at_azure() {
     // Each Azurite has this account and this key. The request is signed with it until 2099.
     let create = "PUT /devstoreaccount1/events?restype=container&sv=2021-08-06&ss=b&srt=c&sp=c&se=2099-01-01\
                   &sig=zJMhJi%2FptmuecC%2FNAXMWIQOJDBDqL0LVilz9y07GrKY%3D";
-    let key = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
+    let key =
+        "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
     let variables = [
-        ("AZURE_STORAGE_ENDPOINT", &*format!("http://127.0.0.1:{port}/devstoreaccount1")),
+        (
+            "AZURE_STORAGE_ENDPOINT",
+            &*format!("http://127.0.0.1:{port}/devstoreaccount1"),
+        ),
         ("AZURE_ALLOW_HTTP", "true"),
         ("AZURE_STORAGE_ACCOUNT_NAME", "devstoreaccount1"),
         ("AZURE_STORAGE_ACCOUNT_KEY", key),

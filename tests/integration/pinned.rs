@@ -53,10 +53,18 @@ async fn all_once(rig: &Rig, expected: &[u64]) -> usize {
     rig.drained(SOON).await;
     let (a, b) = (sequences(&folder(rig, "a")), sequences(&folder(rig, "b")));
     for own in [&a, &b] {
-        assert_eq!(own.iter().collect::<BTreeSet<_>>().len(), own.len(), "one directory holds each once");
+        assert_eq!(
+            own.iter().collect::<BTreeSet<_>>().len(),
+            own.len(),
+            "one directory holds each once"
+        );
     }
     let union: BTreeSet<u64> = a.iter().chain(&b).copied().collect();
-    assert_eq!(union.into_iter().collect::<Vec<_>>(), expected, "none is lost");
+    assert_eq!(
+        union.into_iter().collect::<Vec<_>>(),
+        expected,
+        "none is lost"
+    );
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     a.len() + b.len() - expected.len()
 }
@@ -89,14 +97,23 @@ async fn one_gets_everything_and_the_other_takes_over_when_it_is_killed() {
         flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
     }
     assert!(is_pinned(&active).await && !is_pinned(&standby).await);
-    assert!(standby.readiness().await.unwrap().ready, "the standby daemon is ready");
-    assert_eq!(sequences(&folder(&rig, "b")), [0_u64; 0], "the standby daemon gets no message");
+    assert!(
+        standby.readiness().await.unwrap().ready,
+        "the standby daemon is ready"
+    );
+    assert_eq!(
+        sequences(&folder(&rig, "b")),
+        [0_u64; 0],
+        "the standby daemon gets no message"
+    );
     let in_flight = rig.client.publish_many("src.a", small(200)).await;
     active.kill();
     expected.extend(in_flight);
     let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
     let twice = all_once(&rig, &expected).await;
-    println!("taken over after {taken_over:?}; {twice} of 200 that were in flight are in both directories");
+    println!(
+        "taken over after {taken_over:?}; {twice} of 200 that were in flight are in both directories"
+    );
     assert!(taken_over < SILENCE + Duration::from_secs(5));
     assert!(is_pinned(&standby).await);
     // The killed daemon is started again. Now it stands by.
@@ -118,9 +135,17 @@ async fn one_that_cannot_reach_the_server_does_not_call_itself_pinned_for_ever()
     rig.drained(SOON).await;
     assert!(is_pinned(&active).await);
     rig.server.stop().await;
-    eventually(SILENCE + Duration::from_secs(5), "the daemon reports no pin", async || {
-        if is_pinned(&active).await { Err("pinned".into()) } else { Ok(()) }
-    })
+    eventually(
+        SILENCE + Duration::from_secs(5),
+        "the daemon reports no pin",
+        async || {
+            if is_pinned(&active).await {
+                Err("pinned".into())
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     rig.server.restart().await;
     flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
@@ -147,9 +172,17 @@ async fn one_that_stands_still_loses_the_pin_and_wakes_as_the_one_that_stands_by
     }
     let twice = all_once(&rig, &expected).await;
     println!("taken over after {taken_over:?}; {twice} in both directories");
-    eventually(SOON, "the paused daemon knows that it stands by", async || {
-        if is_pinned(&paused).await { Err("pinned".into()) } else { Ok(()) }
-    })
+    eventually(
+        SOON,
+        "the paused daemon knows that it stands by",
+        async || {
+            if is_pinned(&paused).await {
+                Err("pinned".into())
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     assert!(is_pinned(&other).await);
     paused.stop().await;
@@ -184,16 +217,27 @@ async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
     eventually(SOON, "everything is stored", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         pins.insert(info["priority_groups"][0]["pinned_client_id"].to_string());
-        if info["ack_floor"]["stream_seq"] == 13 { Ok(()) } else { Err(info.to_string()) }
+        if info["ack_floor"]["stream_seq"] == 13 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
     // While a pull waits for five seconds, the daemon is silent too.
     let last = rig.client.publish_many("src.a", small(1)).await;
     expected.extend(last);
     assert_eq!(all_once(&rig, &expected).await, 0);
-    assert_eq!(sequences(&folder(&rig, "b")), [0_u64; 0], "the standby daemon stores nothing");
+    assert_eq!(
+        sequences(&folder(&rig, "b")),
+        [0_u64; 0],
+        "the standby daemon stores nothing"
+    );
     assert_eq!(pins.len(), 1, "{pins:?}");
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"], 14);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"],
+        14
+    );
     assert!(is_pinned(&active).await && !is_pinned(&standby).await);
     active.stop().await;
     standby.stop().await;
@@ -201,26 +245,46 @@ async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
 
 #[tokio::test]
 async fn one_that_holds_lets_the_pin_go() {
-    let rig = plan().durable("priority_timeout", 1_000_000_000_u64).start().await;
+    let rig = plan()
+        .durable("priority_timeout", 1_000_000_000_u64)
+        .start()
+        .await;
     let mount = Tmpfs::mount("1m");
     let mut settings = settings(&rig, "a");
-    settings.set("sink.file.directory", mount.path().join("sink").to_str().unwrap());
+    settings.set(
+        "sink.file.directory",
+        mount.path().join("sink").to_str().unwrap(),
+    );
     let mut holding = Daemon::start(&settings, &[]);
     holding.ready().await;
     rig.client.publish_many("src.a", small(1)).await;
     rig.drained(SOON).await;
     eventually(SOON, "the daemon has the pin", async || {
-        if is_pinned(&holding).await { Ok(()) } else { Err("not pinned".into()) }
+        if is_pinned(&holding).await {
+            Ok(())
+        } else {
+            Err("not pinned".into())
+        }
     })
     .await;
     let _ballast = mount.fill();
     // Large messages: the last page of a file still has room for small ones, even on a full disk.
-    let large = (0..5).map(|_| format!("{{\"pad\":\"{}\"}}", "x".repeat(8000)).into_bytes()).collect();
+    let large = (0..5)
+        .map(|_| format!("{{\"pad\":\"{}\"}}", "x".repeat(8000)).into_bytes())
+        .collect();
     let mut expected = rig.client.publish_many("src.a", large).await;
-    eventually(SOON, "the daemon with the full disk is not ready", async || {
-        let readiness = holding.readiness().await?;
-        if readiness.ready { Err("ready".into()) } else { Ok(()) }
-    })
+    eventually(
+        SOON,
+        "the daemon with the full disk is not ready",
+        async || {
+            let readiness = holding.readiness().await?;
+            if readiness.ready {
+                Err("ready".into())
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     let standby = daemon(&rig, "b").await;
     let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
@@ -228,9 +292,17 @@ async fn one_that_holds_lets_the_pin_go() {
     println!("taken over after {taken_over:?}");
     assert_eq!(sequences(&folder(&rig, "b")).len(), expected.len());
     assert!(is_pinned(&standby).await);
-    eventually(SOON, "the daemon with the full disk knows that it has lost the pin", async || {
-        if is_pinned(&holding).await { Err("pinned".into()) } else { Ok(()) }
-    })
+    eventually(
+        SOON,
+        "the daemon with the full disk knows that it has lost the pin",
+        async || {
+            if is_pinned(&holding).await {
+                Err("pinned".into())
+            } else {
+                Ok(())
+            }
+        },
+    )
     .await;
     standby.stop().await;
 }
@@ -242,7 +314,9 @@ async fn an_operator_can_move_the_pin_and_nothing_is_lost() {
     let (a, b) = (daemon(&rig, "a").await, daemon(&rig, "b").await);
     for _ in 0..6 {
         expected.extend(rig.client.publish_many("src.a", small(50)).await);
-        rig.client.api("CONSUMER.UNPIN.SRC.w", &json!({ "group": "jetsink" })).await;
+        rig.client
+            .api("CONSUMER.UNPIN.SRC.w", &json!({ "group": "jetsink" }))
+            .await;
         rig.drained(SOON).await;
     }
     let twice = all_once(&rig, &expected).await;
@@ -257,7 +331,8 @@ async fn a_publishers_pin_id_is_data_and_does_not_disturb() {
     let rig = plan().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     for _ in 0..20 {
-        raw.publish_with_block("src.a", b"NATS/1.0\r\nNats-Pin-Id: forged\r\n\r\n", b"{}").await;
+        raw.publish_with_block("src.a", b"NATS/1.0\r\nNats-Pin-Id: forged\r\n\r\n", b"{}")
+            .await;
     }
     let daemon = daemon(&rig, "a").await;
     rig.drained(SOON).await;
@@ -268,8 +343,16 @@ async fn a_publishers_pin_id_is_data_and_does_not_disturb() {
         .unwrap()
         .filter_map(|entry| fs::read_to_string(entry.unwrap().path()).ok())
         .collect();
-    assert_eq!(text.matches("forged").count(), 20, "the publisher's header is kept");
-    assert_eq!(text.matches("Nats-Pin-Id").count(), 20, "the server's own header is not in the records");
+    assert_eq!(
+        text.matches("forged").count(),
+        20,
+        "the publisher's header is kept"
+    );
+    assert_eq!(
+        text.matches("Nats-Pin-Id").count(),
+        20,
+        "the server's own header is not in the records"
+    );
 }
 
 async fn refusal(rig: &Rig, settings: &Settings) -> String {
@@ -292,7 +375,10 @@ async fn groups_that_do_not_fit_are_refused_with_the_remedy() {
     let mut other = settings(&pinned, "a");
     other.set("consumer.priority_group", "others");
     let text = refusal(&pinned, &other).await;
-    assert!(text.contains("priority_group") && text.contains("others"), "{text}");
+    assert!(
+        text.contains("priority_group") && text.contains("others"),
+        "{text}"
+    );
     let plain = RigPlan::patient().start().await;
     let text = refusal(&plain, &settings(&plain, "a")).await;
     assert!(text.contains("the durable has none"), "{text}");
@@ -311,7 +397,9 @@ async fn a_durable_is_created_with_its_group_where_the_server_knows_groups() {
         let rig = RigPlan::patient().on(kind).start().await;
         rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
         let mut settings = settings(&rig, "a");
-        settings.set("consumer.mode", "create_if_missing").set("consumer.priority_timeout", "10s");
+        settings
+            .set("consumer.mode", "create_if_missing")
+            .set("consumer.priority_timeout", "10s");
         if kind == ServerKind::Old {
             let text = refusal(&rig, &settings).await;
             assert!(text.contains("2.11"), "{text}");

@@ -20,17 +20,27 @@ pub(crate) async fn open(url: &str, settings: &str) -> Result<Arc<dyn Sink>, Ope
 
 /// The stream sequences in a table, in the order in which they were stored.
 pub(crate) async fn stored(server: &Postgres, table: &str) -> Vec<u64> {
-    let rows = server.sql(&format!("SELECT stream_sequence FROM {table} ORDER BY ctid")).await;
+    let rows = server
+        .sql(&format!(
+            "SELECT stream_sequence FROM {table} ORDER BY ctid"
+        ))
+        .await;
     rows.iter().map(|row| row.parse().unwrap()).collect()
 }
 
 /// Why the sink cannot be opened.
 async fn refusal(url: &str, settings: &str) -> String {
-    open(url, settings).await.expect_err("the table lacks something").to_string()
+    open(url, settings)
+        .await
+        .expect_err("the table lacks something")
+        .to_string()
 }
 
 fn order(sequence: u64, body: &str) -> Envelope {
-    Envelope { payload: body.to_owned().into(), ..message(sequence) }
+    Envelope {
+        payload: body.to_owned().into(),
+        ..message(sequence)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,8 +50,12 @@ async fn the_postgres_sink_conforms() {
     let tables = std::cell::RefCell::new(&mut tables);
     conformance::run(async || {
         let table = tables.borrow_mut().next().unwrap();
-        let sink =
-            open(&server.url(), &format!("table = {table:?}\npayload_mode = \"json_only\"")).await.unwrap();
+        let sink = open(
+            &server.url(),
+            &format!("table = {table:?}\npayload_mode = \"json_only\""),
+        )
+        .await
+        .unwrap();
         let (server, runtime) = (Arc::clone(&server), tokio::runtime::Handle::current());
         Rig {
             sink,
@@ -92,20 +106,36 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         order(7, r#"{"id":10}"#),
     ];
     let failed = write_now(&*sink, batch).await;
-    let reasons: Vec<_> = failed.iter().map(|(sequence, fault)| (*sequence, fault.detail())).collect();
+    let reasons: Vec<_> = failed
+        .iter()
+        .map(|(sequence, fault)| (*sequence, fault.detail()))
+        .collect();
     assert_eq!(
         reasons,
         [
-            (2, "a value does not have the type of its column (SQLSTATE 22P02, table sales, column id)"),
-            (3, "a CHECK refuses the row (SQLSTATE 23514, table sales, constraint sales_total_check)"),
-            (4, "a value is missing (SQLSTATE 23502, table sales, column id)"),
+            (
+                2,
+                "a value does not have the type of its column (SQLSTATE 22P02, table sales, column id)"
+            ),
+            (
+                3,
+                "a CHECK refuses the row (SQLSTATE 23514, table sales, constraint sales_total_check)"
+            ),
+            (
+                4,
+                "a value is missing (SQLSTATE 23502, table sales, column id)"
+            ),
         ]
     );
     let rows = server.sql("SELECT id, total, paid, at AT TIME ZONE 'UTC', tags, region, stream_sequence FROM sales ORDER BY id").await;
-    assert_eq!(rows[0], r#"7|12345678901234567890.10|t|2026-12-20 08:00:00|["a\\b\tc"]|1|1"#);
+    assert_eq!(
+        rows[0],
+        r#"7|12345678901234567890.10|t|2026-12-20 08:00:00|["a\\b\tc"]|1|1"#
+    );
     assert_eq!(rows.len(), 3);
     let failed = write_now(&*sink, vec![order(5, r#"{"id":7}"#)]).await;
-    let expected = "a unique value is there already (SQLSTATE 23505, table sales, constraint sales_id_key)";
+    let expected =
+        "a unique value is there already (SQLSTATE 23505, table sales, constraint sales_id_key)";
     assert!(
         matches!(&failed[..], [(5, Fault::Refused(refusal))] if refusal.detail == expected),
         "{failed:?}"
@@ -113,7 +143,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     // The customer may come a moment later.
     let early = order(8, r#"{"id":11,"customer":2}"#);
     let failed = write_now(&*sink, vec![early.clone()]).await;
-    assert!(matches!(&failed[..], [(8, Fault::MissingReference { .. })]), "{failed:?}");
+    assert!(
+        matches!(&failed[..], [(8, Fault::MissingReference { .. })]),
+        "{failed:?}"
+    );
     server.sql("INSERT INTO customers VALUES (2)").await;
     assert_eq!(write_now(&*sink, vec![early]).await, []);
 }
@@ -122,20 +155,39 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
 async fn the_newest_message_of_a_key_wins() {
     let server = Postgres::start().await;
     server.sql("CREATE TABLE state (place text, n int)").await;
-    let settings =
-        "table = \"state\"\nkey = [\"place\"]\ncolumns = { place = \"subject\", n = \"payload.n\" }";
+    let settings = "table = \"state\"\nkey = [\"place\"]\ncolumns = { place = \"subject\", n = \"payload.n\" }";
     let why = refusal(&server.url(), settings).await;
-    assert!(why.contains("has no column stream_sequence, stream_created"), "{why}");
+    assert!(
+        why.contains("has no column stream_sequence, stream_created"),
+        "{why}"
+    );
     server.sql(why.split_once("run: ").unwrap().1).await;
-    server.sql("INSERT INTO state VALUES ('orders.0', 100)").await;
+    server
+        .sql("INSERT INTO state VALUES ('orders.0', 100)")
+        .await;
     let sink = open(&server.url(), settings).await.unwrap();
-    let rows = async || server.sql("SELECT place, n, stream_sequence FROM state ORDER BY place").await;
+    let rows = async || {
+        server
+            .sql("SELECT place, n, stream_sequence FROM state ORDER BY place")
+            .await
+    };
     sink.note_stream(1_000_000).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
-    assert_eq!(write_now(&*sink, messages([2, 4])).await, [], "old messages that come again");
-    assert_eq!(rows().await, ["orders.0|6|6", "orders.1|4|4", "orders.2|5|5"]);
+    assert_eq!(
+        write_now(&*sink, messages([2, 4])).await,
+        [],
+        "old messages that come again"
+    );
+    assert_eq!(
+        rows().await,
+        ["orders.0|6|6", "orders.1|4|4", "orders.2|5|5"]
+    );
     sink.note_stream(2_000_000).await;
-    assert_eq!(write_now(&*sink, messages([1])).await, [], "a stream that was created again");
+    assert_eq!(
+        write_now(&*sink, messages([1])).await,
+        [],
+        "a stream that was created again"
+    );
     assert_eq!(rows().await[1], "orders.1|1|1");
 }
 
@@ -144,12 +196,20 @@ async fn the_newest_message_of_a_key_wins() {
 async fn characters_that_postgres_cannot_store_are_no_reason_to_refuse() {
     let server = Postgres::start().await;
     let sink = open(&server.url(), "table = \"orders\"").await.unwrap();
-    let mut odd = vec![order(1, "{\"a\":\"\\u0000\"}"), order(2, "\0"), order(3, "{\"a\":\"\\\\u0000\"}")];
+    let mut odd = vec![
+        order(1, "{\"a\":\"\\u0000\"}"),
+        order(2, "\0"),
+        order(3, "{\"a\":\"\\\\u0000\"}"),
+    ];
     odd[1].headers.append("Nats-Msg-Id", "a\0b");
     assert_eq!(write_now(&*sink, odd).await, []);
-    let rows =
-        server.sql("SELECT payload->>'payload', message_id FROM orders ORDER BY stream_sequence").await;
-    assert_eq!(rows, ["eyJhIjoiXHUwMDAwIn0=|NULL", "AA==|a\u{fffd}b", "NULL|NULL"]);
+    let rows = server
+        .sql("SELECT payload->>'payload', message_id FROM orders ORDER BY stream_sequence")
+        .await;
+    assert_eq!(
+        rows,
+        ["eyJhIjoiXHUwMDAwIn0=|NULL", "AA==|a\u{fffd}b", "NULL|NULL"]
+    );
 }
 
 /// The new month's partition is missing. Once it is there, the sink works without a restart.
@@ -166,8 +226,16 @@ async fn a_missing_partition_stops_the_sink_and_refuses_nothing() {
     let sink = open(&server.url(), "table = \"orders\"").await.unwrap();
     let failed = write_now(&*sink, messages(1..=10)).await;
     assert_eq!(failed.len(), 10);
-    assert!(failed.iter().all(|(_, fault)| matches!(fault, Fault::SinkDown { .. })), "{failed:?}");
-    assert!(failed[0].1.detail().contains("has no partition"), "{failed:?}");
+    assert!(
+        failed
+            .iter()
+            .all(|(_, fault)| matches!(fault, Fault::SinkDown { .. })),
+        "{failed:?}"
+    );
+    assert!(
+        failed[0].1.detail().contains("has no partition"),
+        "{failed:?}"
+    );
     server
         .sql("CREATE TABLE orders_new PARTITION OF orders FOR VALUES FROM ('2010-01-01') TO ('2100-01-01')")
         .await;
@@ -186,32 +254,61 @@ async fn a_message_without_a_partition_of_its_own_making_waits_alone() {
              CREATE TABLE orders_eu PARTITION OF orders FOR VALUES IN ('eu')",
         )
         .await;
-    let sink =
-        open(&server.url(), "table = \"orders\"\ncolumns = { region = \"payload.region\" }").await.unwrap();
+    let sink = open(
+        &server.url(),
+        "table = \"orders\"\ncolumns = { region = \"payload.region\" }",
+    )
+    .await
+    .unwrap();
     let from = |sequence, region: &str| order(sequence, &format!("{{\"region\":\"{region}\"}}"));
     let failed = write_now(&*sink, vec![from(1, "eu"), from(2, "mars"), from(3, "eu")]).await;
-    assert!(matches!(&failed[..], [(2, Fault::PlaceDown { .. })]), "{failed:?}");
-    assert_eq!(write_now(&*sink, vec![from(3, "eu"), from(4, "eu")]).await, []);
+    assert!(
+        matches!(&failed[..], [(2, Fault::PlaceDown { .. })]),
+        "{failed:?}"
+    );
+    assert_eq!(
+        write_now(&*sink, vec![from(3, "eu"), from(4, "eu")]).await,
+        []
+    );
     assert_eq!(stored(&server, "orders_eu").await, [1, 3, 4]);
 }
 
 #[tokio::test]
 async fn a_lost_privilege_or_table_stops_the_sink_and_names_the_remedy() {
     let server = Postgres::start().await;
-    server.sql("CREATE ROLE sink LOGIN PASSWORD 'right'; GRANT CREATE ON SCHEMA public TO sink").await;
-    let url = server.url().replace("postgres:of-the-tests@", "sink:right@");
+    server
+        .sql("CREATE ROLE sink LOGIN PASSWORD 'right'; GRANT CREATE ON SCHEMA public TO sink")
+        .await;
+    let url = server
+        .url()
+        .replace("postgres:of-the-tests@", "sink:right@");
     let sink = open(&url, "table = \"orders\"").await.unwrap();
     assert_eq!(write_now(&*sink, messages([1])).await, []);
     for (breaks, repairs) in [
-        ("REVOKE INSERT ON orders FROM sink", "GRANT INSERT ON \"orders\" TO sink;"),
-        ("ALTER TABLE orders RENAME TO away", "ALTER TABLE away RENAME TO orders"),
-        ("ALTER TABLE orders DROP COLUMN headers", "ALTER TABLE \"orders\" ADD COLUMN \"headers\" jsonb;"),
+        (
+            "REVOKE INSERT ON orders FROM sink",
+            "GRANT INSERT ON \"orders\" TO sink;",
+        ),
+        (
+            "ALTER TABLE orders RENAME TO away",
+            "ALTER TABLE away RENAME TO orders",
+        ),
+        (
+            "ALTER TABLE orders DROP COLUMN headers",
+            "ALTER TABLE \"orders\" ADD COLUMN \"headers\" jsonb;",
+        ),
     ] {
         server.sql(breaks).await;
         let failed = write_now(&*sink, messages([2])).await;
-        assert!(matches!(&failed[..], [(2, Fault::SinkDown { .. })]), "{breaks}: {failed:?}");
+        assert!(
+            matches!(&failed[..], [(2, Fault::SinkDown { .. })]),
+            "{breaks}: {failed:?}"
+        );
         let why = sink.probe().await.unwrap_err();
-        assert!(why.detail().contains(repairs) || breaks.contains("RENAME"), "{why:?}");
+        assert!(
+            why.detail().contains(repairs) || breaks.contains("RENAME"),
+            "{why:?}"
+        );
         server.sql(repairs).await;
         sink.probe().await.unwrap();
         assert_eq!(write_now(&*sink, messages([2])).await, []);
@@ -219,8 +316,14 @@ async fn a_lost_privilege_or_table_stops_the_sink_and_names_the_remedy() {
     server
         .sql("ALTER TABLE orders FORCE ROW LEVEL SECURITY; ALTER TABLE orders ENABLE ROW LEVEL SECURITY")
         .await;
-    server.sql("CREATE POLICY all_rows ON orders USING (true)").await;
-    assert_eq!(write_now(&*sink, messages([1, 2])).await, [], "COPY cannot write into such a table");
+    server
+        .sql("CREATE POLICY all_rows ON orders USING (true)")
+        .await;
+    assert_eq!(
+        write_now(&*sink, messages([1, 2])).await,
+        [],
+        "COPY cannot write into such a table"
+    );
     assert_eq!(stored(&server, "orders").await.len(), 2);
     assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
     assert_eq!(sink.remembers(message(3).identity()).await, Some(false));
@@ -229,5 +332,8 @@ async fn a_lost_privilege_or_table_stops_the_sink_and_names_the_remedy() {
         .sql("ALTER TABLE orders DISABLE ROW LEVEL SECURITY; ALTER TABLE orders ALTER timestamp TYPE date")
         .await;
     let why = refusal(&url, "table = \"orders\"").await;
-    assert!(why.ends_with("ALTER TABLE \"orders\" ALTER COLUMN \"timestamp\" TYPE timestamptz;"), "{why}");
+    assert!(
+        why.ends_with("ALTER TABLE \"orders\" ALTER COLUMN \"timestamp\" TYPE timestamptz;"),
+        "{why}"
+    );
 }

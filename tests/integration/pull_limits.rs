@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, eventually, on_both, oversized, sequences, small,
+    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, eventually, on_both, oversized, sequences,
+    small,
 };
 
 /// Within this time readiness must report a problem, and the daemon must settle what it can.
@@ -17,11 +18,18 @@ async fn stays_calm(daemon: &Daemon) {
     let before = daemon.processor_time();
     let began = tokio::time::Instant::now();
     eventually(QUIET * 2, "a while has passed", async || {
-        if began.elapsed() > QUIET { Ok(()) } else { Err(String::new()) }
+        if began.elapsed() > QUIET {
+            Ok(())
+        } else {
+            Err(String::new())
+        }
     })
     .await;
     let used = daemon.processor_time() - before;
-    assert!(used < QUIET / 20, "{used:?} of processor time in {QUIET:?} of quiet");
+    assert!(
+        used < QUIET / 20,
+        "{used:?} of processor time in {QUIET:?} of quiet"
+    );
 }
 
 #[tokio::test]
@@ -30,7 +38,10 @@ async fn a_byte_limit_that_the_largest_message_does_not_fit_is_refused_at_start(
     let mut settings = rig.settings();
     settings.set("delivery.batch_bytes", "1 KiB");
     let log = Daemon::start(&settings, &[]).refuses().await;
-    assert!(log.contains("batch_bytes") && log.contains("max_payload"), "{log}");
+    assert!(
+        log.contains("batch_bytes") && log.contains("max_payload"),
+        "{log}"
+    );
 }
 
 #[tokio::test]
@@ -45,7 +56,10 @@ async fn a_message_above_the_policy_is_dead_lettered_and_small_ones_flow() {
     daemon.ready().await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [1]);
-    assert_eq!(rig.client.messages("DLQ").await[0].header("Jetsink-Reason"), Some("payload_too_large"));
+    assert_eq!(
+        rig.client.messages("DLQ").await[0].header("Jetsink-Reason"),
+        Some("payload_too_large")
+    );
     rig.sink_holds(&(2..=21).collect::<Vec<_>>(), SOON).await;
     stays_calm(&daemon).await;
     daemon.stop().await;
@@ -61,8 +75,12 @@ async fn dead_lettered(rig: &Rig) -> Vec<u64> {
 /// A message above the durable's `max_bytes` arrives with no ordinary pull. The daemon must pull it alone and dead-letter it, and
 /// write the messages after it.
 async fn above_the_durables_max_bytes(kind: ServerKind, retention: &str) {
-    let rig =
-        RigPlan::default().source("retention", retention).durable("max_bytes", 1024).on(kind).start().await;
+    let rig = RigPlan::default()
+        .source("retention", retention)
+        .durable("max_bytes", 1024)
+        .on(kind)
+        .start()
+        .await;
     let first = rig.client.publish("src.a", "{}").await;
     let mut large = vec![rig.client.publish("src.big", vec![b'x'; 5120]).await];
     let mut good = vec![first];
@@ -79,7 +97,10 @@ async fn above_the_durables_max_bytes(kind: ServerKind, retention: &str) {
     rig.sink_holds(&good, SOON).await;
     assert_eq!(dead_lettered(&rig).await, large);
     let letters = rig.client.messages("DLQ").await;
-    let letter = letters.iter().find(|letter| letter.header("Jetsink-Stream-Sequence") == Some("2")).unwrap();
+    let letter = letters
+        .iter()
+        .find(|letter| letter.header("Jetsink-Stream-Sequence") == Some("2"))
+        .unwrap();
     let record: Value = letter.json();
     assert_eq!(record["reason"], "message_too_large");
     assert_eq!(
@@ -87,8 +108,15 @@ async fn above_the_durables_max_bytes(kind: ServerKind, retention: &str) {
         json!(["delivery", "SizePolicyViolationError"])
     );
     let error = record["error"].as_str().unwrap();
-    assert!(error.contains("1024") && error.contains("max_bytes of the durable"), "{error}");
-    assert_eq!(record["payload_base64"].as_str().map(str::len), Some(5120_usize.div_ceil(3) * 4), "whole");
+    assert!(
+        error.contains("1024") && error.contains("max_bytes of the durable"),
+        "{error}"
+    );
+    assert_eq!(
+        record["payload_base64"].as_str().map(str::len),
+        Some(5120_usize.div_ceil(3) * 4),
+        "whole"
+    );
     stays_calm(&daemon).await;
     // A large message arrives while the daemon is idle.
     let late = rig.client.publish("src.big", vec![b'x'; 5120]).await;
@@ -99,9 +127,23 @@ async fn above_the_durables_max_bytes(kind: ServerKind, retention: &str) {
     rig.sink_holds(&good, SOON).await;
     assert_eq!(dead_lettered(&rig).await, large);
     let metrics = daemon.metrics().await.unwrap();
-    assert!(metrics.sum("jetsink_pull_statuses_total", &["class=\"message_too_large\""]) >= 1.0);
-    assert_eq!(metrics.sum("jetsink_messages_rejected_total", &["reason=\"message_too_large\""]), 5.0);
-    assert!(daemon.log().contains("Message Size Exceeds MaxBytes"), "the server's words are logged");
+    assert!(
+        metrics.sum(
+            "jetsink_pull_statuses_total",
+            &["class=\"message_too_large\""]
+        ) >= 1.0
+    );
+    assert_eq!(
+        metrics.sum(
+            "jetsink_messages_rejected_total",
+            &["reason=\"message_too_large\""]
+        ),
+        5.0
+    );
+    assert!(
+        daemon.log().contains("Message Size Exceeds MaxBytes"),
+        "the server's words are logged"
+    );
     daemon.ready().await;
     daemon.stop().await;
     if retention != "limits" {
@@ -131,9 +173,14 @@ async fn too_large_a_message_waits_for_its_dead_letter_like_any_other() {
     rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
     let large = rig.client.publish("src.big", vec![b'x'; 5120]).await;
     let good = rig.client.publish_many("src.a", small(20)).await;
-    daemon.not_ready_because("dead_letter_unavailable", TRUTH).await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", TRUTH)
+        .await;
     rig.sink_holds(&good, SOON).await;
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"], 0);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"],
+        0
+    );
     rig.client.create_stream(&plan.dead_letters).await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [large]);
@@ -159,7 +206,9 @@ async fn a_raised_max_payload_stops_nothing() {
         let mut raw = RawClient::connect(&rig.server).await;
         raw.publish("src.big", &[b'x'; 200_000]).await;
         let stored = rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64();
-        stored.filter(|last| *last > 0).ok_or_else(|| "nothing is stored".to_owned())
+        stored
+            .filter(|last| *last > 0)
+            .ok_or_else(|| "nothing is stored".to_owned())
     })
     .await;
     let good = rig.client.publish_many("src.a", small(20)).await;
@@ -175,10 +224,16 @@ async fn a_raised_max_payload_stops_nothing() {
 /// The server ends each pull after a moment. The daemon must not send the next ones without a pause.
 #[tokio::test]
 async fn a_durable_whose_pulls_may_stay_open_for_a_moment_only_is_served_without_haste() {
-    for (kind, max_expires) in
-        [(ServerKind::New, 1_000_000_u64), (ServerKind::New, 150_000_000), (ServerKind::Old, 5_000_000)]
-    {
-        let rig = RigPlan::default().durable("max_expires", max_expires).on(kind).start().await;
+    for (kind, max_expires) in [
+        (ServerKind::New, 1_000_000_u64),
+        (ServerKind::New, 150_000_000),
+        (ServerKind::Old, 5_000_000),
+    ] {
+        let rig = RigPlan::default()
+            .durable("max_expires", max_expires)
+            .on(kind)
+            .start()
+            .await;
         let mut daemon = rig.daemon();
         daemon.ready().await;
         stays_calm(&daemon).await;
@@ -186,9 +241,20 @@ async fn a_durable_whose_pulls_may_stay_open_for_a_moment_only_is_served_without
         rig.sink_holds(&expected, TRUTH).await;
         rig.drained(TRUTH).await;
         daemon.ready().await;
-        let ended = daemon.metrics().await.unwrap().sum("jetsink_pull_statuses_total", &["expired"]);
+        let ended = daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_pull_statuses_total", &["expired"]);
         assert!(ended < 100.0, "{ended} pulls in {QUIET:?}");
-        assert_eq!(daemon.metrics().await.unwrap().sum("jetsink_pull_statuses_total", &["bad_request"]), 0.0);
+        assert_eq!(
+            daemon
+                .metrics()
+                .await
+                .unwrap()
+                .sum("jetsink_pull_statuses_total", &["bad_request"]),
+            0.0
+        );
         daemon.stop().await;
     }
 }
@@ -199,18 +265,34 @@ async fn a_durable_with_a_smaller_pull_limit_is_served_or_named() {
 }
 
 async fn smaller_pull_limit(kind: ServerKind) {
-    let rig = RigPlan::default().durable("max_batch", 5).on(kind).start().await;
+    let rig = RigPlan::default()
+        .durable("max_batch", 5)
+        .on(kind)
+        .start()
+        .await;
     let expected = rig.client.publish_many("src.a", small(20)).await;
     let mut daemon = rig.daemon();
-    eventually(SOON, "everything is written, or the limit is named", async || {
-        if sequences(&rig.sink()) == expected {
-            return Ok(());
-        }
-        let said = daemon.log().contains("MaxRequestBatch") || daemon.log().contains("max_batch");
-        let refused = daemon.ended().is_some_and(|status| !status.success());
-        let not_ready = daemon.readiness().await.is_ok_and(|seen| seen.body.contains("pull_refused"));
-        if said && (refused || not_ready) { Ok(()) } else { Err(daemon.log()) }
-    })
+    eventually(
+        SOON,
+        "everything is written, or the limit is named",
+        async || {
+            if sequences(&rig.sink()) == expected {
+                return Ok(());
+            }
+            let said =
+                daemon.log().contains("MaxRequestBatch") || daemon.log().contains("max_batch");
+            let refused = daemon.ended().is_some_and(|status| !status.success());
+            let not_ready = daemon
+                .readiness()
+                .await
+                .is_ok_and(|seen| seen.body.contains("pull_refused"));
+            if said && (refused || not_ready) {
+                Ok(())
+            } else {
+                Err(daemon.log())
+            }
+        },
+    )
     .await;
     if daemon.ended().is_none() {
         stays_calm(&daemon).await;
@@ -223,29 +305,47 @@ async fn two_daemons_on_a_durable_that_lets_one_wait_share_it_without_haste() {
 }
 
 async fn one_may_wait(kind: ServerKind) {
-    let rig = RigPlan::default().durable("max_waiting", 1).on(kind).start().await;
+    let rig = RigPlan::default()
+        .durable("max_waiting", 1)
+        .on(kind)
+        .start()
+        .await;
     let mut settings = rig.settings();
     let mut first = Daemon::start(&settings, &[]);
     first.ready().await;
     let second_sink = rig.folder().join("second");
     settings.set("sink.file.directory", second_sink.to_str().unwrap());
     let mut second = Daemon::start(&settings, &[]);
-    eventually(SOON, "one daemon has been told that too many wait", async || {
-        let mut told = 0.0;
-        for daemon in [&first, &second] {
-            let metrics = daemon.metrics().await?;
-            told += metrics.sum("jetsink_pull_statuses_total", &["class=\"too_many_waiting\""])
-                + metrics.sum("jetsink_missed_heartbeats_total", &[]);
-        }
-        if told > 0.0 { Ok(()) } else { Err("no status, no missed heartbeat".into()) }
-    })
+    eventually(
+        SOON,
+        "one daemon has been told that too many wait",
+        async || {
+            let mut told = 0.0;
+            for daemon in [&first, &second] {
+                let metrics = daemon.metrics().await?;
+                told += metrics.sum(
+                    "jetsink_pull_statuses_total",
+                    &["class=\"too_many_waiting\""],
+                ) + metrics.sum("jetsink_missed_heartbeats_total", &[]);
+            }
+            if told > 0.0 {
+                Ok(())
+            } else {
+                Err("no status, no missed heartbeat".into())
+            }
+        },
+    )
     .await;
     let before = second.metrics().await.unwrap();
     stays_calm(&second).await;
     let after = second.metrics().await.unwrap();
-    let told =
-        |metrics: &crate::harness::Metrics| metrics.sum("jetsink_pull_statuses_total", &["too_many_waiting"]);
-    assert!(told(&after) - told(&before) <= 10.0, "pulls that are refused come a second apart or more");
+    let told = |metrics: &crate::harness::Metrics| {
+        metrics.sum("jetsink_pull_statuses_total", &["too_many_waiting"])
+    };
+    assert!(
+        told(&after) - told(&before) <= 10.0,
+        "pulls that are refused come a second apart or more"
+    );
     rig.client.publish_many("src.a", small(50)).await;
     rig.drained(SOON).await;
     let mut found = sequences(&rig.sink());
@@ -259,7 +359,11 @@ async fn one_may_wait(kind: ServerKind) {
     let late = rig.client.publish("src.a", "{}").await;
     eventually(TRUTH, "the second daemon serves alone", async || {
         let found = sequences(&second_sink);
-        if found.contains(&late) { Ok(()) } else { Err(format!("{found:?}")) }
+        if found.contains(&late) {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     second.stop().await;

@@ -91,14 +91,25 @@ fn case(
     reason: &'static str,
 ) -> Case {
     let error_type = match (stage, reason) {
-        (_, "mission_metadata_invalid" | "security_labels_invalid" | "security_label_not_allowed") => {
-            "ValidationError"
-        }
+        (
+            _,
+            "mission_metadata_invalid" | "security_labels_invalid" | "security_label_not_allowed",
+        ) => "ValidationError",
         ("size", _) => "SizePolicyViolationError",
         _ => "PolicyViolationError",
     };
-    let lines = lines.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Case { subject, lines, payload: payload.to_vec(), stage, error_type, reason }
+    let lines = lines
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect();
+    Case {
+        subject,
+        lines,
+        payload: payload.to_vec(),
+        stage,
+        error_type,
+        reason,
+    }
 }
 
 const ALGORITHM: (&str, &str) = ("Nats-Sinks-Authenticity-Algorithm", "hmac-sha256");
@@ -109,19 +120,45 @@ const MISSION: &str = "Nats-Sinks-Mission-Metadata";
 const SECURITY: &str = "Nats-Sinks-Security-Labels";
 
 fn authenticity_cases() -> Vec<Case> {
-    let signed = |lines: &[(&str, &str)], reason| case("src.signed.a", lines, b"{}", "authenticity", reason);
+    let signed =
+        |lines: &[(&str, &str)], reason| case("src.signed.a", lines, b"{}", "authenticity", reason);
     vec![
         signed(&[], "algorithm_header_missing"),
-        signed(&[("Nats-Sinks-Authenticity-Algorithm", "ed25519"), KEY_ID, SIGNATURE], "algorithm_mismatch"),
+        signed(
+            &[
+                ("Nats-Sinks-Authenticity-Algorithm", "ed25519"),
+                KEY_ID,
+                SIGNATURE,
+            ],
+            "algorithm_mismatch",
+        ),
         signed(&[ALGORITHM, SIGNATURE], "key_id_header_missing"),
-        signed(&[ALGORITHM, ("Nats-Sinks-Authenticity-Key-Id", "k2"), SIGNATURE], "key_id_mismatch"),
+        signed(
+            &[
+                ALGORITHM,
+                ("Nats-Sinks-Authenticity-Key-Id", "k2"),
+                SIGNATURE,
+            ],
+            "key_id_mismatch",
+        ),
         signed(&[ALGORITHM, KEY_ID], "signature_header_missing"),
         signed(&[ALGORITHM, KEY_ID, SIGNATURE], "signature_invalid"),
         signed(
-            &[ALGORITHM, KEY_ID, SIGNATURE, ("nats-sinks-authenticity-key-id", "k1")],
+            &[
+                ALGORITHM,
+                KEY_ID,
+                SIGNATURE,
+                ("nats-sinks-authenticity-key-id", "k1"),
+            ],
             "authenticity_header_ambiguous",
         ),
-        case("src.other", &[], b"{}", "authenticity", "subject_not_covered_by_authenticity_policy"),
+        case(
+            "src.other",
+            &[],
+            b"{}",
+            "authenticity",
+            "subject_not_covered_by_authenticity_policy",
+        ),
     ]
 }
 
@@ -129,8 +166,13 @@ fn size_cases() -> Vec<Case> {
     let plain = |lines: &[(&str, &str)], payload: &[u8], reason| {
         case("src.open.plain", lines, payload, "size", reason)
     };
-    let names = (0..9).map(|number| format!("X-{number}")).collect::<Vec<_>>();
-    let many = names.iter().map(|name| (name.as_str(), "v")).collect::<Vec<_>>();
+    let names = (0..9)
+        .map(|number| format!("X-{number}"))
+        .collect::<Vec<_>>();
+    let many = names
+        .iter()
+        .map(|name| (name.as_str(), "v"))
+        .collect::<Vec<_>>();
     let (long, half) = ("x".repeat(401), "x".repeat(399));
     let name = "N".repeat(65);
     let controls = "\u{1}".repeat(300);
@@ -142,16 +184,40 @@ fn size_cases() -> Vec<Case> {
         plain(&many, b"{}", "header_count_too_large"),
         plain(&[(&name, "v")], b"{}", "header_name_too_large"),
         plain(&[("X-A", &long)], b"{}", "header_value_too_large"),
-        plain(&[("X-A", &half), ("X-B", &half), ("X-C", &half)], b"{}", "headers_too_large"),
+        plain(
+            &[("X-A", &half), ("X-B", &half), ("X-C", &half)],
+            b"{}",
+            "headers_too_large",
+        ),
         plain(&[(LABELS, "a;b;c;d;e")], b"{}", "label_count_too_large"),
         plain(&[(LABELS, &label)], b"{}", "label_too_large"),
         plain(&[(LABELS, &labels)], b"{}", "labels_too_large"),
         plain(&[(MISSION, &mission)], b"{}", "mission_metadata_too_large"),
-        plain(&[(MISSION, "{\"a\":1,\"a\":2}")], b"{}", "mission_metadata_invalid"),
-        plain(&[(SECURITY, "{\"colour\":\"red\"}")], b"{}", "security_labels_invalid"),
-        plain(&[(SECURITY, "{\"classification\":\"closed\"}")], b"{}", "security_label_not_allowed"),
-        plain(&[("X-A", &controls), ("X-B", &controls)], b"{}", "standard_metadata_too_large"),
-        plain(&[("X-A", &controls)], &[0xff; 1980], "normalized_record_too_large"),
+        plain(
+            &[(MISSION, "{\"a\":1,\"a\":2}")],
+            b"{}",
+            "mission_metadata_invalid",
+        ),
+        plain(
+            &[(SECURITY, "{\"colour\":\"red\"}")],
+            b"{}",
+            "security_labels_invalid",
+        ),
+        plain(
+            &[(SECURITY, "{\"classification\":\"closed\"}")],
+            b"{}",
+            "security_label_not_allowed",
+        ),
+        plain(
+            &[("X-A", &controls), ("X-B", &controls)],
+            b"{}",
+            "standard_metadata_too_large",
+        ),
+        plain(
+            &[("X-A", &controls)],
+            &[0xff; 1980],
+            "normalized_record_too_large",
+        ),
     ]
 }
 
@@ -160,11 +226,31 @@ fn policy_cases() -> Vec<Case> {
         case(subject, lines, payload, "policy", reason)
     };
     vec![
-        policy("src.open.uncovered", &[], b"{}", "subject_not_covered_by_policy"),
+        policy(
+            "src.open.uncovered",
+            &[],
+            b"{}",
+            "subject_not_covered_by_policy",
+        ),
         policy("src.open.plain", &[], &[b'x'; 1995], "payload_too_large"),
-        policy("src.open.priority", &[("Nats-Sinks-Priority", " ")], b"{}", "priority_required"),
-        policy("src.open.classification", &[], b"{}", "classification_required"),
-        policy("src.open.labels", &[(LABELS, "audits")], b"{}", "required_label_missing"),
+        policy(
+            "src.open.priority",
+            &[("Nats-Sinks-Priority", " ")],
+            b"{}",
+            "priority_required",
+        ),
+        policy(
+            "src.open.classification",
+            &[],
+            b"{}",
+            "classification_required",
+        ),
+        policy(
+            "src.open.labels",
+            &[(LABELS, "audits")],
+            b"{}",
+            "required_label_missing",
+        ),
         policy("src.open.mission", &[], b"{}", "mission_metadata_required"),
         policy(
             "src.open.mission",
@@ -172,26 +258,48 @@ fn policy_cases() -> Vec<Case> {
             b"{}",
             "mission_metadata_key_not_allowed",
         ),
-        policy("src.open.encrypted", &[], b"{\"clear\":1}", "encrypted_payload_required"),
-        policy("src.open.mqtt", &[("Nmqtt-Pub", "0")], b"{}", "mqtt_qos_too_low"),
+        policy(
+            "src.open.encrypted",
+            &[],
+            b"{\"clear\":1}",
+            "encrypted_payload_required",
+        ),
+        policy(
+            "src.open.mqtt",
+            &[("Nmqtt-Pub", "0")],
+            b"{}",
+            "mqtt_qos_too_low",
+        ),
         policy("src.open.schema", &[], b"{\"id\":1,}", "payload_not_json"),
-        policy("src.open.schema", &[], b"{\"id\":\"seven\"}", "schema_violation"),
+        policy(
+            "src.open.schema",
+            &[],
+            b"{\"id\":\"seven\"}",
+            "schema_violation",
+        ),
     ]
 }
 
 /// The header block, without any check.
 fn block(lines: &[(String, String)]) -> Vec<u8> {
-    let lines = lines.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
+    let lines = lines
+        .iter()
+        .map(|(name, value)| format!("{name}: {value}\r\n"));
     format!("NATS/1.0\r\n{}\r\n", lines.collect::<String>()).into_bytes()
 }
 
 /// The daemon's settings with the rules of [`GATE`]. The daemon needs `TEST_SIGNING_KEY` in its environment.
 pub(crate) fn gate_settings(rig: &Rig) -> Settings {
     let schema = rig.folder().join("order.schema.json");
-    std::fs::write(&schema, r#"{"type":"object","properties":{"id":{"type":"integer"}},"required":["id"]}"#)
-        .unwrap();
+    std::fs::write(
+        &schema,
+        r#"{"type":"object","properties":{"id":{"type":"integer"}},"required":["id"]}"#,
+    )
+    .unwrap();
     let mut settings = rig.settings();
-    settings.merge(&Settings::parse(&GATE.replace("@SCHEMA@", schema.to_str().unwrap())));
+    settings.merge(&Settings::parse(
+        &GATE.replace("@SCHEMA@", schema.to_str().unwrap()),
+    ));
     settings
 }
 
@@ -199,29 +307,48 @@ async fn publish(rig: &Rig, raw: &mut RawClient, case: &Case) -> u64 {
     if case.lines.is_empty() {
         raw.publish(case.subject, &case.payload).await;
     } else {
-        raw.publish_with_block(case.subject, &block(&case.lines), &case.payload).await;
+        raw.publish_with_block(case.subject, &block(&case.lines), &case.payload)
+            .await;
     }
-    rig.client.stream_info("SRC").await["state"]["last_seq"].as_u64().unwrap()
+    rig.client.stream_info("SRC").await["state"]["last_seq"]
+        .as_u64()
+        .unwrap()
 }
 
 /// Stage, error type and reason of the dead letter of one original.
 async fn verdict(client: &Client, sequence: u64) -> Value {
     let letters = client.messages("DLQ").await;
     let own = |sequence_text: &str| sequence_text.parse() == Ok(sequence);
-    let mut letters =
-        letters.iter().filter(|letter| letter.header("Jetsink-Stream-Sequence").is_some_and(own));
-    let letter = letters.next().unwrap_or_else(|| panic!("no dead letter of {sequence}"));
+    let mut letters = letters
+        .iter()
+        .filter(|letter| letter.header("Jetsink-Stream-Sequence").is_some_and(own));
+    let letter = letters
+        .next()
+        .unwrap_or_else(|| panic!("no dead letter of {sequence}"));
     assert!(letters.next().is_none(), "two dead letters of {sequence}");
     let record = letter.json();
-    assert_eq!(Some(record["reason"].as_str().unwrap()), letter.header("Jetsink-Reason"));
-    assert_eq!(Some(record["stage"].as_str().unwrap()), letter.header("Jetsink-Stage"));
-    assert_eq!(Some(record["error_type"].as_str().unwrap()), letter.header("Nats-Sinks-Error-Type"));
+    assert_eq!(
+        Some(record["reason"].as_str().unwrap()),
+        letter.header("Jetsink-Reason")
+    );
+    assert_eq!(
+        Some(record["stage"].as_str().unwrap()),
+        letter.header("Jetsink-Stage")
+    );
+    assert_eq!(
+        Some(record["error_type"].as_str().unwrap()),
+        letter.header("Nats-Sinks-Error-Type")
+    );
     json!([record["stage"], record["error_type"], record["reason"]])
 }
 
 /// The codes that the tests of this file see in dead letters.
-const BY_GATE: fn() -> Vec<Case> =
-    || [authenticity_cases(), size_cases(), policy_cases()].into_iter().flatten().collect();
+const BY_GATE: fn() -> Vec<Case> = || {
+    [authenticity_cases(), size_cases(), policy_cases()]
+        .into_iter()
+        .flatten()
+        .collect()
+};
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
 /// Seen in `undeliverable.rs`, `pull_limits.rs`, `given_up.rs` and `blame/waiting.rs`.
@@ -241,7 +368,10 @@ fn no_code_is_left_out() {
         .map(|case| case.reason)
         .chain(BY_SINK.iter().chain(BY_DELIVERY).chain(ELSEWHERE).copied())
         .collect::<BTreeSet<_>>();
-    let all = ReasonCode::ALL.iter().map(|code| code.as_str()).collect::<BTreeSet<_>>();
+    let all = ReasonCode::ALL
+        .iter()
+        .map(|code| code.as_str())
+        .collect::<BTreeSet<_>>();
     assert_eq!(seen, all);
 }
 
@@ -260,7 +390,11 @@ async fn every_code_of_the_gate_arrives_in_its_dead_letter() {
     rig.drained(SOON).await;
     for (sequence, case) in sent {
         let expected = json!([case.stage, case.error_type, case.reason]);
-        assert_eq!(verdict(&rig.client, sequence).await, expected, "message {sequence}");
+        assert_eq!(
+            verdict(&rig.client, sequence).await,
+            expected,
+            "message {sequence}"
+        );
     }
     assert_eq!(sequences(&rig.sink()), [good]);
     daemon.stop().await;
@@ -283,11 +417,22 @@ async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
     ];
     let mut bad = Vec::new();
     let mut good = Vec::new();
-    for case in BY_GATE().into_iter().filter(|case| wanted.contains(&case.reason)) {
-        good.extend(rig.client.publish_many("src.open.plain", vec![b"{}".to_vec(); 13]).await);
+    for case in BY_GATE()
+        .into_iter()
+        .filter(|case| wanted.contains(&case.reason))
+    {
+        good.extend(
+            rig.client
+                .publish_many("src.open.plain", vec![b"{}".to_vec(); 13])
+                .await,
+        );
         bad.push(publish(&rig, &mut raw, &case).await);
     }
-    good.extend(rig.client.publish_many("src.open.plain", vec![b"{}".to_vec(); 2]).await);
+    good.extend(
+        rig.client
+            .publish_many("src.open.plain", vec![b"{}".to_vec(); 2])
+            .await,
+    );
     let daemon = Daemon::start(&settings, &[("TEST_SIGNING_KEY", KEY)]);
     rig.drained(SOON).await;
     assert_eq!((good.len(), bad.len()), (93, 7));
@@ -296,7 +441,10 @@ async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
     let metrics = daemon.metrics().await.unwrap();
     for reason in wanted {
         assert_eq!(
-            metrics.sum("jetsink_messages_rejected_total", &[&format!("reason=\"{reason}\"")]),
+            metrics.sum(
+                "jetsink_messages_rejected_total",
+                &[&format!("reason=\"{reason}\"")]
+            ),
             1.0,
             "{reason}"
         );
@@ -308,7 +456,9 @@ async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
 async fn every_code_of_a_sink_arrives_in_its_dead_letter() {
     let rig = RigPlan::patient().start().await;
     let mut settings = rig.settings();
-    settings.set("sink.file.partition", "subject").set("sink.file.payload_mode", "json_only");
+    settings
+        .set("sink.file.partition", "subject")
+        .set("sink.file.payload_mode", "json_only");
     // A file has the name of a subject's folder, so the sink can write no message of this subject.
     std::fs::create_dir_all(rig.sink()).unwrap();
     std::fs::write(rig.sink().join("src.file"), "").unwrap();
@@ -319,8 +469,14 @@ async fn every_code_of_a_sink_arrives_in_its_dead_letter() {
     let good = rig.client.publish("src.text", "{}").await;
     let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
-    assert_eq!(verdict(&rig.client, refused).await, json!(["sink", "PermanentSinkError", "sink_refused"]));
-    assert_eq!(verdict(&rig.client, long).await, json!(["sink", "PermanentSinkError", "name_too_long"]));
+    assert_eq!(
+        verdict(&rig.client, refused).await,
+        json!(["sink", "PermanentSinkError", "sink_refused"])
+    );
+    assert_eq!(
+        verdict(&rig.client, long).await,
+        json!(["sink", "PermanentSinkError", "name_too_long"])
+    );
     assert_eq!(
         verdict(&rig.client, not_json).await,
         json!(["sink", "SerializationError", "payload_not_json"])
@@ -335,9 +491,14 @@ async fn every_code_of_a_sink_arrives_in_its_dead_letter() {
 async fn a_record_that_alone_fails_again_and_again_is_dead_lettered_as_exhausted() {
     let rig = RigPlan::patient().start().await;
     let mut settings = rig.settings();
-    settings.set("sink.file.layout", "one_file_per_message").set("delivery.retry.max", "300ms");
+    settings
+        .set("sink.file.layout", "one_file_per_message")
+        .set("delivery.retry.max", "300ms");
     let blocked = rig.client.publish("src.a", "{}").await;
-    let answer = rig.client.api("STREAM.MSG.GET.SRC", &json!({ "seq": blocked })).await;
+    let answer = rig
+        .client
+        .api("STREAM.MSG.GET.SRC", &json!({ "seq": blocked }))
+        .await;
     let stored_at: jiff::Timestamp = answer["message"]["time"].as_str().unwrap().parse().unwrap();
     let name = format!("SRC-{blocked:020}-{}.json", stored_at.as_nanosecond());
     std::fs::create_dir_all(rig.sink().join(name).join("in-the-way")).unwrap();
@@ -349,7 +510,9 @@ async fn a_record_that_alone_fails_again_and_again_is_dead_lettered_as_exhausted
         json!(["delivery", "AttemptsExhaustedError", "attempts_exhausted"])
     );
     assert_eq!(rig.dead_letters().await, [blocked]);
-    let files = std::fs::read_dir(rig.sink()).unwrap().map(|entry| entry.unwrap().path());
+    let files = std::fs::read_dir(rig.sink())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     assert_eq!(files.filter(|path| path.is_file()).count(), good.len());
     daemon.stop().await;
 }
@@ -363,10 +526,17 @@ async fn a_message_that_arrived_too_often_is_dead_lettered_unread() {
     let inbox = client.new_inbox();
     let mut taken = client.subscribe(inbox.clone()).await.unwrap();
     for _ in 0..2 {
-        let pull = client.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox.clone(), "1".into());
+        let pull =
+            client.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox.clone(), "1".into());
         pull.await.unwrap();
-        let delivery = timeout(SOON, taken.next()).await.expect("a delivery").unwrap();
-        client.publish(delivery.reply.unwrap(), "-NAK".into()).await.unwrap();
+        let delivery = timeout(SOON, taken.next())
+            .await
+            .expect("a delivery")
+            .unwrap();
+        client
+            .publish(delivery.reply.unwrap(), "-NAK".into())
+            .await
+            .unwrap();
     }
     let good = rig.client.publish("src.a", "{}").await;
     let daemon = rig.daemon();

@@ -10,7 +10,11 @@ async fn reload(daemon: &Daemon, settings: &Settings, told: &str) {
     daemon.signal(Signal::HUP);
     eventually(SOON, told, async || {
         let (_, status) = daemon.status(&[]).await;
-        if status.contains(told) { Ok(()) } else { Err(status) }
+        if status.contains(told) {
+            Ok(())
+        } else {
+            Err(status)
+        }
     })
     .await;
 }
@@ -25,18 +29,35 @@ async fn a_reload_replaces_the_checks_or_nothing_and_names_what_needs_a_restart(
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, refused);
 
-    settings.set("size_policy.max_payload_bytes", "1 MiB").set("delivery.batch_size", 20);
-    reload(&daemon, &settings, "These changes need a restart: delivery.batch_size\n").await;
+    settings
+        .set("size_policy.max_payload_bytes", "1 MiB")
+        .set("delivery.batch_size", 20);
+    reload(
+        &daemon,
+        &settings,
+        "These changes need a restart: delivery.batch_size\n",
+    )
+    .await;
     let accepted = rig.client.publish_many("src.a", oversized(1)).await;
     rig.sink_holds(&accepted, SOON).await;
 
-    settings.set("size_policy.max_payload_bytes", 1).set("delivery.batch_size", 0);
+    settings
+        .set("size_policy.max_payload_bytes", 1)
+        .set("delivery.batch_size", 0);
     reload(&daemon, &settings, "SIGHUP: everything stays as it was: ").await;
-    let accepted = [accepted, rig.client.publish_many("src.a", oversized(1)).await].concat();
+    let accepted = [
+        accepted,
+        rig.client.publish_many("src.a", oversized(1)).await,
+    ]
+    .concat();
     rig.sink_holds(&accepted, SOON).await;
     let metrics = daemon.metrics().await.unwrap();
     let failed = |name| metrics.sum(name, &["outcome=\"failed\""]);
     assert_eq!(failed("jetsink_reloads_total"), 1.0);
-    assert_eq!(failed("jetsink_key_reloads_total"), 0.0, "this daemon has no keys");
+    assert_eq!(
+        failed("jetsink_key_reloads_total"),
+        0.0,
+        "this daemon has no keys"
+    );
     daemon.stop().await;
 }

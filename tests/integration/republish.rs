@@ -12,10 +12,21 @@ fn republish(prefix: &str) -> Value {
 async fn audited(client: &Client, expected: &[(&str, usize)]) {
     eventually(SOON, "the audit stream has every message", async || {
         let stored = client.messages("AUDIT").await;
-        let count =
-            |prefix| stored.iter().filter(|own| own.subject.starts_with(&format!("audit.{prefix}."))).count();
-        let found: Vec<_> = expected.iter().map(|(prefix, _)| (*prefix, count(prefix))).collect();
-        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+        let count = |prefix| {
+            stored
+                .iter()
+                .filter(|own| own.subject.starts_with(&format!("audit.{prefix}.")))
+                .count()
+        };
+        let found: Vec<_> = expected
+            .iter()
+            .map(|(prefix, _)| (*prefix, count(prefix)))
+            .collect();
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
 }
@@ -23,28 +34,51 @@ async fn audited(client: &Client, expected: &[(&str, usize)]) {
 #[tokio::test]
 async fn copies_dead_letters_imports_and_redrives_are_republished() {
     // With one message for each subject a redrive must replace no newer one, which is a condition too.
-    let plan = RigPlan::patient().source("republish", republish("src")).source("max_msgs_per_subject", 1);
-    let rig = plan.dead_letters("republish", republish("dlq")).start().await;
+    let plan = RigPlan::patient()
+        .source("republish", republish("src"))
+        .source("max_msgs_per_subject", 1);
+    let rig = plan
+        .dead_letters("republish", republish("dlq"))
+        .start()
+        .await;
     let client = &rig.client;
-    client.create_stream(&json!({ "name": "AUDIT", "subjects": ["audit.>"] })).await;
     client
-        .create_stream(&json!({ "name": "COPY", "subjects": ["copy.>"], "republish": republish("copy") }))
+        .create_stream(&json!({ "name": "AUDIT", "subjects": ["audit.>"] }))
+        .await;
+    client
+        .create_stream(
+            &json!({ "name": "COPY", "subjects": ["copy.>"], "republish": republish("copy") }),
+        )
         .await;
     client.publish_many("src.good", small(1)).await;
     client.publish_many("src.bad", oversized(1)).await;
     let mut settings = rig.settings_for_small();
     settings.unset("sink").set("sink.type", "nats");
-    settings.set("sink.nats.subject", "copy.{subject}").set("sink.nats.stream", "COPY");
+    settings
+        .set("sink.nats.subject", "copy.{subject}")
+        .set("sink.nats.stream", "COPY");
     let daemon = Daemon::start(&settings, &[]);
     audited(client, &[("copy", 1), ("dlq", 1), ("src", 2)]).await;
     daemon.stop().await;
 
     let file = rig.folder().join("letters");
-    std::fs::write(&file, dlq(&rig.server, &["export", "--stream", "DLQ"]).await.fine().out).unwrap();
-    dlq(&rig.server, &["redrive", "1", "--stream", "DLQ", "--yes"]).await.fine();
+    std::fs::write(
+        &file,
+        dlq(&rig.server, &["export", "--stream", "DLQ"])
+            .await
+            .fine()
+            .out,
+    )
+    .unwrap();
+    dlq(&rig.server, &["redrive", "1", "--stream", "DLQ", "--yes"])
+        .await
+        .fine();
     let import = ["import", file.to_str().unwrap(), "--stream", "DLQ", "--yes"];
     let elsewhere = dlq(&rig.server, &[&import[..], &["--to", "copy.x"]].concat()).await;
-    assert!(elsewhere.err.contains("does not capture its subject"), "{elsewhere:?}");
+    assert!(
+        elsewhere.err.contains("does not capture its subject"),
+        "{elsewhere:?}"
+    );
     dlq(&rig.server, &import).await.fine();
     audited(client, &[("copy", 1), ("dlq", 2), ("src", 3)]).await;
 }
@@ -56,13 +90,19 @@ async fn a_dead_letter_stays_when_another_stream_confirms_its_redrive() {
     let daemon = Daemon::start(&rig.settings_for_small(), &[]);
     rig.drained(SOON).await;
     daemon.stop().await;
-    rig.client.create_stream(&json!({ "name": "OTHER", "subjects": ["other.>"] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "OTHER", "subjects": ["other.>"] }))
+        .await;
     // jetsink cannot see a mapping.
     let mut rig = rig;
-    rig.server.configure("max_payload: 65536\nmappings { \"src.bad\": \"other.bad\" }");
+    rig.server
+        .configure("max_payload: 65536\nmappings { \"src.bad\": \"other.bad\" }");
     rig.server.stop().await;
     rig.server.restart().await;
     let ran = dlq(&rig.server, &["redrive", "1", "--stream", "DLQ", "--yes"]).await;
-    assert!(ran.code != Some(0) && ran.err.contains("not the expected stream SRC"), "{ran:?}");
+    assert!(
+        ran.code != Some(0) && ran.err.contains("not the expected stream SRC"),
+        "{ran:?}"
+    );
     assert_eq!(rig.dead_letters().await, [1]);
 }

@@ -4,11 +4,16 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::harness::{Clickhouse, Daemon, Endpoint, Postgres, Rig, RigPlan, SOON, Settings, eventually};
+use crate::harness::{
+    Clickhouse, Daemon, Endpoint, Postgres, Rig, RigPlan, SOON, Settings, eventually,
+};
 
 fn settings(rig: &Rig, sink: &str, key: &str, value: &str) -> Settings {
     let mut settings = rig.settings();
-    settings.unset("sink").set("sink.type", sink).set(&format!("sink.{sink}.{key}"), value);
+    settings
+        .unset("sink")
+        .set("sink.type", sink)
+        .set(&format!("sink.{sink}.{key}"), value);
     settings
 }
 
@@ -23,7 +28,9 @@ async fn a_new_webhook_needs_no_restart_and_a_wrong_one_loses_nothing() {
     let file = rig.folder().join("webhook");
     let settings = settings(&rig, "http", "url_file", "~/webhook");
     let mut daemon = Daemon::start(&settings, &[("HOME", rig.folder().to_str().unwrap())]);
-    daemon.not_ready_because("sink.http.url_file: cannot read the file", SOON).await;
+    daemon
+        .not_ready_because("sink.http.url_file: cannot read the file", SOON)
+        .await;
 
     fs::write(&file, format!("\u{feff} {}/first\r\n\r\n", endpoint.url())).unwrap();
     deliver_one(&rig).await;
@@ -33,7 +40,11 @@ async fn a_new_webhook_needs_no_restart_and_a_wrong_one_loses_nothing() {
     fs::write(&file, format!("{}/second/{{tokens[1]}}", endpoint.url())).unwrap();
     rig.drained(SOON).await;
 
-    let targets: Vec<_> = endpoint.accepted().into_iter().map(|request| request.target).collect();
+    let targets: Vec<_> = endpoint
+        .accepted()
+        .into_iter()
+        .map(|request| request.target)
+        .collect();
     assert_eq!(targets, ["/hook/first", "/hook/second/a"]);
     assert!(!daemon.log().contains("hunter2"), "{}", daemon.log());
 }
@@ -50,7 +61,9 @@ async fn a_url_that_appears_later_cannot_switch_tls_off() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.not_ready_because("cannot read the file", SOON).await;
     fs::write(&file, endpoint.url()).unwrap();
-    daemon.not_ready_because("sink.http.ca_file: is for TLS", SOON).await;
+    daemon
+        .not_ready_because("sink.http.ca_file: is for TLS", SOON)
+        .await;
     assert!(endpoint.accepted().is_empty());
 }
 
@@ -71,8 +84,13 @@ async fn clickhouse_takes_its_url_from_a_credential() {
     let (rig, server) = (Rig::start().await, Clickhouse::start().await);
     fs::write(rig.folder().join("database"), server.url()).unwrap();
     let mut settings = settings(&rig, "clickhouse", "url_credential", "database");
-    settings.set("sink.clickhouse.table", "orders").set("delivery.linger", "0s");
-    let _daemon = Daemon::start(&settings, &[("CREDENTIALS_DIRECTORY", rig.folder().to_str().unwrap())]);
+    settings
+        .set("sink.clickhouse.table", "orders")
+        .set("delivery.linger", "0s");
+    let _daemon = Daemon::start(
+        &settings,
+        &[("CREDENTIALS_DIRECTORY", rig.folder().to_str().unwrap())],
+    );
     deliver_one(&rig).await;
     assert_eq!(server.sql("SELECT subject FROM orders").await, ["src.a"]);
 }
@@ -82,11 +100,24 @@ async fn mqtt_takes_its_url_from_a_variable() {
     let mut plan = RigPlan::patient();
     let url = format!("mqtt://127.0.0.1:{}", plan.server.open_mqtt_gateway());
     let rig = plan.start().await;
-    rig.client.create_stream(&json!({ "name": "COPY", "subjects": ["copy"] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "COPY", "subjects": ["copy"] }))
+        .await;
     let mut settings = settings(&rig, "mqtt", "url_env", "BROKER_URL");
     settings.set("sink.mqtt.topic", "copy");
     let _daemon = Daemon::start(&settings, &[("BROKER_URL", &url)]);
     deliver_one(&rig).await;
-    let copied = async || rig.client.messages("COPY").await.pop().ok_or_else(String::new);
-    assert_eq!(eventually(SOON, "the broker has the message", copied).await.json(), json!({}));
+    let copied = async || {
+        rig.client
+            .messages("COPY")
+            .await
+            .pop()
+            .ok_or_else(String::new)
+    };
+    assert_eq!(
+        eventually(SOON, "the broker has the message", copied)
+            .await
+            .json(),
+        json!({})
+    );
 }

@@ -19,13 +19,18 @@ fn daemon(rig: &Rig) -> Daemon {
 
 /// Bodies with consecutive numbers. They tell messages apart that have the same sequence.
 fn numbered(from: u64, count: u64) -> Vec<Vec<u8>> {
-    (from..from + count).map(|number| format!("{{\"number\":{number}}}").into_bytes()).collect()
+    (from..from + count)
+        .map(|number| format!("{{\"number\":{number}}}").into_bytes())
+        .collect()
 }
 
 /// The sequence and the number of each stored message.
 fn pairs(directory: &Path) -> Vec<(u64, u64)> {
     let pair = |record: &crate::harness::Record| {
-        (record.sequence(), record.json["payload"]["number"].as_u64().unwrap())
+        (
+            record.sequence(),
+            record.json["payload"]["number"].as_u64().unwrap(),
+        )
     };
     records(directory).iter().map(pair).collect()
 }
@@ -36,8 +41,12 @@ async fn everything_once(rig: &Rig, directory: &Path) {
     let set = found.iter().copied().collect::<BTreeSet<_>>();
     assert_eq!(set.len(), found.len(), "the sink has no message twice");
     let stored = rig.client.messages("SRC").await;
-    let missing = stored.iter().map(|message| (message.sequence, message.json()["number"].as_u64().unwrap()));
-    let missing = missing.filter(|pair| !set.contains(pair)).collect::<Vec<_>>();
+    let missing = stored
+        .iter()
+        .map(|message| (message.sequence, message.json()["number"].as_u64().unwrap()));
+    let missing = missing
+        .filter(|pair| !set.contains(pair))
+        .collect::<Vec<_>>();
     assert!(missing.is_empty(), "not in the sink: {missing:?}");
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
@@ -48,19 +57,36 @@ async fn five_kills_of_the_server_lose_nothing_and_store_nothing_twice() {
     let mut daemon = self::daemon(&rig);
     daemon.ready().await;
     for kill in 0..5 {
-        rig.client.publish_many("src.a", numbered(kill * 400, 400)).await;
+        rig.client
+            .publish_many("src.a", numbered(kill * 400, 400))
+            .await;
         let enough = usize::try_from(kill * 400 + 30).unwrap();
-        eventually(SOON, "the daemon is in the middle of its work", async || {
-            let found = records(&rig.sink()).len();
-            if found >= enough { Ok(()) } else { Err(format!("{found} of {enough}")) }
-        })
+        eventually(
+            SOON,
+            "the daemon is in the middle of its work",
+            async || {
+                let found = records(&rig.sink()).len();
+                if found >= enough {
+                    Ok(())
+                } else {
+                    Err(format!("{found} of {enough}"))
+                }
+            },
+        )
         .await;
         rig.server.kill();
         rig.server.restart().await;
     }
     rig.drained(SOON).await;
     daemon.ready().await;
-    assert!(daemon.metrics().await.unwrap().sum("jetsink_connects_total", &[]) >= 2.0);
+    assert!(
+        daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_connects_total", &[])
+            >= 2.0
+    );
     daemon.stop().await;
     everything_once(&rig, &rig.sink()).await;
 }
@@ -71,7 +97,12 @@ async fn a_kill_right_after_confirmed_acks_stores_nothing_twice() {
     let mut daemon = self::daemon(&rig);
     daemon.ready().await;
     for kill in 0..5 {
-        let last = *rig.client.publish_many("src.a", numbered(kill * 50, 50)).await.last().unwrap();
+        let last = *rig
+            .client
+            .publish_many("src.a", numbered(kill * 50, 50))
+            .await
+            .last()
+            .unwrap();
         loop {
             let info = rig.client.consumer_info("SRC", "w").await;
             if info["ack_floor"]["stream_seq"].as_u64() >= Some(last) {
@@ -97,10 +128,18 @@ async fn a_server_that_stands_still_is_noticed_and_caught_up_with() {
     rig.server.pause();
     eventually(SOON, "the daemon says that it is not ready", async || {
         let seen = daemon.readiness().await?;
-        if seen.ready { Err(format!("{seen:?}")) } else { Ok(()) }
+        if seen.ready {
+            Err(format!("{seen:?}"))
+        } else {
+            Ok(())
+        }
     })
     .await;
-    assert_eq!(daemon.alive().await, Ok(true), "/livez answers 200 while the daemon waits for a server");
+    assert_eq!(
+        daemon.alive().await,
+        Ok(true),
+        "/livez answers 200 while the daemon waits for a server"
+    );
     rig.server.resume();
     rig.client.publish_many("src.a", numbered(0, 20)).await;
     rig.drained(SOON).await;
@@ -174,7 +213,11 @@ async fn a_store_rolled_back_while_the_daemon_runs_gets_its_new_messages_written
     roll_back(&mut rig).await;
     rig.server.restart().await;
     let sequences = rig.client.publish_many("src.a", numbered(100, 5)).await;
-    assert_eq!(sequences, [6, 7, 8, 9, 10], "the new messages get the sequences of the lost ones");
+    assert_eq!(
+        sequences,
+        [6, 7, 8, 9, 10],
+        "the new messages get the sequences of the lost ones"
+    );
     rig.drained(SOON).await;
     daemon.ready().await;
     daemon.stop().await;
@@ -205,7 +248,9 @@ async fn the_old_server_serves_as_well() {
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(200)).await;
-    rig.client.publish_many("src.bad", crate::harness::oversized(2)).await;
+    rig.client
+        .publish_many("src.bad", crate::harness::oversized(2))
+        .await;
     rig.drained(SOON).await;
     rig.server.kill();
     rig.server.restart().await;
@@ -226,7 +271,9 @@ const DURABLE: &str = "jetstream/$G/streams/SRC/obs/w";
 #[tokio::test]
 async fn a_message_whose_ack_the_server_forgets_is_no_loss() {
     // The server reports the messages only where an older one is left, here one that the durable does not want.
-    let plan = RigPlan::patient().source("retention", "workqueue").durable("filter_subject", "src.a");
+    let plan = RigPlan::patient()
+        .source("retention", "workqueue")
+        .durable("filter_subject", "src.a");
     let mut rig = plan.start().await;
     make_advisories(&rig).await;
     rig.client.publish("src.b", "{}").await;
@@ -251,11 +298,19 @@ async fn a_message_whose_ack_the_server_forgets_is_no_loss() {
     rig.drained(SOON).await;
     eventually(SOON, "the loss is recorded", async || {
         let letters = rig.dead_letters().await;
-        if letters.is_empty() { Err("no letter".into()) } else { Ok(()) }
+        if letters.is_empty() {
+            Err("no letter".into())
+        } else {
+            Ok(())
+        }
     })
     .await;
     advisories_done(&rig).await;
-    let letters = rig.dead_letters().await.into_iter().collect::<BTreeSet<_>>();
+    let letters = rig
+        .dead_letters()
+        .await
+        .into_iter()
+        .collect::<BTreeSet<_>>();
     assert_eq!(letters, BTreeSet::from([4]), "{}", daemon.log());
     rig.sink_holds(&stored, SOON).await;
     daemon.stop().await;
@@ -263,7 +318,10 @@ async fn a_message_whose_ack_the_server_forgets_is_no_loss() {
 
 #[tokio::test]
 async fn a_message_whose_delivery_the_server_forgets_was_not_removed_unread() {
-    let mut rig = RigPlan::patient().source("retention", "workqueue").start().await;
+    let mut rig = RigPlan::patient()
+        .source("retention", "workqueue")
+        .start()
+        .await;
     rig.client.publish_many("src.a", small(2)).await;
     take(&rig).await;
     rig.server.stop().await;
@@ -281,7 +339,11 @@ async fn a_message_whose_delivery_the_server_forgets_was_not_removed_unread() {
     rig.server.restart().await;
     let mut daemon = self::daemon(&rig);
     daemon.ready().await;
-    let removed = daemon.metrics().await.unwrap().sum("jetsink_stream_removed_unread_messages_total", &[]);
+    let removed = daemon
+        .metrics()
+        .await
+        .unwrap()
+        .sum("jetsink_stream_removed_unread_messages_total", &[]);
     assert_eq!(removed, 1.0, "{}", daemon.log());
     daemon.stop().await;
 }

@@ -2,7 +2,9 @@
 //! key, no signature and no body, even at debug level.
 
 use async_nats::HeaderMap;
-use jetsink::checks::authenticity::{Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey};
+use jetsink::checks::authenticity::{
+    Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
+};
 use jetsink::envelope::Metadata;
 use rustix::process::Signal;
 
@@ -28,11 +30,21 @@ const RULES: &str = r#"
 "#;
 
 /// Publishes a message that `key` has signed. Returns its sequence and the signature.
-async fn publish(rig: &Rig, key: &SigningKey, key_id: &str, subject: &str, id: &str) -> (u64, String) {
+async fn publish(
+    rig: &Rig,
+    key: &SigningKey,
+    key_id: &str,
+    subject: &str,
+    id: &str,
+) -> (u64, String) {
     let payload = format!("{{\"id\":\"{id}\",\"text\":\"CANARY-BODY\"}}");
     let metadata = Metadata::default();
-    let input =
-        SigningInput { subject, message_id: Some(id), metadata: &metadata, payload: payload.as_bytes() };
+    let input = SigningInput {
+        subject,
+        message_id: Some(id),
+        metadata: &metadata,
+        payload: payload.as_bytes(),
+    };
     let signature = key.sign(key_id, FIELDS, &input);
     let names = AuthenticityHeaders::default();
     let mut headers = HeaderMap::new();
@@ -40,7 +52,10 @@ async fn publish(rig: &Rig, key: &SigningKey, key_id: &str, subject: &str, id: &
     for (name, value) in signature.headers(&names) {
         headers.insert(name, value);
     }
-    (rig.client.publish_with(subject, headers, payload).await, signature.text)
+    (
+        rig.client.publish_with(subject, headers, payload).await,
+        signature.text,
+    )
 }
 
 #[tokio::test]
@@ -54,8 +69,9 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     );
     std::fs::write(&public, ed25519.public_text().unwrap() + "\n").unwrap();
     std::fs::write(&shared, old.secret_text().expose()).unwrap();
-    let rules =
-        RULES.replace("@PUBLIC@", public.to_str().unwrap()).replace("@SHARED@", shared.to_str().unwrap());
+    let rules = RULES
+        .replace("@PUBLIC@", public.to_str().unwrap())
+        .replace("@SHARED@", shared.to_str().unwrap());
     let mut settings = rig.settings();
     settings.merge(&Settings::parse(&rules));
     let mut daemon = Daemon::start(&settings, &[]);
@@ -67,11 +83,17 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [third]);
 
-    reload(&daemon, "failed", 1.0, || std::fs::write(&shared, "CANARY-KEY").unwrap()).await;
+    reload(&daemon, "failed", 1.0, || {
+        std::fs::write(&shared, "CANARY-KEY").unwrap()
+    })
+    .await;
     let (fourth, four) = publish(&rig, &old, "h1", "src.shared.a", "m4").await;
     rig.sink_holds(&[first, second, fourth], SOON).await;
 
-    reload(&daemon, "succeeded", 1.0, || std::fs::write(&shared, new.secret_text().expose()).unwrap()).await;
+    reload(&daemon, "succeeded", 1.0, || {
+        std::fs::write(&shared, new.secret_text().expose()).unwrap()
+    })
+    .await;
     let (fifth, five) = publish(&rig, &new, "h1", "src.shared.a", "m5").await;
     let (sixth, six) = publish(&rig, &old, "h1", "src.shared.a", "m6").await;
     rig.sink_holds(&[first, second, fourth, fifth], SOON).await;
@@ -79,10 +101,20 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     assert_eq!(rig.dead_letters().await, [third, sixth]);
 
     let log = daemon.log();
-    let line = log.lines().find(|line| line.contains("a check rejects the message")).unwrap_or_default();
-    assert!(line.contains("subject=\"src.") && line.contains("error=\"the "), "{log}");
+    let line = log
+        .lines()
+        .find(|line| line.contains("a check rejects the message"))
+        .unwrap_or_default();
+    assert!(
+        line.contains("subject=\"src.") && line.contains("error=\"the "),
+        "{log}"
+    );
     let keys = [&ed25519, &old, &new].map(|key| key.secret_text().expose().to_owned());
-    for canary in ["CANARY-KEY", "CANARY-BODY"].map(str::to_owned).iter().chain(&keys) {
+    for canary in ["CANARY-KEY", "CANARY-BODY"]
+        .map(str::to_owned)
+        .iter()
+        .chain(&keys)
+    {
         assert!(!log.contains(canary.as_str()), "{canary} is in the log");
     }
     for signature in [one, two, three, four, five, six] {
@@ -99,7 +131,11 @@ async fn reload(daemon: &Daemon, outcome: &str, count: f64, change: impl FnOnce(
         let metrics = daemon.metrics().await?;
         let found = ["jetsink_reloads_total", "jetsink_key_reloads_total"]
             .map(|name| metrics.sum(name, &[&format!("outcome=\"{outcome}\"")]));
-        if found == [count; 2] { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == [count; 2] {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
 }

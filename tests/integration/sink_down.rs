@@ -14,13 +14,18 @@ const ACK_WAIT: Duration = Duration::from_secs(2);
 
 fn daemon_on(rig: &Rig, mount: &Tmpfs) -> Daemon {
     let mut settings = rig.settings();
-    settings.set("sink.file.directory", mount.path().join("sink").to_str().unwrap());
+    settings.set(
+        "sink.file.directory",
+        mount.path().join("sink").to_str().unwrap(),
+    );
     Daemon::start(&settings, &[])
 }
 
 fn stored(mount: &Tmpfs) -> Vec<u64> {
-    let mut found =
-        whole_records(&mount.path().join("sink")).iter().map(|record| record.sequence()).collect::<Vec<_>>();
+    let mut found = whole_records(&mount.path().join("sink"))
+        .iter()
+        .map(|record| record.sequence())
+        .collect::<Vec<_>>();
     found.sort_unstable();
     found
 }
@@ -34,11 +39,19 @@ async fn a_short_blip_burns_no_deliveries_and_makes_no_dead_letters() {
     let ballast = mount.fill();
     let expected = rig.client.publish_many("src.a", small(20)).await;
     daemon.not_ready_because("sink_down", SOON).await;
-    stays(Duration::from_millis(1500), "nothing is acknowledged or given up", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-        if acked == 0 && rig.dead_letters().await.is_empty() { Ok(()) } else { Err(info.to_string()) }
-    })
+    stays(
+        Duration::from_millis(1500),
+        "nothing is acknowledged or given up",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+            if acked == 0 && rig.dead_letters().await.is_empty() {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
     fs::remove_file(ballast).unwrap();
     rig.drained(SOON).await;
@@ -60,7 +73,9 @@ async fn a_subject_whose_folder_is_full_waits_alone() {
     let mut settings = rig.settings();
     settings.set("sink.file.partition", "subject");
     let mut daemon = Daemon::start(&settings, &[]);
-    daemon.not_ready_because("sink_place_down: messages that wait for src.bad: 3", SOON).await;
+    daemon
+        .not_ready_because("sink_place_down: messages that wait for src.bad: 3", SOON)
+        .await;
     let good = rig.client.publish_many("src.good", small(50)).await;
     rig.sink_holds(&good, SOON).await;
     assert!(!daemon.readiness().await.unwrap().body.contains("sink_down"));
@@ -75,22 +90,30 @@ async fn a_subject_whose_folder_is_full_waits_alone() {
 #[tokio::test]
 async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
     let (rig, mount) = (Rig::start().await, Tmpfs::mount("64k"));
-    let bodies = (0..200).map(|number| format!("{{\"n\":{number},\"pad\":\"{}\"}}", "x".repeat(1000)));
-    let expected = rig.client.publish_many("src.a", bodies.map(String::into_bytes).collect()).await;
+    let bodies =
+        (0..200).map(|number| format!("{{\"n\":{number},\"pad\":\"{}\"}}", "x".repeat(1000)));
+    let expected = rig
+        .client
+        .publish_many("src.a", bodies.map(String::into_bytes).collect())
+        .await;
     let mut daemon = daemon_on(&rig, &mount);
     daemon.not_ready_because("sink_down", SOON).await;
-    stays(Duration::from_secs(4), "not ready, and every acked message is written", async || {
-        let seen = daemon.readiness().await?;
-        let info = rig.client.consumer_info("SRC", "w").await;
-        let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-        let written = stored(&mount);
-        let proven = (1..=acked).all(|sequence| written.contains(&sequence));
-        if !seen.ready && proven && acked < 200 {
-            Ok(())
-        } else {
-            Err(format!("{seen:?} {info} {written:?}"))
-        }
-    })
+    stays(
+        Duration::from_secs(4),
+        "not ready, and every acked message is written",
+        async || {
+            let seen = daemon.readiness().await?;
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+            let written = stored(&mount);
+            let proven = (1..=acked).all(|sequence| written.contains(&sequence));
+            if !seen.ready && proven && acked < 200 {
+                Ok(())
+            } else {
+                Err(format!("{seen:?} {info} {written:?}"))
+            }
+        },
+    )
     .await;
     mount.resize("8m");
     rig.drained(SOON).await;
@@ -103,8 +126,12 @@ async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
 #[tokio::test]
 async fn a_daemon_killed_on_a_full_disk_leaves_a_directory_that_can_be_used() {
     let (rig, mount) = (Rig::start().await, Tmpfs::mount("64k"));
-    let bodies = (0..200).map(|number| format!("{{\"n\":{number},\"pad\":\"{}\"}}", "x".repeat(1000)));
-    let expected = rig.client.publish_many("src.a", bodies.map(String::into_bytes).collect()).await;
+    let bodies =
+        (0..200).map(|number| format!("{{\"n\":{number},\"pad\":\"{}\"}}", "x".repeat(1000)));
+    let expected = rig
+        .client
+        .publish_many("src.a", bodies.map(String::into_bytes).collect())
+        .await;
     let mut daemon = daemon_on(&rig, &mount);
     daemon.not_ready_because("sink_down", SOON).await;
     daemon.kill();
@@ -119,35 +146,56 @@ async fn a_daemon_killed_on_a_full_disk_leaves_a_directory_that_can_be_used() {
 
 #[tokio::test]
 async fn an_outage_longer_than_every_delivery_dead_letters_nothing_of_two_thousand_in_hand() {
-    let rig = RigPlan::default().durable("max_ack_pending", 3000).start().await;
+    let rig = RigPlan::default()
+        .durable("max_ack_pending", 3000)
+        .start()
+        .await;
     let mount = Tmpfs::mount("4m");
     let mut settings = rig.settings();
     settings
-        .set("sink.file.directory", mount.path().join("sink").to_str().unwrap())
+        .set(
+            "sink.file.directory",
+            mount.path().join("sink").to_str().unwrap(),
+        )
         .set("delivery.batch_size", 500);
     let expected = rig.client.publish_many("src.a", small(2500)).await;
     // Each write takes a second, so the daemon has time to pull as many messages as it may have in memory.
     let trace = Trace::injecting("pwrite64:delay_enter=1000000:when=1..9");
     let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
     daemon.ready().await;
-    eventually(SOON, "the daemon has more than 1,500 messages in memory", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"].as_u64() > Some(1500) { Ok(()) } else { Err(info.to_string()) }
-    })
+    eventually(
+        SOON,
+        "the daemon has more than 1,500 messages in memory",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_ack_pending"].as_u64() > Some(1500) {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
     let ballast = mount.fill();
     daemon.not_ready_because("sink_down", SOON).await;
     let mut most = 0;
     // Unless the daemon keeps them, the server gives up on messages after max_deliver (4) ack waits.
-    stays(6 * ACK_WAIT, "the daemon is not ready, and not every message is acknowledged", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        most = most.max(info["num_ack_pending"].as_u64().unwrap());
-        let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-        let fits = acked < 2500 && !daemon.readiness().await?.ready;
-        if fits { Ok(()) } else { Err(info.to_string()) }
-    })
+    stays(
+        6 * ACK_WAIT,
+        "the daemon is not ready, and not every message is acknowledged",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            most = most.max(info["num_ack_pending"].as_u64().unwrap());
+            let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+            let fits = acked < 2500 && !daemon.readiness().await?.ready;
+            if fits { Ok(()) } else { Err(info.to_string()) }
+        },
+    )
     .await;
-    assert!(most > 1500, "the daemon had too few messages in memory: {most}");
+    assert!(
+        most > 1500,
+        "the daemon had too few messages in memory: {most}"
+    );
     fs::remove_file(ballast).unwrap();
     rig.drained(Duration::from_secs(60)).await;
     daemon.ready().await;
@@ -163,13 +211,18 @@ async fn one_message_that_the_sink_never_takes_costs_none_of_a_thousand_good_one
     let bad = rig.client.publish("src.a", "this is not JSON").await;
     let after = rig.client.publish_many("src.a", small(500)).await;
     let mut settings = rig.settings();
-    settings.set("sink.file.payload_mode", "json_only").set("delivery.batch_size", 100);
+    settings
+        .set("sink.file.payload_mode", "json_only")
+        .set("delivery.batch_size", 100);
     let mut daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     daemon.ready().await;
     rig.sink_holds(&[before, after].concat(), SOON).await;
     assert_eq!(rig.dead_letters().await, [bad]);
-    assert_eq!(rig.client.messages("DLQ").await[0].header("Jetsink-Reason"), Some("payload_not_json"));
+    assert_eq!(
+        rig.client.messages("DLQ").await[0].header("Jetsink-Reason"),
+        Some("payload_not_json")
+    );
     daemon.stop().await;
 }
 
@@ -192,15 +245,26 @@ async fn a_daemon_that_holds_leaves_what_it_has_to_a_healthy_one() {
         let published = Instant::now();
         expected.extend(more);
         rig.sink_holds(&expected, 2 * ACK_WAIT).await;
-        assert!(published.elapsed() < ACK_WAIT, "new messages were delayed by {:?}", published.elapsed());
+        assert!(
+            published.elapsed() < ACK_WAIT,
+            "new messages were delayed by {:?}",
+            published.elapsed()
+        );
     }
     println!("the healthy daemon had the messages of the holding one after {given_up_after:?}");
-    assert!(!holding.readiness().await.unwrap().ready, "its disk is still full");
+    assert!(
+        !holding.readiness().await.unwrap().ready,
+        "its disk is still full"
+    );
     fs::remove_file(ballast).unwrap();
     holding.ready().await;
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-    assert_eq!(stored(&mount), [0_u64; 0], "the full disk holds none of them");
+    assert_eq!(
+        stored(&mount),
+        [0_u64; 0],
+        "the full disk holds none of them"
+    );
     holding.stop().await;
     healthy.stop().await;
 }
@@ -214,7 +278,9 @@ async fn an_idle_daemon_without_its_directory_is_not_ready() {
     rig.drained(SOON).await;
     let elsewhere = rig.folder().join("elsewhere");
     fs::rename(rig.sink(), &elsewhere).unwrap();
-    daemon.not_ready_because("sink_down", Duration::from_secs(10)).await;
+    daemon
+        .not_ready_because("sink_down", Duration::from_secs(10))
+        .await;
     fs::rename(&elsewhere, rig.sink()).unwrap();
     daemon.ready().await;
     daemon.stop().await;

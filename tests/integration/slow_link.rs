@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use crate::harness::{Daemon, Proxy, Rig, RigPlan, SOON, ServerKind, eventually, on_both, sequences, stays};
+use crate::harness::{
+    Daemon, Proxy, Rig, RigPlan, SOON, ServerKind, eventually, on_both, sequences, stays,
+};
 
 /// 1 Mbit/s.
 const RATE: u32 = 125_000;
 
 /// A rig with the defaults of server and durable.
 fn plan() -> RigPlan {
-    let mut plan = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64).durable("max_ack_pending", -1);
+    let mut plan = RigPlan::patient()
+        .durable("ack_wait", 30_000_000_000_u64)
+        .durable("max_ack_pending", -1);
     plan.server.extra.clear();
     plan
 }
@@ -17,7 +21,10 @@ fn plan() -> RigPlan {
 /// A daemon with the default settings behind the proxy.
 async fn daemon(rig: &Rig, proxy: &Proxy) -> Daemon {
     let mut settings = rig.settings();
-    settings.unset("delivery").unset("consumer.expires").set("nats.servers", vec![proxy.url()]);
+    settings
+        .unset("delivery")
+        .unset("consumer.expires")
+        .set("nats.servers", vec![proxy.url()]);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     daemon
@@ -36,7 +43,9 @@ async fn a_backlog_fills_a_link_of_one_megabit_with_messages_that_are_stored() {
     const SIZE: usize = 10_000;
     on_both(async |kind| {
         let rig = plan().on(kind).start().await;
-        rig.client.publish_many("src.a", vec![vec![b'x'; SIZE]; 1500]).await;
+        rig.client
+            .publish_many("src.a", vec![vec![b'x'; SIZE]; 1500])
+            .await;
         let proxy = Proxy::start(rig.server.port()).await;
         proxy.limit_rate(RATE);
         let mut daemon = daemon(&rig, &proxy).await;
@@ -50,7 +59,10 @@ async fn a_backlog_fills_a_link_of_one_megabit_with_messages_that_are_stored() {
         let (stored, carried) = (sequences(&rig.sink()).len() * SIZE, proxy.carried());
         eprintln!("{kind:?}: {stored} of {carried} carried bytes are stored messages");
         assert!(stored * 10 >= carried * 8, "{stored} of {carried}");
-        assert!(carried >= 5 * usize::try_from(RATE).unwrap(), "the link was mostly idle: {carried}");
+        assert!(
+            carried >= 5 * usize::try_from(RATE).unwrap(),
+            "the link was mostly idle: {carried}"
+        );
         assert_eq!(proxy.connections(), 1);
     })
     .await;
@@ -65,19 +77,34 @@ async fn a_message_that_takes_longer_than_every_timeout_is_no_failure() {
     rig.client.publish("src.a", vec![b'x'; 900_000]).await;
     stays_ready(&mut daemon, Duration::from_secs(8)).await;
     rig.sink_holds(&[1], SOON).await;
-    assert_eq!(daemon.metrics().await.unwrap().sum("jetsink_missed_heartbeats_total", &[]), 0.0);
+    assert_eq!(
+        daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_missed_heartbeats_total", &[]),
+        0.0
+    );
     assert_eq!(proxy.connections(), 1);
 }
 
 #[tokio::test]
 async fn a_connection_that_is_lost_on_a_congested_link_is_blamed_on_the_link() {
-    let rig = plan().on(ServerKind::New).durable("ack_wait", 5_000_000_000_u64).start().await;
+    let rig = plan()
+        .on(ServerKind::New)
+        .durable("ack_wait", 5_000_000_000_u64)
+        .start()
+        .await;
     let proxy = Proxy::start(rig.server.port()).await;
     let daemon = daemon(&rig, &proxy).await;
     proxy.limit_rate(RATE);
     rig.client.publish("src.a", vec![b'x'; 1_000_000]).await;
     eventually(SOON, "half of the message has passed", async || {
-        if proxy.carried() > 500_000 { Ok(()) } else { Err(proxy.carried().to_string()) }
+        if proxy.carried() > 500_000 {
+            Ok(())
+        } else {
+            Err(proxy.carried().to_string())
+        }
     })
     .await;
     // The server closes a slow consumer without a word, too.

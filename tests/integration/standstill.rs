@@ -13,13 +13,19 @@ const ACK_WAIT: u64 = 60_000_000_000;
 
 #[tokio::test]
 async fn deliveries_that_somebody_else_keeps_are_named_until_they_are_settled() {
-    let rig = RigPlan::patient().durable("max_ack_pending", 5).durable("ack_wait", ACK_WAIT).start().await;
+    let rig = RigPlan::patient()
+        .durable("max_ack_pending", 5)
+        .durable("ack_wait", ACK_WAIT)
+        .start()
+        .await;
     let expected = rig.client.publish_many("src.a", small(20)).await;
     let core = rig.client.core();
     let inbox = core.new_inbox();
     let mut taken = core.subscribe(inbox.clone()).await.unwrap();
     let pull = json!({ "batch": 5, "expires": 5_000_000_000_u64 }).to_string();
-    core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox, pull.into()).await.unwrap();
+    core.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.SRC.w", inbox, pull.into())
+        .await
+        .unwrap();
     let mut kept = Vec::new();
     for _ in 0..5 {
         kept.push(timeout(SOON, taken.next()).await.unwrap().unwrap());
@@ -28,16 +34,29 @@ async fn deliveries_that_somebody_else_keeps_are_named_until_they_are_settled() 
     daemon.not_ready_because("no_progress", SOON).await;
     let said = daemon.readiness().await.unwrap();
     let text = format!("{said:?}");
-    assert!(text.contains("15 messages wait") && text.contains("max_ack_pending is 5"), "{text}");
+    assert!(
+        text.contains("15 messages wait") && text.contains("max_ack_pending is 5"),
+        "{text}"
+    );
     for delivery in kept {
-        core.publish(delivery.reply.unwrap(), "-NAK".into()).await.unwrap();
+        core.publish(delivery.reply.unwrap(), "-NAK".into())
+            .await
+            .unwrap();
     }
     daemon.ready().await;
     rig.sink_holds(&expected, SOON).await;
-    stays(Duration::from_secs(3), "an idle daemon is ready", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Ok(()) } else { Err(format!("{seen:?}")) }
-    })
+    stays(
+        Duration::from_secs(3),
+        "an idle daemon is ready",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        },
+    )
     .await;
     daemon.stop().await;
 }

@@ -21,23 +21,48 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     let path = directory.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_nonblocking(true).unwrap();
-    let environment = [("NOTIFY_SOCKET", path.to_str().unwrap()), ("WATCHDOG_USEC", "600000")];
+    let environment = [
+        ("NOTIFY_SOCKET", path.to_str().unwrap()),
+        ("WATCHDOG_USEC", "600000"),
+    ];
     let mut daemon = Daemon::start(&rig.settings(), &environment);
     let mut told = Vec::new();
-    eventually(SOON, "systemd gets READY=1, and WATCHDOG=1 again and again", async || {
-        take(&socket, &mut told);
-        let alive = told.iter().filter(|text| text.contains("WATCHDOG=1")).count();
-        let ready = told.iter().any(|text| text.contains("READY=1"));
-        if ready && alive > 10 { Ok(()) } else { Err(format!("{told:?}")) }
-    })
+    eventually(
+        SOON,
+        "systemd gets READY=1, and WATCHDOG=1 again and again",
+        async || {
+            take(&socket, &mut told);
+            let alive = told
+                .iter()
+                .filter(|text| text.contains("WATCHDOG=1"))
+                .count();
+            let ready = told.iter().any(|text| text.contains("READY=1"));
+            if ready && alive > 10 {
+                Ok(())
+            } else {
+                Err(format!("{told:?}"))
+            }
+        },
+    )
     .await;
     told.clear();
     daemon.signal(Signal::TERM);
-    eventually(SOON, "jetsink tells systemd how long the stop may take", async || {
-        take(&socket, &mut told);
-        let stopping = told.iter().find(|text| text.contains("STOPPING=1")).ok_or("no STOPPING=1")?;
-        if stopping.contains("EXTEND_TIMEOUT_USEC=") { Ok(()) } else { Err(stopping.clone()) }
-    })
+    eventually(
+        SOON,
+        "jetsink tells systemd how long the stop may take",
+        async || {
+            take(&socket, &mut told);
+            let stopping = told
+                .iter()
+                .find(|text| text.contains("STOPPING=1"))
+                .ok_or("no STOPPING=1")?;
+            if stopping.contains("EXTEND_TIMEOUT_USEC=") {
+                Ok(())
+            } else {
+                Err(stopping.clone())
+            }
+        },
+    )
     .await;
     // From here on the socket is not read. It fills up, and jetsink must continue all the same.
     assert_eq!(daemon.exit_code(SOON).await, Some(0));

@@ -25,10 +25,18 @@ struct Said {
 
 /// Runs a command in a folder, with this on its standard input.
 fn run(mut command: Command, folder: &Path, input: &str) -> Said {
-    let command =
-        command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let command = command
+        .current_dir(folder)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
     let output = child.wait_with_output().unwrap();
     Said {
         code: output.status.code().unwrap(),
@@ -46,7 +54,11 @@ fn jetsink(folder: &Path, arguments: &[&str], input: &str) -> Said {
 /// Runs a command that must succeed, and returns its output.
 fn good(folder: &Path, arguments: &[&str], input: &str) -> String {
     let said = jetsink(folder, arguments, input);
-    assert_eq!((said.code, said.error.as_str()), (0, ""), "{arguments:?}: {said:?}");
+    assert_eq!(
+        (said.code, said.error.as_str()),
+        (0, ""),
+        "{arguments:?}: {said:?}"
+    );
     said.out
 }
 
@@ -55,7 +67,17 @@ fn keys() -> (TempDir, Table) {
     let folder = tempfile::tempdir().unwrap();
     let snippet = good(
         folder.path(),
-        &["keygen", "--algorithm", "ed25519", "--key-id", "k1", "--out", "k1.key", "--public", "k1.pub"],
+        &[
+            "keygen",
+            "--algorithm",
+            "ed25519",
+            "--key-id",
+            "k1",
+            "--out",
+            "k1.key",
+            "--public",
+            "k1.pub",
+        ],
         "",
     );
     let snippet = snippet.parse().unwrap();
@@ -71,19 +93,39 @@ fn nats() -> Option<PathBuf> {
 #[test]
 fn a_key_is_written_once_and_for_its_owner_only() {
     let (folder, snippet) = keys();
-    let mode = fs::metadata(folder.path().join("k1.key")).unwrap().permissions().mode();
+    let mode = fs::metadata(folder.path().join("k1.key"))
+        .unwrap()
+        .permissions()
+        .mode();
     assert_eq!(mode & 0o777, 0o600);
     let rule = &snippet["message_authenticity"]["rules"][0];
     assert_eq!(rule["key_file"].as_str(), Some("k1.pub"));
     let before = fs::read(folder.path().join("k1.key")).unwrap();
     for algorithm in ["ed25519", "hmac-sha256"] {
-        let said = jetsink(folder.path(), &["keygen", "--algorithm", algorithm, "--out", "k1.key"], "");
+        let said = jetsink(
+            folder.path(),
+            &["keygen", "--algorithm", algorithm, "--out", "k1.key"],
+            "",
+        );
         assert_eq!(said.code, 65, "{said:?}");
         assert_eq!(fs::read(folder.path().join("k1.key")).unwrap(), before);
     }
-    let out = good(folder.path(), &["keygen", "--algorithm", "hmac-sha256", "--out", "shared.key"], "");
+    let out = good(
+        folder.path(),
+        &[
+            "keygen",
+            "--algorithm",
+            "hmac-sha256",
+            "--out",
+            "shared.key",
+        ],
+        "",
+    );
     let shared = fs::read_to_string(folder.path().join("shared.key")).unwrap();
-    assert!(!out.contains(shared.trim()), "the shared key is in the answer");
+    assert!(
+        !out.contains(shared.trim()),
+        "the shared key is in the answer"
+    );
     assert_eq!(
         out.parse::<Table>().unwrap()["message_authenticity"]["rules"][0]["key_file"].as_str(),
         Some("shared.key")
@@ -91,14 +133,33 @@ fn a_key_is_written_once_and_for_its_owner_only() {
 }
 
 /// Arguments of every `sign` and `verify` in these tests.
-const MESSAGE: [&str; 6] = ["--algorithm", "ed25519", "--key-id", "k1", "--subject", "orders.new"];
+const MESSAGE: [&str; 6] = [
+    "--algorithm",
+    "ed25519",
+    "--key-id",
+    "k1",
+    "--subject",
+    "orders.new",
+];
 
 #[test]
 fn what_is_signed_verifies_and_nothing_else_does() {
     let (folder, _) = keys();
     let folder = folder.path();
     let id = "Nats-Msg-Id: order-17";
-    let sign = [&["sign", "--key-file", "k1.key", "--format", "lines", "-H", id][..], &MESSAGE].concat();
+    let sign = [
+        &[
+            "sign",
+            "--key-file",
+            "k1.key",
+            "--format",
+            "lines",
+            "-H",
+            id,
+        ][..],
+        &MESSAGE,
+    ]
+    .concat();
     let lines = good(folder, &sign, BODY);
     let lines: Vec<_> = lines.lines().collect();
     assert_eq!(lines.len(), 3, "{lines:?}");
@@ -111,15 +172,27 @@ fn what_is_signed_verifies_and_nothing_else_does() {
         jetsink(folder, &arguments, body)
     };
     let said = verify(id, BODY);
-    assert_eq!((said.code, said.out.lines().next()), (0, Some("valid")), "{said:?}");
-    for said in [verify("Nats-Msg-Id: order-18", BODY), verify(id, &BODY.replace('7', "8"))] {
+    assert_eq!(
+        (said.code, said.out.lines().next()),
+        (0, Some("valid")),
+        "{said:?}"
+    );
+    for said in [
+        verify("Nats-Msg-Id: order-18", BODY),
+        verify(id, &BODY.replace('7', "8")),
+    ] {
         assert_eq!(said.code, 1, "{said:?}");
         assert!(
-            said.out.contains("fails: signature_invalid (stage authenticity, PolicyViolationError)"),
+            said.out
+                .contains("fails: signature_invalid (stage authenticity, PolicyViolationError)"),
             "{said:?}"
         );
     }
-    let missing = jetsink(folder, &[&["verify", "--key-file", "nowhere"][..], &MESSAGE].concat(), BODY);
+    let missing = jetsink(
+        folder,
+        &[&["verify", "--key-file", "nowhere"][..], &MESSAGE].concat(),
+        BODY,
+    );
     assert_eq!(missing.code, 78, "{missing:?}");
 }
 
@@ -185,10 +258,23 @@ fn publish_with(nats: &Path, folder: &Path, server: &str) {
 /// Signs the same two messages, and publishes them without the nats command.
 async fn publish_without_nats(rig: &Rig, folder: &Path) {
     skipped("the nats command is missing, so the shell lines of docs/guides/signing.md do not run");
-    let arguments =
-        ["sign", "-c", "jetsink.toml", "--key-id", "k1", "--key-file", "k1.key", "--format", "json"];
+    let arguments = [
+        "sign",
+        "-c",
+        "jetsink.toml",
+        "--key-id",
+        "k1",
+        "--key-file",
+        "k1.key",
+        "--format",
+        "json",
+    ];
     for id in [&["-H", "Nats-Msg-Id: order-17"][..], &[]] {
-        let signed = good(folder, &[&arguments[..], &["--subject", "src.new"], id].concat(), BODY);
+        let signed = good(
+            folder,
+            &[&arguments[..], &["--subject", "src.new"], id].concat(),
+            BODY,
+        );
         let signed: serde_json::Map<String, Value> = serde_json::from_str(&signed).unwrap();
         let mut headers = async_nats::HeaderMap::new();
         for (name, value) in &signed {
@@ -216,41 +302,101 @@ async fn the_nats_command_publishes_what_sign_signed_and_the_daemon_takes_it() {
     rig.client.publish("src.new", BODY).await;
     let daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&[1, 2], SOON).await;
-    eventually(SOON, "the third message is a dead letter", async || match rig.dead_letters().await {
-        found if found == [3] => Ok(()),
-        found => Err(format!("{found:?}")),
-    })
+    eventually(
+        SOON,
+        "the third message is a dead letter",
+        async || match rig.dead_letters().await {
+            found if found == [3] => Ok(()),
+            found => Err(format!("{found:?}")),
+        },
+    )
     .await;
     daemon.stop().await;
 
-    let stored =
-        |sequence| jetsink(folder, &["verify", "-c", file, "--stream", "SRC", "--sequence", sequence], "");
+    let stored = |sequence| {
+        jetsink(
+            folder,
+            &[
+                "verify",
+                "-c",
+                file,
+                "--stream",
+                "SRC",
+                "--sequence",
+                sequence,
+            ],
+            "",
+        )
+    };
     assert_eq!(stored("1").code, 0, "{:?}", stored("1"));
     let unsigned = stored("3");
-    assert!(unsigned.code == 1 && unsigned.out.contains("algorithm_header_missing"), "{unsigned:?}");
-    assert!(unsigned.out.starts_with("not valid: the message has no signature\n"), "{unsigned:?}");
+    assert!(
+        unsigned.code == 1 && unsigned.out.contains("algorithm_header_missing"),
+        "{unsigned:?}"
+    );
+    assert!(
+        unsigned
+            .out
+            .starts_with("not valid: the message has no signature\n"),
+        "{unsigned:?}"
+    );
     assert_eq!(stored("99").code, 69, "{:?}", stored("99"));
-    let letter =
-        jetsink(folder, &["verify", "-c", file, "--dead-letter-stream", "DLQ", "--sequence", "1"], "");
-    assert!(letter.code == 1 && letter.out.contains("algorithm_header_missing"), "{letter:?}");
+    let letter = jetsink(
+        folder,
+        &[
+            "verify",
+            "-c",
+            file,
+            "--dead-letter-stream",
+            "DLQ",
+            "--sequence",
+            "1",
+        ],
+        "",
+    );
+    assert!(
+        letter.code == 1 && letter.out.contains("algorithm_header_missing"),
+        "{letter:?}"
+    );
     let record = rig.client.message("DLQ", 1).await.unwrap().payload;
     fs::write(folder.join("letter.json"), record).unwrap();
-    let letter = jetsink(folder, &["verify", "-c", file, "--dead-letter", "letter.json"], "");
-    assert!(letter.code == 1 && letter.out.contains("algorithm_header_missing"), "{letter:?}");
+    let letter = jetsink(
+        folder,
+        &["verify", "-c", file, "--dead-letter", "letter.json"],
+        "",
+    );
+    assert!(
+        letter.code == 1 && letter.out.contains("algorithm_header_missing"),
+        "{letter:?}"
+    );
 }
 
 #[test]
 fn the_example_of_cases_passes_without_keys() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let arguments = ["test", "-c", "config/signed.toml", "config/signed-cases.toml", "--without-keys"];
+    let arguments = [
+        "test",
+        "-c",
+        "config/signed.toml",
+        "config/signed-cases.toml",
+        "--without-keys",
+    ];
     let said = jetsink(folder, &arguments, "");
     assert_eq!(said.code, 0, "{said:?}");
     assert!(
-        said.out.ends_with("8 cases: 8 passed, 0 failed; 6 without the authenticity check\n"),
+        said.out
+            .ends_with("8 cases: 8 passed, 0 failed; 6 without the authenticity check\n"),
         "{said:?}"
     );
-    let json = jetsink(folder, &[&arguments[..], &["--format", "json"]].concat(), "");
-    assert_eq!(serde_json::from_str::<Value>(&json.out).unwrap()["failed"], 0);
+    let json = jetsink(
+        folder,
+        &[&arguments[..], &["--format", "json"]].concat(),
+        "",
+    );
+    assert_eq!(
+        serde_json::from_str::<Value>(&json.out).unwrap()["failed"],
+        0
+    );
     // The keys are missing here. The command must say so, and not pass the message.
     assert_eq!(jetsink(folder, &arguments[..4], "").code, 78);
 }
@@ -290,7 +436,11 @@ fn configuration(folder: &Path) {
         type = "stdout"
     "#;
     let key = folder.join("k1.pub");
-    fs::write(folder.join("jetsink.toml"), text.replace("@KEY@", key.to_str().unwrap())).unwrap();
+    fs::write(
+        folder.join("jetsink.toml"),
+        text.replace("@KEY@", key.to_str().unwrap()),
+    )
+    .unwrap();
 }
 
 #[test]
@@ -312,8 +462,13 @@ fn cases_are_signed_and_judged_and_failures_are_told() {
         expect = "pass"
         metadata = { priority = "routine", classification = "", labels = ["audit"] }
     "#;
-    assert_eq!(judge(signed).out, "ok    signed\n1 case: 1 passed, 0 failed\n");
-    let wrong = signed.replace("\"pass\"", "\"signature_invalid\"").replace("\"routine\"", "\"urgent\"");
+    assert_eq!(
+        judge(signed).out,
+        "ok    signed\n1 case: 1 passed, 0 failed\n"
+    );
+    let wrong = signed
+        .replace("\"pass\"", "\"signature_invalid\"")
+        .replace("\"routine\"", "\"urgent\"");
     let said = judge(&wrong);
     assert_eq!(said.code, 1);
     assert_eq!(
@@ -323,9 +478,17 @@ fn cases_are_signed_and_judged_and_failures_are_told() {
     );
     let unknown = judge(&signed.replace("payload =", "body ="));
     assert_eq!(unknown.code, 65);
-    assert!(unknown.error.starts_with("cases.toml:6: unknown field `body`"), "{unknown:?}");
+    assert!(
+        unknown
+            .error
+            .starts_with("cases.toml:6: unknown field `body`"),
+        "{unknown:?}"
+    );
     let reason = judge(&signed.replace("\"pass\"", "\"passes\""));
-    assert!(reason.error.starts_with("cases.toml:8: expect is neither"), "{reason:?}");
+    assert!(
+        reason.error.starts_with("cases.toml:8: expect is neither"),
+        "{reason:?}"
+    );
     assert_eq!(judge("").code, 65);
 }
 
@@ -335,18 +498,30 @@ fn explain_says_which_rule_and_why() {
     let folder = folder.path();
     configuration(folder);
     let explain = |subject: &str, more: &[&str]| {
-        let arguments =
-            ["explain", "-c", "jetsink.toml", "--stored-at", "2026-12-01T00:00:00Z", "--subject", subject];
+        let arguments = [
+            "explain",
+            "-c",
+            "jetsink.toml",
+            "--stored-at",
+            "2026-12-01T00:00:00Z",
+            "--subject",
+            subject,
+        ];
         good(folder, &[&arguments[..], more].concat(), "")
     };
     assert_eq!(explain("orders.open", &[]), EXPLAINED);
-    let report: Value = serde_json::from_str(&explain("orders.new", &["--format", "json"])).unwrap();
-    assert_eq!(report["authenticity"]["rules"][0]["rule"], "message_authenticity.rules[1]");
+    let report: Value =
+        serde_json::from_str(&explain("orders.new", &["--format", "json"])).unwrap();
+    assert_eq!(
+        report["authenticity"]["rules"][0]["rule"],
+        "message_authenticity.rules[1]"
+    );
     assert_eq!(report["verdict"]["reason"], "algorithm_header_missing");
     assert_eq!(report["policy"]["reason"], "required_label_missing");
     assert_eq!(report["policy"]["rules"][0]["result"], "passes");
     fs::remove_file(folder.join("k1.pub")).unwrap();
-    let report: Value = serde_json::from_str(&explain("orders.new", &["--format", "json"])).unwrap();
+    let report: Value =
+        serde_json::from_str(&explain("orders.new", &["--format", "json"])).unwrap();
     assert_eq!(report["authenticity"]["result"], "cannot_judge");
     assert_eq!(report["policy"]["reason"], "required_label_missing");
     assert_eq!(
@@ -364,12 +539,23 @@ fn explain_says_what_the_sink_refuses() {
                 sink.file = { directory = \"/nowhere\", partition = \"{payload.region}\" }\n";
     fs::write(folder.path().join("jetsink.toml"), text).unwrap();
     let explain = |body| {
-        let words = ["explain", "-c", "jetsink.toml", "--subject", "a", "--payload", "-"];
+        let words = [
+            "explain",
+            "-c",
+            "jetsink.toml",
+            "--subject",
+            "a",
+            "--payload",
+            "-",
+        ];
         good(folder.path(), &words, body)
     };
     assert!(explain(r#"{"region":"north"}"#).contains("permitted"));
     let refused = explain("{}");
-    assert!(refused.contains("rejected: sink_refused") && refused.contains("payload.region"), "{refused}");
+    assert!(
+        refused.contains("rejected: sink_refused") && refused.contains("payload.region"),
+        "{refused}"
+    );
 }
 
 const EXPLAINED: &str = include_str!("explained.txt");
@@ -377,21 +563,47 @@ const EXPLAINED: &str = include_str!("explained.txt");
 #[test]
 fn a_message_signed_by_python_verifies() {
     let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides/signing.md")).unwrap();
-    let program = page.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides/signing.md"))
+            .unwrap();
+    let program = page
+        .split("```python\n")
+        .nth(1)
+        .unwrap()
+        .split("```")
+        .next()
+        .unwrap();
     if Command::new("python3").arg("--version").output().is_err() {
         return skipped("python3 is not installed");
     }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    good(folder, &["keygen", "--algorithm", "hmac-sha256", "--key-id", "k1", "--out", "shared.key"], "");
+    good(
+        folder,
+        &[
+            "keygen",
+            "--algorithm",
+            "hmac-sha256",
+            "--key-id",
+            "k1",
+            "--out",
+            "shared.key",
+        ],
+        "",
+    );
     fs::write(folder.join("sign.py"), program).unwrap();
     let mut python = Command::new("python3");
     python.args(["sign.py", "shared.key", "k1", "orders.ü", "order \"17\""]);
     let said = run(python, folder, BODY);
     assert_eq!(said.code, 0, "{said:?}");
-    let mut arguments =
-        vec!["verify", "--algorithm", "hmac-sha256", "--key-file", "shared.key", "--key-id", "k1"];
+    let mut arguments = vec![
+        "verify",
+        "--algorithm",
+        "hmac-sha256",
+        "--key-file",
+        "shared.key",
+        "--key-id",
+        "k1",
+    ];
     arguments.extend(["--subject", "orders.ü", "-H", "Nats-Msg-Id: order \"17\""]);
     for line in said.out.lines() {
         arguments.extend(["-H", line]);

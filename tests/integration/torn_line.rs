@@ -11,14 +11,21 @@ use crate::harness::{
 
 /// The segment that is being written.
 fn open_segment(rig: &Rig) -> PathBuf {
-    let entries = fs::read_dir(rig.sink()).unwrap().map(|entry| entry.unwrap().path());
+    let entries = fs::read_dir(rig.sink())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let open = entries.filter(|path| path.extension().is_some_and(|own| own == "open"));
     open.max().expect("an open segment")
 }
 
 #[tokio::test]
 async fn a_torn_tail_swallows_neither_the_record_before_nor_the_one_after() {
-    let tails: [&[u8]; 4] = [b"{\"a\":1,\"b\":", b"{\"a\":\"\xe2\x82", b"{\"a\":1}", b"\0\0\0\0"];
+    let tails: [&[u8]; 4] = [
+        b"{\"a\":1,\"b\":",
+        b"{\"a\":\"\xe2\x82",
+        b"{\"a\":1}",
+        b"\0\0\0\0",
+    ];
     for tail in tails {
         let rig = Rig::start().await;
         rig.client.publish_many("src.a", small(3)).await;
@@ -26,28 +33,50 @@ async fn a_torn_tail_swallows_neither_the_record_before_nor_the_one_after() {
         rig.sink_holds(&[1, 2, 3], SOON).await;
         rig.drained(SOON).await;
         daemon.kill();
-        OpenOptions::new().append(true).open(open_segment(&rig)).unwrap().write_all(tail).unwrap();
+        OpenOptions::new()
+            .append(true)
+            .open(open_segment(&rig))
+            .unwrap()
+            .write_all(tail)
+            .unwrap();
         let mut daemon = rig.daemon();
         daemon.ready().await;
         rig.client.publish_many("src.a", small(3)).await;
         rig.drained(SOON).await;
         daemon.stop().await;
-        let found = whole_records(&rig.sink()).iter().map(|record| record.sequence()).collect::<Vec<_>>();
-        assert_eq!(found, [1, 2, 3, 4, 5, 6], "after the tail {:?}", String::from_utf8_lossy(tail));
+        let found = whole_records(&rig.sink())
+            .iter()
+            .map(|record| record.sequence())
+            .collect::<Vec<_>>();
+        assert_eq!(
+            found,
+            [1, 2, 3, 4, 5, 6],
+            "after the tail {:?}",
+            String::from_utf8_lossy(tail)
+        );
     }
 }
 
 #[tokio::test]
 async fn bodies_with_line_ends_and_odd_signs_stay_on_their_line() {
     let mut plan = RigPlan {
-        server: ServerPlan { extra: "max_payload: 1MB".into(), ..ServerPlan::default() },
+        server: ServerPlan {
+            extra: "max_payload: 1MB".into(),
+            ..ServerPlan::default()
+        },
         ..RigPlan::default()
     };
     plan.durable["ack_wait"] = 10_000_000_000_u64.into();
     let rig = plan.start().await;
     let long = format!("{{\"long\":\"{}\"}}", "y".repeat(700 * 1024));
-    let texts =
-        ["a\nb", "a\r\nb\r\n", "a\u{2028}b\u{2029}", "a\0b", "{\n  \"pretty\": [1,\n  2]\n}\n", &*long];
+    let texts = [
+        "a\nb",
+        "a\r\nb\r\n",
+        "a\u{2028}b\u{2029}",
+        "a\0b",
+        "{\n  \"pretty\": [1,\n  2]\n}\n",
+        &*long,
+    ];
     for text in texts {
         rig.client.publish("src.a", text).await;
     }
@@ -62,7 +91,10 @@ async fn bodies_with_line_ends_and_odd_signs_stay_on_their_line() {
         assert_eq!(record.json["payload"]["payload"], text);
     }
     assert_eq!(records[4].json["payload"]["pretty"][1], 2);
-    assert_eq!(records[5].json["payload"]["long"].as_str().unwrap().len(), 700 * 1024);
+    assert_eq!(
+        records[5].json["payload"]["long"].as_str().unwrap().len(),
+        700 * 1024
+    );
     assert_eq!(records[6].json["payload"]["payload"], "/wr+");
 }
 
@@ -75,13 +107,24 @@ async fn of_two_daemons_on_one_directory_one_works_and_the_other_takes_over() {
     second.not_ready_because("sink_locked", SOON).await;
     rig.client.publish_many("src.a", small(100)).await;
     rig.sink_holds(&(1..=100).collect::<Vec<_>>(), SOON).await;
-    stays(Duration::from_secs(3), "the second daemon is not ready and pulls nothing", async || {
-        let seen = second.readiness().await?;
-        let info = rig.client.consumer_info("SRC", "w").await;
-        let received = second.metrics().await?.sum("jetsink_messages_received_total", &[]);
-        let fits = !seen.ready && received == 0.0 && info["num_waiting"].as_u64() <= Some(4);
-        if fits { Ok(()) } else { Err(format!("{seen:?} {received} {info}")) }
-    })
+    stays(
+        Duration::from_secs(3),
+        "the second daemon is not ready and pulls nothing",
+        async || {
+            let seen = second.readiness().await?;
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let received = second
+                .metrics()
+                .await?
+                .sum("jetsink_messages_received_total", &[]);
+            let fits = !seen.ready && received == 0.0 && info["num_waiting"].as_u64() <= Some(4);
+            if fits {
+                Ok(())
+            } else {
+                Err(format!("{seen:?} {received} {info}"))
+            }
+        },
+    )
     .await;
     first.stop().await;
     second.ready().await;
@@ -115,11 +158,25 @@ async fn another_pipeline_is_refused_on_a_directory_that_has_an_owner() {
     let mut settings = rig.settings();
     settings.set("consumer.durable", "other");
     let mut daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the daemon of the other durable exits or is not ready", async || {
-        let refused = daemon.ended().is_some_and(|status| !status.success());
-        let not_ready = daemon.readiness().await.is_ok_and(|seen| seen.body.contains("sink"));
-        if refused || not_ready { Ok(()) } else { Err(daemon.log()) }
-    })
+    eventually(
+        SOON,
+        "the daemon of the other durable exits or is not ready",
+        async || {
+            let refused = daemon.ended().is_some_and(|status| !status.success());
+            let not_ready = daemon
+                .readiness()
+                .await
+                .is_ok_and(|seen| seen.body.contains("sink"));
+            if refused || not_ready {
+                Ok(())
+            } else {
+                Err(daemon.log())
+            }
+        },
+    )
     .await;
-    assert_eq!(rig.client.consumer_info("SRC", "other").await["delivered"]["consumer_seq"], 0);
+    assert_eq!(
+        rig.client.consumer_info("SRC", "other").await["delivered"]["consumer_seq"],
+        0
+    );
 }

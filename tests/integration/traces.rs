@@ -10,12 +10,17 @@ async fn a_trace_leads_to_the_endpoint_and_to_the_dead_letter() {
     let trace = format!("00-{ID}-b7ad6b7169203331-01");
     let (rig, endpoint) = (Rig::start().await, Endpoint::start());
     let mut settings = rig.settings_for_small();
-    settings.unset("sink.file").set("sink.type", "http").set("sink.http.url", endpoint.url());
+    settings
+        .unset("sink.file")
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url());
     let daemon = Daemon::start(&settings, &[]);
     let mut headers = HeaderMap::new();
     headers.insert("traceparent", trace.as_str());
     for body in [small(1), oversized(1)].concat() {
-        rig.client.publish_with("src.a", headers.clone(), body).await;
+        rig.client
+            .publish_with("src.a", headers.clone(), body)
+            .await;
     }
     rig.drained(SOON).await;
     let accepted = endpoint.accepted();
@@ -25,7 +30,11 @@ async fn a_trace_leads_to_the_endpoint_and_to_the_dead_letter() {
     assert_eq!(letters[0].header("traceparent"), Some(trace.as_str()));
     eventually(SOON, "the log names the trace", async || {
         let log = daemon.log();
-        if log.contains(&format!("trace_id=\"{ID}\"")) { Ok(()) } else { Err(log) }
+        if log.contains(&format!("trace_id=\"{ID}\"")) {
+            Ok(())
+        } else {
+            Err(log)
+        }
     })
     .await;
     daemon.stop().await;
@@ -36,8 +45,10 @@ async fn a_collector_gets_a_span_for_each_message_whose_trace_is_sampled() {
     let trace = |number: u8, flags: &str| format!("00-{number:032x}-b7ad6b7169203331-{flags}");
     let (rig, mut collector) = (Rig::start().await, Collector::new());
     let endpoint = format!("http://127.0.0.1:{}", collector.port());
-    let mut daemon =
-        Daemon::start(&rig.settings_for_small(), &[("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str())]);
+    let mut daemon = Daemon::start(
+        &rig.settings_for_small(),
+        &[("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str())],
+    );
     let publish = async |trace: String, body| {
         let mut headers = HeaderMap::new();
         headers.insert("traceparent", trace);
@@ -48,8 +59,15 @@ async fn a_collector_gets_a_span_for_each_message_whose_trace_is_sampled() {
     publish(trace(1, "01"), small(1).remove(0)).await;
     rig.drained(SOON).await;
     eventually(SOON, "the span is left out", async || {
-        let left_out = daemon.metrics().await?.sum("jetsink_spans_left_out_total", &[]);
-        if left_out == 1.0 { Ok(()) } else { Err(format!("{left_out} spans")) }
+        let left_out = daemon
+            .metrics()
+            .await?
+            .sum("jetsink_spans_left_out_total", &[]);
+        if left_out == 1.0 {
+            Ok(())
+        } else {
+            Err(format!("{left_out} spans"))
+        }
     })
     .await;
     daemon.ready().await;
@@ -72,5 +90,9 @@ async fn a_collector_gets_a_span_for_each_message_whose_trace_is_sampled() {
             assert!(span.contains(&part), "{part} is missing in {span}");
         }
     }
-    assert!(spans[1].contains("error.type: Str(payload_too_large)"), "{}", spans[1]);
+    assert!(
+        spans[1].contains("error.type: Str(payload_too_large)"),
+        "{}",
+        spans[1]
+    );
 }

@@ -48,8 +48,12 @@ async fn a_write_that_hangs_is_told_long_before_its_deadline() {
 async fn a_durable_that_is_another_after_a_reconnect_is_not_pulled_from() {
     let mut rig = RigPlan::patient().start().await;
     let mut settings = rig.settings();
-    settings.set("consumer.filter_subjects", vec!["src.>"]).set("consumer.mode", "create_if_missing");
-    rig.client.api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null).await;
+    settings
+        .set("consumer.filter_subjects", vec!["src.>"])
+        .set("consumer.mode", "create_if_missing");
+    rig.client
+        .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
+        .await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     let mut config = rig.client.consumer_info("SRC", "w").await["config"].clone();

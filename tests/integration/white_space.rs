@@ -8,10 +8,12 @@ use crate::undeliverable::isolated;
 async fn white_space_in_a_subject_is_malformed_only_with_headers() {
     let rig = RigPlan::patient().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\nA: 1\r\n\r\n", b"{}").await;
+    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\nA: 1\r\n\r\n", b"{}")
+        .await;
     raw.publish("src.a\x0bb", b"{}").await;
     raw.publish("src.a\u{a0}b", b"{}").await;
-    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\n\r\n", b"{}").await;
+    raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\n\r\n", b"{}")
+        .await;
     // The search reads only unsettled messages.
     raw.pull_and_leave(4).await;
     let daemon = rig.daemon();
@@ -26,11 +28,18 @@ async fn white_space_in_a_subject_is_malformed_if_the_server_adds_a_header() {
         .durable("priority_policy", "pinned_client")
         .durable("priority_timeout", 3_000_000_000_u64);
     for (plan, key, value) in [
-        (RigPlan::patient().durable("headers_only", true), "consumer.headers_only", "expected"),
+        (
+            RigPlan::patient().durable("headers_only", true),
+            "consumer.headers_only",
+            "expected",
+        ),
         (pinned, "consumer.priority_group", "jetsink"),
     ] {
         let rig = plan.start().await;
-        RawClient::connect(&rig.server).await.publish("src.a\u{a0}b", b"{}").await;
+        RawClient::connect(&rig.server)
+            .await
+            .publish("src.a\u{a0}b", b"{}")
+            .await;
         rig.client.publish("src.a", "{}").await;
         let daemon = Daemon::start(rig.settings().set(key, value), &[]);
         isolated(&rig, &[1], 2).await;

@@ -13,7 +13,9 @@ use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 use tokio::time::Instant;
 
-use crate::invariants::{Expectations, Violation, check, no_good_dead_letter, stored_in_time, trace};
+use crate::invariants::{
+    Expectations, Violation, check, no_good_dead_letter, stored_in_time, trace,
+};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 
@@ -44,15 +46,26 @@ impl Case {
         let rng = &mut Rng::seeded(seed);
         let is_individual = rng.below(2) == 0;
         let conduct = match rng.below(6) {
-            0..3 => Conduct::FailsAtRandom { percent: pick(rng, &[10, 50, 90]), is_individual },
-            3 => Conduct::Throttles { per_second: pick(rng, &[5, 50]), asks_for_pause: rng.below(2) == 0 },
+            0..3 => Conduct::FailsAtRandom {
+                percent: pick(rng, &[10, 50, 90]),
+                is_individual,
+            },
+            3 => Conduct::Throttles {
+                per_second: pick(rng, &[5, 50]),
+                asks_for_pause: rng.below(2) == 0,
+            },
             _ => Conduct::Works,
         };
         let bad_per_mille = pick(rng, &[0, 1, 10, 100, 500]);
         let longest_pause = pick(rng, &[1, 1, 50, 1000]);
-        let count = if bad_per_mille == 1 && longest_pause == 1 { 1000 } else { 10 + rng.below(70) };
-        let messages: Vec<_> =
-            (0..count).map(|_| (rng.below(longest_pause), rng.below(1000) < bad_per_mille)).collect();
+        let count = if bad_per_mille == 1 && longest_pause == 1 {
+            1000
+        } else {
+            10 + rng.below(70)
+        };
+        let messages: Vec<_> = (0..count)
+            .map(|_| (rng.below(longest_pause), rng.below(1000) < bad_per_mille))
+            .collect();
         let outage_begins = Duration::from_millis(rng.below(count * longest_pause / 2 + 1));
         let outage = outage_begins..outage_begins + Duration::from_secs(pick(rng, &[0, 0, 2, 60]));
         let bad = messages.iter().filter(|(_, is_bad)| *is_bad).count();
@@ -64,7 +77,15 @@ impl Case {
         let setup = setup(seed, bad, rng);
         let bound = LONGEST_DELAY * delays_of_a_good_message(conduct)
             + time_at_the_server(&setup, conduct, messages.len(), bad);
-        Self { seed, setup, conduct, outage, bad_fault, bound, messages }
+        Self {
+            seed,
+            setup,
+            conduct,
+            outage,
+            bad_fault,
+            bound,
+            messages,
+        }
     }
 
     /// Runs the case on the paused clock of the current runtime.
@@ -75,7 +96,8 @@ impl Case {
         let start = Instant::now();
         let (mut planned, mut bad) = (Vec::new(), HashSet::new());
         for (pause, is_bad) in &self.messages {
-            self.pass(&mut world, start, Duration::from_millis(*pause)).await;
+            self.pass(&mut world, start, Duration::from_millis(*pause))
+                .await;
             let identity = world.publish("src.a", false);
             planned.push(identity);
             if *is_bad {
@@ -86,23 +108,35 @@ impl Case {
         let is_stored = |world: &World, message: &Identity| world.warehouses[0].holds(*message);
         let good_ones_are_stored = |world: &World| {
             start.elapsed() >= self.outage.end
-                && planned.iter().all(|message| bad.contains(message) || is_stored(world, message))
+                && planned
+                    .iter()
+                    .all(|message| bad.contains(message) || is_stored(world, message))
         };
         self.trickle(&mut world, start, good_ones_are_stored).await;
         if matches!(self.conduct, Conduct::FailsAtRandom { percent: 90, .. }) {
             // Verdicts would take hours now, and none about a good message must come from the recovery.
             self.conduct = Conduct::Works;
         }
-        self.trickle(&mut world, start, |world| world.server.dead_letters().len() >= bad.len()).await;
+        self.trickle(&mut world, start, |world| {
+            world.server.dead_letters().len() >= bad.len()
+        })
+        .await;
         self.pass(&mut world, start, Duration::ZERO).await;
         if !world.settle_down(self.bound).await {
-            world.failures.push(format!("not settled: {:?}", world.server.unsettled()));
+            world
+                .failures
+                .push(format!("not settled: {:?}", world.server.unsettled()));
         }
         self.verdict(&world, bad)
     }
 
     /// Keeps good messages coming, slowly if the sink does not take them, until `is_reached`.
-    async fn trickle(&self, world: &mut World, start: Instant, is_reached: impl Fn(&World) -> bool) {
+    async fn trickle(
+        &self,
+        world: &mut World,
+        start: Instant,
+        is_reached: impl Fn(&World) -> bool,
+    ) {
         let deadline = Instant::now() + self.outage.end + 10 * self.bound;
         let mut latest: Option<(Identity, Instant)> = None;
         while !is_reached(world) && Instant::now() < deadline {
@@ -110,7 +144,8 @@ impl Case {
                 world.warehouses[0].holds(message) || published.elapsed() >= SLOWEST_TRICKLE
             });
             if is_due {
-                let message = world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false);
+                let message =
+                    world.publish(&format!("src.{}", start.elapsed().as_secs() % 5), false);
                 latest = Some((message, Instant::now()));
             }
             self.pass(world, start, TRICKLE).await;
@@ -130,7 +165,12 @@ impl Case {
     fn verdict(&self, world: &World, bad: HashSet<Identity>) -> Result<u64, Failure> {
         let entries = world.journal().entries();
         let mut violations = no_good_dead_letter(&entries, &bad);
-        violations.extend(stored_in_time(&entries, &bad, self.outage.end + 2 * TRICKLE, self.bound));
+        violations.extend(stored_in_time(
+            &entries,
+            &bad,
+            self.outage.end + 2 * TRICKLE,
+            self.bound,
+        ));
         let expectations = Expectations {
             doomed: bad,
             crash_limit: u64::MAX,
@@ -139,15 +179,27 @@ impl Case {
             ..Expectations::default()
         };
         violations.extend(check(&entries, &expectations));
-        let run = |detail: &String| Violation { invariant: "run", detail: detail.clone(), identity: None };
+        let run = |detail: &String| Violation {
+            invariant: "run",
+            detail: detail.clone(),
+            identity: None,
+        };
         violations.extend(world.failures.iter().map(run));
         if violations.is_empty() {
             return Ok(entries.len() as u64);
         }
-        let lines: Vec<_> = violations.iter().take(10).map(ToString::to_string).collect();
+        let lines: Vec<_> = violations
+            .iter()
+            .take(10)
+            .map(ToString::to_string)
+            .collect();
         Err(Failure {
             seed: self.seed,
-            text: format!("{self:?}\n{}\n\n{}", lines.join("\n"), trace(&entries, &violations)),
+            text: format!(
+                "{self:?}\n{}\n\n{}",
+                lines.join("\n"),
+                trace(&entries, &violations)
+            ),
         })
     }
 }
@@ -167,9 +219,15 @@ const fn delays_of_a_good_message(conduct: Conduct) -> u32 {
 /// returns, so with a sink that fails or throttles, each full window of the backlog can cost the ack wait twice.
 fn time_at_the_server(setup: &Setup, conduct: Conduct, messages: usize, bad: usize) -> Duration {
     let gives_back = setup.delivery.temporary_failure_action != TemporaryFailureAction::HoldBatch;
-    let fails = matches!(conduct, Conduct::FailsAtRandom { .. } | Conduct::Throttles { .. });
-    let windows =
-        if gives_back && fails { messages.div_ceil(setup.durable.max_ack_pending - bad) } else { 1 };
+    let fails = matches!(
+        conduct,
+        Conduct::FailsAtRandom { .. } | Conduct::Throttles { .. }
+    );
+    let windows = if gives_back && fails {
+        messages.div_ceil(setup.durable.max_ack_pending - bad)
+    } else {
+        1
+    };
     // A message that was left unacknowledged comes back after the ack wait, twice at most.
     2 * setup.durable.ack_wait * u32::try_from(windows).unwrap()
 }
@@ -188,13 +246,23 @@ fn setup(seed: u64, bad: usize, rng: &mut Rng) -> Setup {
         batch_size: window.div_ceil(max_in_flight_batches),
         max_in_flight_batches,
         max_attempts: pick(rng, &[1, 5]),
-        retry: Backoff { max: LONGEST_DELAY, ..Backoff::default() },
-        temporary_failure_action: if order == Order::Any { pick(rng, &actions) } else { actions[0] },
+        retry: Backoff {
+            max: LONGEST_DELAY,
+            ..Backoff::default()
+        },
+        temporary_failure_action: if order == Order::Any {
+            pick(rng, &actions)
+        } else {
+            actions[0]
+        },
         order,
         ..DeliverySettings::default()
     };
     Setup {
-        durable: DurableConfig { max_ack_pending: 2 * window, ..DurableConfig::default() },
+        durable: DurableConfig {
+            max_ack_pending: 2 * window,
+            ..DurableConfig::default()
+        },
         delivery,
         guarantee: pick(rng, &[Guarantee::EffectivelyOnce, Guarantee::AtLeastOnce]),
         seed,

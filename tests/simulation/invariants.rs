@@ -1,6 +1,9 @@
 //! Checks the invariants (docs/internals/architecture.md#how-it-is-proved) on the journal of a run.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "each invariant reads the few steps that it is about")]
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each invariant reads the few steps that it is about"
+)]
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
@@ -63,7 +66,11 @@ pub(crate) fn check(entries: &[Entry], expectations: &Expectations) -> Vec<Viola
 }
 
 fn about(invariant: &'static str, identity: Identity, detail: String) -> Violation {
-    Violation { invariant, detail, identity: Some(identity) }
+    Violation {
+        invariant,
+        detail,
+        identity: Some(identity),
+    }
 }
 
 /// I1: no settlement without proof.
@@ -81,7 +88,11 @@ fn proof_before_settlement(entries: &[Entry]) -> Vec<Violation> {
                     SettlementKind::Nak { .. } => true,
                 };
                 if !proved {
-                    violations.push(about("I1", *identity, format!("{identity} {kind:?} without proof")));
+                    violations.push(about(
+                        "I1",
+                        *identity,
+                        format!("{identity} {kind:?} without proof"),
+                    ));
                 }
             }
             _ => {}
@@ -112,7 +123,9 @@ fn nothing_lost(entries: &[Entry], expectations: &Expectations) -> Vec<Violation
             _ => {}
         }
     }
-    open.into_iter().map(|identity| about("I2", identity, format!("{identity} is nowhere"))).collect()
+    open.into_iter()
+        .map(|identity| about("I2", identity, format!("{identity} is nowhere")))
+        .collect()
 }
 
 /// I3: nothing rejected reaches a sink.
@@ -123,7 +136,13 @@ fn nothing_rejected_is_stored(entries: &[Entry], expectations: &Expectations) ->
     });
     stored
         .filter(|identity| expectations.bad.contains(identity))
-        .map(|identity| about("I3", identity, format!("{identity} was rejected and is stored")))
+        .map(|identity| {
+            about(
+                "I3",
+                identity,
+                format!("{identity} was rejected and is stored"),
+            )
+        })
         .collect()
 }
 
@@ -133,12 +152,20 @@ fn in_hand_is_bounded(entries: &[Entry]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for entry in entries {
         match &entry.step {
-            Step::Started { daemon, in_hand_limit } => drop(limits.insert(*daemon, *in_hand_limit)),
+            Step::Started {
+                daemon,
+                in_hand_limit,
+            } => drop(limits.insert(*daemon, *in_hand_limit)),
             Step::InHand { daemon, deliveries } => {
                 let limit = limits.get(daemon).copied().unwrap_or(0);
                 if *deliveries > limit {
-                    let detail = format!("daemon {daemon} has {deliveries} in memory, {limit} at most");
-                    violations.push(Violation { invariant: "I4", detail, identity: None });
+                    let detail =
+                        format!("daemon {daemon} has {deliveries} in memory, {limit} at most");
+                    violations.push(Violation {
+                        invariant: "I4",
+                        detail,
+                        identity: None,
+                    });
                 }
             }
             _ => {}
@@ -154,11 +181,21 @@ fn one_settlement_each(entries: &[Entry]) -> Vec<Violation> {
     let mut settlements: BTreeMap<_, (Identity, Vec<SettlementKind>)> = BTreeMap::new();
     for entry in entries {
         match &entry.step {
-            Step::Delivered { reply, incarnation, .. } => {
+            Step::Delivered {
+                reply, incarnation, ..
+            } => {
                 *deliveries.entry((incarnation.0, reply)).or_default() += 1;
             }
-            Step::Settled { identity, reply, incarnation, kind, .. } => {
-                let (_, kinds) = settlements.entry((incarnation.0, reply)).or_insert((*identity, Vec::new()));
+            Step::Settled {
+                identity,
+                reply,
+                incarnation,
+                kind,
+                ..
+            } => {
+                let (_, kinds) = settlements
+                    .entry((incarnation.0, reply))
+                    .or_insert((*identity, Vec::new()));
                 if !kinds.contains(kind) {
                     kinds.push(*kind);
                 }
@@ -168,8 +205,16 @@ fn one_settlement_each(entries: &[Entry]) -> Vec<Violation> {
     }
     settlements
         .into_iter()
-        .filter(|(delivery, (_, kinds))| kinds.len() > deliveries.get(delivery).copied().unwrap_or(0))
-        .map(|(_, (identity, kinds))| about("I5", identity, format!("{identity} was settled as {kinds:?}")))
+        .filter(|(delivery, (_, kinds))| {
+            kinds.len() > deliveries.get(delivery).copied().unwrap_or(0)
+        })
+        .map(|(_, (identity, kinds))| {
+            about(
+                "I5",
+                identity,
+                format!("{identity} was settled as {kinds:?}"),
+            )
+        })
         .collect()
 }
 
@@ -179,17 +224,22 @@ fn good_ones_pass(entries: &[Entry], expectations: &Expectations) -> Vec<Violati
     let mut violations = Vec::new();
     for entry in entries {
         match &entry.step {
-            Step::Delivered { identity, count, .. } => {
+            Step::Delivered {
+                identity, count, ..
+            } => {
                 let highest = counts.entry(*identity).or_default();
                 *highest = (*highest).max(*count);
             }
             Step::DeadLettered { identity, reason } => {
-                let own_fault = expectations.bad.contains(identity) || expectations.doomed.contains(identity);
+                let own_fault =
+                    expectations.bad.contains(identity) || expectations.doomed.contains(identity);
                 let count = counts.get(identity).copied().unwrap_or(0);
-                let suspected = *reason == ReasonCode::SuspectedCrash && count >= expectations.crash_limit;
+                let suspected =
+                    *reason == ReasonCode::SuspectedCrash && count >= expectations.crash_limit;
                 if !own_fault && !suspected {
-                    let detail =
-                        format!("good {identity} is dead-lettered: {reason}, delivered {count} times");
+                    let detail = format!(
+                        "good {identity} is dead-lettered: {reason}, delivered {count} times"
+                    );
                     violations.push(about("I6", *identity, detail));
                 }
             }
@@ -213,16 +263,25 @@ fn never_idle_in_silence(entries: &[Entry], expectations: &Expectations) -> Vec<
                 idle_since.clear();
             }
             Step::Ended { daemon } => drop(idle_since.remove(daemon)),
-            Step::Readiness { daemon, ready, backlog } => {
+            Step::Readiness {
+                daemon,
+                ready,
+                backlog,
+            } => {
                 if !ready || *backlog == 0 {
                     idle_since.remove(daemon);
                     continue;
                 }
                 let since = *idle_since.entry(*daemon).or_insert(entry.at);
                 if entry.at.saturating_sub(since) > expectations.patience {
-                    let detail =
-                        format!("daemon {daemon} is ready and idle since {since:?}, backlog {backlog}");
-                    violations.push(Violation { invariant: "I7", detail, identity: None });
+                    let detail = format!(
+                        "daemon {daemon} is ready and idle since {since:?}, backlog {backlog}"
+                    );
+                    violations.push(Violation {
+                        invariant: "I7",
+                        detail,
+                        identity: None,
+                    });
                     idle_since.remove(daemon);
                 }
             }
@@ -240,7 +299,9 @@ fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for entry in entries {
         match &entry.step {
-            Step::TakenIn { identity, daemon } => drop(memory.entry(*daemon).or_default().insert(*identity)),
+            Step::TakenIn { identity, daemon } => {
+                drop(memory.entry(*daemon).or_default().insert(*identity))
+            }
             Step::StillStored { identity, daemon } => {
                 memory.entry(*daemon).or_default().remove(identity);
             }
@@ -250,8 +311,10 @@ fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
             }
             Step::Stopped { daemon, unfinished } => {
                 let left = memory.remove(daemon).unwrap_or_default();
-                let lost: Vec<_> =
-                    left.into_iter().filter(|own| removed.contains(own) && !safe.contains(own)).collect();
+                let lost: Vec<_> = left
+                    .into_iter()
+                    .filter(|own| removed.contains(own) && !safe.contains(own))
+                    .collect();
                 if let Some(first) = lost.first().filter(|_| lost.len() > *unfinished) {
                     let detail = format!("daemon {daemon} lost {lost:?} and counted {unfinished}");
                     violations.push(about("I8", *first, detail));
@@ -268,9 +331,11 @@ fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
 /// I9: no good message gets a dead letter, for whatever reason. For runs in which nothing crashes.
 pub(crate) fn no_good_dead_letter(entries: &[Entry], bad: &HashSet<Identity>) -> Vec<Violation> {
     let blamed = entries.iter().filter_map(|entry| match &entry.step {
-        Step::DeadLettered { identity, reason } if !bad.contains(identity) => {
-            Some(about("I9", *identity, format!("good {identity} is dead-lettered: {reason}")))
-        }
+        Step::DeadLettered { identity, reason } if !bad.contains(identity) => Some(about(
+            "I9",
+            *identity,
+            format!("good {identity} is dead-lettered: {reason}"),
+        )),
         _ => None,
     });
     blamed.collect()
@@ -295,16 +360,24 @@ pub(crate) fn stored_in_time(
         }
     }
     let late = published.into_iter().filter_map(|(identity, at)| {
-        let took = stored.get(&identity).map(|stored| stored.saturating_sub(at.max(works_since)));
-        let detail = || format!("good {identity} is stored after {took:?}, and not within {bound:?}");
-        took.is_none_or(|took| took > bound).then(|| about("I10", identity, detail()))
+        let took = stored
+            .get(&identity)
+            .map(|stored| stored.saturating_sub(at.max(works_since)));
+        let detail =
+            || format!("good {identity} is stored after {took:?}, and not within {bound:?}");
+        took.is_none_or(|took| took > bound)
+            .then(|| about("I10", identity, detail()))
     });
     late.collect()
 }
 
 /// The journal of a run, with only the messages that the violations are about.
 pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
-    let about: HashSet<_> = violations.iter().filter_map(|violation| violation.identity).take(3).collect();
+    let about: HashSet<_> = violations
+        .iter()
+        .filter_map(|violation| violation.identity)
+        .take(3)
+        .collect();
     let mut text = String::new();
     for entry in entries {
         let shown = match &entry.step {
@@ -317,10 +390,12 @@ pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
             | Step::Exhausted { identity, .. }
             | Step::Committed { identity }
             | Step::DeadLettered { identity, .. } => about.contains(identity),
-            Step::Wrote { sequences, .. } => {
-                about.iter().any(|identity| sequences.contains(&identity.sequence))
+            Step::Wrote { sequences, .. } => about
+                .iter()
+                .any(|identity| sequences.contains(&identity.sequence)),
+            Step::Started { .. } | Step::Stopped { .. } | Step::Ended { .. } | Step::Note(_) => {
+                true
             }
-            Step::Started { .. } | Step::Stopped { .. } | Step::Ended { .. } | Step::Note(_) => true,
             Step::InHand { .. } | Step::Readiness { .. } => about.is_empty(),
         };
         if shown {
@@ -338,19 +413,28 @@ mod tests {
     use super::*;
 
     fn identity(sequence: u64) -> Identity {
-        Identity { sequence, stored_at: Timestamp(1) }
+        Identity {
+            sequence,
+            stored_at: Timestamp(1),
+        }
     }
 
     fn entries(steps: Vec<Step>) -> Vec<Entry> {
         steps
             .into_iter()
             .enumerate()
-            .map(|(second, step)| Entry { at: Duration::from_secs(second as u64), step })
+            .map(|(second, step)| Entry {
+                at: Duration::from_secs(second as u64),
+                step,
+            })
             .collect()
     }
 
     fn broken(steps: Vec<Step>, expectations: &Expectations) -> Vec<&'static str> {
-        check(&entries(steps), expectations).iter().map(|violation| violation.invariant).collect()
+        check(&entries(steps), expectations)
+            .iter()
+            .map(|violation| violation.invariant)
+            .collect()
     }
 
     fn delivered(sequence: u64, count: u64) -> Step {
@@ -385,9 +469,13 @@ mod tests {
     #[test]
     fn a_good_run_breaks_nothing() {
         let steps = vec![
-            Step::Stored { identity: identity(1) },
+            Step::Stored {
+                identity: identity(1),
+            },
             delivered(1, 1),
-            Step::Committed { identity: identity(1) },
+            Step::Committed {
+                identity: identity(1),
+            },
             settled(1, 1, SettlementKind::Ack),
             settled(1, 1, SettlementKind::Ack),
         ];
@@ -397,12 +485,26 @@ mod tests {
     #[test]
     fn a_good_message_that_is_blamed_or_late_is_noticed() {
         let (second, nobody) = (Duration::from_secs(1), HashSet::new());
-        let published = |sequence| Step::Stored { identity: identity(sequence) };
-        let blamed = Step::DeadLettered { identity: identity(2), reason: ReasonCode::SuspectedCrash };
-        let journal =
-            entries(vec![published(1), published(2), blamed, Step::Committed { identity: identity(1) }]);
+        let published = |sequence| Step::Stored {
+            identity: identity(sequence),
+        };
+        let blamed = Step::DeadLettered {
+            identity: identity(2),
+            reason: ReasonCode::SuspectedCrash,
+        };
+        let journal = entries(vec![
+            published(1),
+            published(2),
+            blamed,
+            Step::Committed {
+                identity: identity(1),
+            },
+        ]);
         assert_eq!(no_good_dead_letter(&journal, &nobody).len(), 1);
-        assert_eq!(stored_in_time(&journal, &nobody, Duration::ZERO, 2 * second).len(), 2);
+        assert_eq!(
+            stored_in_time(&journal, &nobody, Duration::ZERO, 2 * second).len(),
+            2
+        );
         let bad = HashSet::from([identity(2)]);
         assert!(no_good_dead_letter(&journal, &bad).is_empty());
         assert!(stored_in_time(&journal, &bad, second, 2 * second).is_empty());
@@ -412,32 +514,91 @@ mod tests {
     fn each_invariant_is_noticed_when_broken() {
         let ack = SettlementKind::Ack;
         let nak = SettlementKind::Nak { delay: None };
-        let stored = || Step::Stored { identity: identity(1) };
-        let committed = || Step::Committed { identity: identity(1) };
-        assert_eq!(broken(vec![settled(1, 1, ack)], &expectations()), ["I1", "I5"]);
+        let stored = || Step::Stored {
+            identity: identity(1),
+        };
+        let committed = || Step::Committed {
+            identity: identity(1),
+        };
+        assert_eq!(
+            broken(vec![settled(1, 1, ack)], &expectations()),
+            ["I1", "I5"]
+        );
         assert_eq!(broken(vec![stored()], &expectations()), ["I2"]);
-        let bad = Expectations { bad: HashSet::from([identity(1)]), ..expectations() };
+        let bad = Expectations {
+            bad: HashSet::from([identity(1)]),
+            ..expectations()
+        };
         assert_eq!(broken(vec![stored(), committed()], &bad), ["I3"]);
-        let started = Step::Started { daemon: 0, in_hand_limit: 2 };
-        assert_eq!(broken(vec![started, Step::InHand { daemon: 0, deliveries: 3 }], &expectations()), ["I4"]);
-        let twice = vec![delivered(1, 1), committed(), settled(1, 1, nak), settled(1, 1, ack)];
+        let started = Step::Started {
+            daemon: 0,
+            in_hand_limit: 2,
+        };
+        assert_eq!(
+            broken(
+                vec![
+                    started,
+                    Step::InHand {
+                        daemon: 0,
+                        deliveries: 3
+                    }
+                ],
+                &expectations()
+            ),
+            ["I4"]
+        );
+        let twice = vec![
+            delivered(1, 1),
+            committed(),
+            settled(1, 1, nak),
+            settled(1, 1, ack),
+        ];
         assert_eq!(broken(twice, &expectations()), ["I5"]);
-        let dead = |reason| Step::DeadLettered { identity: identity(1), reason };
-        assert_eq!(broken(vec![dead(ReasonCode::AttemptsExhausted)], &expectations()), ["I6"]);
+        let dead = |reason| Step::DeadLettered {
+            identity: identity(1),
+            reason,
+        };
+        assert_eq!(
+            broken(vec![dead(ReasonCode::AttemptsExhausted)], &expectations()),
+            ["I6"]
+        );
         let early = vec![delivered(1, 2), dead(ReasonCode::SuspectedCrash)];
         assert_eq!(broken(early, &expectations()), ["I6"]);
         let due = vec![delivered(1, 3), dead(ReasonCode::SuspectedCrash)];
         assert_eq!(broken(due, &expectations()), Vec::<&str>::new());
-        let idle = (0..5).map(|_| Step::Readiness { daemon: 0, ready: true, backlog: 1 }).collect();
+        let idle = (0..5)
+            .map(|_| Step::Readiness {
+                daemon: 0,
+                ready: true,
+                backlog: 1,
+            })
+            .collect();
         assert_eq!(broken(idle, &expectations()), ["I7"]);
         let lost = vec![
-            Step::TakenIn { identity: identity(1), daemon: 0 },
-            Step::Removed { identity: identity(1) },
-            Step::Stopped { daemon: 0, unfinished: 0 },
+            Step::TakenIn {
+                identity: identity(1),
+                daemon: 0,
+            },
+            Step::Removed {
+                identity: identity(1),
+            },
+            Step::Stopped {
+                daemon: 0,
+                unfinished: 0,
+            },
         ];
-        let limited = Expectations { stream_may_remove: true, ..expectations() };
+        let limited = Expectations {
+            stream_may_remove: true,
+            ..expectations()
+        };
         assert_eq!(broken(lost, &limited), ["I8"]);
-        let honest = (0..5).map(|_| Step::Readiness { daemon: 0, ready: false, backlog: 1 }).collect();
+        let honest = (0..5)
+            .map(|_| Step::Readiness {
+                daemon: 0,
+                ready: false,
+                backlog: 1,
+            })
+            .collect();
         assert_eq!(broken(honest, &expectations()), Vec::<&str>::new());
     }
 }

@@ -38,7 +38,10 @@ mod seeds {
         let runtime = runtime();
         let run = std::panic::AssertUnwindSafe(|| runtime.block_on(Case::from_seed(seed).run()));
         std::panic::catch_unwind(run).unwrap_or_else(|_| {
-            Err(Failure { seed, text: format!("seed {seed} panicked: {:?}", Case::from_seed(seed)) })
+            Err(Failure {
+                seed,
+                text: format!("seed {seed} panicked: {:?}", Case::from_seed(seed)),
+            })
         })
     }
 
@@ -64,13 +67,15 @@ mod seeds {
                 scope.spawn(|| {
                     while !stop.load(Ordering::Relaxed) {
                         let index = next.fetch_add(1, Ordering::Relaxed);
-                        let Some(&seed) = seeds.get(usize::try_from(index).unwrap_or(usize::MAX)) else {
+                        let Some(&seed) = seeds.get(usize::try_from(index).unwrap_or(usize::MAX))
+                        else {
                             return;
                         };
                         match run(seed) {
                             Ok(own) => drop(digest.fetch_add(own, Ordering::Relaxed)),
                             Err(failure) => {
-                                let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
+                                let mut failures =
+                                    failures.lock().unwrap_or_else(PoisonError::into_inner);
                                 failures.push(failure);
                                 if failures.len() >= 20 {
                                     stop.store(true, Ordering::Relaxed);
@@ -81,7 +86,9 @@ mod seeds {
                 });
             }
         });
-        let mut failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = failures
+            .into_inner()
+            .unwrap_or_else(PoisonError::into_inner);
         failures.sort_by_key(|failure| failure.text.len());
         if let Some(first) = failures.first() {
             let seeds: Vec<_> = failures.iter().map(|failure| failure.seed).collect();
@@ -91,7 +98,10 @@ mod seeds {
     }
 
     fn number(variable: &str, otherwise: u64) -> u64 {
-        std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(otherwise)
+        std::env::var(variable)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(otherwise)
     }
 
     #[test]
@@ -112,9 +122,16 @@ mod seeds {
     fn a_seed_gives_the_same_run_every_time() {
         for seed in 1..=20 {
             let (first, second) = (digest(seed), digest(seed));
-            if let Some(at) = first.iter().zip(&second).position(|(one, other)| one != other) {
+            if let Some(at) = first
+                .iter()
+                .zip(&second)
+                .position(|(one, other)| one != other)
+            {
                 let before = first[at.saturating_sub(20)..at].join("\n");
-                panic!("seed {seed}:\n{before}\nthen: {}\nor:   {}", first[at], second[at]);
+                panic!(
+                    "seed {seed}:\n{before}\nthen: {}\nor:   {}",
+                    first[at], second[at]
+                );
             }
             assert_eq!(first.len(), second.len(), "seed {seed}");
         }

@@ -40,11 +40,21 @@ pub(crate) struct Failure {
 
 impl fmt::Debug for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "seed {}: {} messages", self.seed, self.messages.len())?;
+        writeln!(
+            formatter,
+            "seed {}: {} messages",
+            self.seed,
+            self.messages.len()
+        )?;
         writeln!(formatter, "  {:?}", self.setup)?;
         writeln!(formatter, "  record faults {:?}", self.record_faults)?;
         for fault in &self.plan.faults {
-            writeln!(formatter, "  {:>9.3} {:?}", fault.at.as_secs_f64(), fault.disturbance)?;
+            writeln!(
+                formatter,
+                "  {:>9.3} {:?}",
+                fault.at.as_secs_f64(),
+                fault.disturbance
+            )?;
         }
         Ok(())
     }
@@ -70,7 +80,15 @@ impl Case {
         }
         let messages = messages(rng, horizon);
         let record_faults = record_faults(rng, &messages);
-        Self { seed, setup, plan, messages, record_faults, horizon, nobody_dies }
+        Self {
+            seed,
+            setup,
+            plan,
+            messages,
+            record_faults,
+            horizon,
+            nobody_dies,
+        }
     }
 
     /// Runs the case on the clock of the current runtime, which must be paused. Returns a digest of the journal: two versions of
@@ -81,7 +99,11 @@ impl Case {
     pub(crate) async fn run(self) -> Result<u64, Failure> {
         let run = self.played().await;
         let mut digest = DefaultHasher::new();
-        run.world.journal().entries().iter().for_each(|entry| entry.to_string().hash(&mut digest));
+        run.world
+            .journal()
+            .entries()
+            .iter()
+            .for_each(|entry| entry.to_string().hash(&mut digest));
         run.verdict(&self).map(|()| digest.finish())
     }
 
@@ -145,7 +167,9 @@ fn setup(seed: u64, few_attempts: bool, rng: &mut Rng) -> Setup {
         strict,
         in_progress: rng.below(8) != 0,
         in_progress_cap: Duration::from_secs(pick(rng, &[3600, 3600, 20])),
-        ack_confirmation: AckConfirmation { enabled: rng.below(3) == 0 },
+        ack_confirmation: AckConfirmation {
+            enabled: rng.below(3) == 0,
+        },
         write_timeout: Duration::from_secs(1 + rng.below(10)),
         shutdown_timeout: Duration::from_secs(7 + rng.below(20)),
         max_parked: pick(rng, &[None, Some(1), Some(5)]),
@@ -154,7 +178,10 @@ fn setup(seed: u64, few_attempts: bool, rng: &mut Rng) -> Setup {
     };
     Setup {
         stream: StreamConfig {
-            retention: pick(rng, &[Retention::Limits, Retention::WorkQueue, Retention::Interest]),
+            retention: pick(
+                rng,
+                &[Retention::Limits, Retention::WorkQueue, Retention::Interest],
+            ),
             max_per_subject: pick(rng, &[None, None, Some(1), Some(5)]),
             ..StreamConfig::default()
         },
@@ -168,7 +195,11 @@ fn setup(seed: u64, few_attempts: bool, rng: &mut Rng) -> Setup {
         delivery,
         guarantee: pick(
             rng,
-            &[Guarantee::EffectivelyOnce, Guarantee::OnceWithOneWriter, Guarantee::AtLeastOnce],
+            &[
+                Guarantee::EffectivelyOnce,
+                Guarantee::OnceWithOneWriter,
+                Guarantee::AtLeastOnce,
+            ],
         ),
         expires: Duration::from_secs(1 + rng.below(5)),
         seed,
@@ -193,7 +224,10 @@ fn messages(rng: &mut Rng, horizon: Duration) -> Vec<(Duration, String, bool)> {
     messages
 }
 
-fn record_faults(rng: &mut Rng, messages: &[(Duration, String, bool)]) -> BTreeMap<u64, RecordFault> {
+fn record_faults(
+    rng: &mut Rng,
+    messages: &[(Duration, String, bool)],
+) -> BTreeMap<u64, RecordFault> {
     let count = pick(rng, &[0, 0, 1, 3]);
     (0..count)
         .map(|_| {
@@ -355,7 +389,8 @@ impl Run {
             }
             Disturbance::SetBack => {
                 self.set_back();
-                self.mends.push((now + Duration::from_secs(1), Mend::ReconnectAll));
+                self.mends
+                    .push((now + Duration::from_secs(1), Mend::ReconnectAll));
             }
         }
         if self.snapshot.is_none() {
@@ -405,7 +440,9 @@ impl Run {
         for slot in 0..self.world.daemons.len() {
             let ended = self.world.stop(slot).await;
             if let Some(ended) = ended.filter(|ended| !ended.drained || ended.unfinished > 0) {
-                self.world.failures.push(format!("no message was left, but the stop ended as {ended:?}"));
+                self.world.failures.push(format!(
+                    "no message was left, but the stop ended as {ended:?}"
+                ));
             }
         }
     }
@@ -440,7 +477,14 @@ impl Run {
         for violation in violations.iter().take(10) {
             text.push_str(&format!("{violation}\n"));
         }
-        text.push_str(&format!("({} violations)\n\n{}", violations.len(), trace(&entries, &violations)));
-        Err(Failure { seed: case.seed, text })
+        text.push_str(&format!(
+            "({} violations)\n\n{}",
+            violations.len(),
+            trace(&entries, &violations)
+        ));
+        Err(Failure {
+            seed: case.seed,
+            text,
+        })
     }
 }

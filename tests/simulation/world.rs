@@ -110,7 +110,9 @@ impl Life {
                 Ok(ended) => return Ok(ended),
             };
             let number = self.connection.id().0;
-            self.server.journal().note(format!("daemon {number} binds anew: {error}"));
+            self.server
+                .journal()
+                .note(format!("daemon {number} binds anew: {error}"));
             let facts = tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return runner.stop("jetsink is stopping: it first finishes the messages in memory").await,
@@ -208,12 +210,19 @@ impl World {
         self.publish_body(subject, bad, "{\"v\":1}")
     }
 
-    pub(crate) fn publish_body(&self, subject: &str, bad: bool, body: impl Into<Bytes>) -> Identity {
+    pub(crate) fn publish_body(
+        &self,
+        subject: &str,
+        bad: bool,
+        body: impl Into<Bytes>,
+    ) -> Identity {
         let mut headers = Headers::new();
         if bad {
             headers.append(HeaderGate::HEADER, "1");
         }
-        self.server.publish(subject, headers, body).expect("the stream is there")
+        self.server
+            .publish(subject, headers, body)
+            .expect("the stream is there")
     }
 
     /// Starts the daemon of this slot, unless it runs.
@@ -244,7 +253,9 @@ impl World {
         };
         let left_behind = (facts.ack_pending > 0).then_some(LeftBehind {
             delivered: facts.delivered,
-            death: Death::OfProcess { redelivered: facts.redelivered },
+            death: Death::OfProcess {
+                redelivered: facts.redelivered,
+            },
             longest_ack_wait: self.setup.durable.ack_wait,
         });
         let (health, metrics) = (Health::new(), Arc::new(Metrics::new().expect("metrics")));
@@ -257,7 +268,10 @@ impl World {
         );
         let stop = CancellationToken::new();
         let in_hand_limit = self.in_hand_limit();
-        self.journal().write(Step::Started { daemon: connection.id().0, in_hand_limit });
+        self.journal().write(Step::Started {
+            daemon: connection.id().0,
+            in_hand_limit,
+        });
         runner.bind(binding(&self.setup, &connection, facts, left_behind));
         let life = Life {
             setup: self.setup.clone(),
@@ -266,7 +280,15 @@ impl World {
             stop: stop.clone(),
         };
         let task = tokio::spawn(life.run(runner));
-        self.daemons[slot] = Some(Daemon { connection, health, metrics, sink, died, stop, task });
+        self.daemons[slot] = Some(Daemon {
+            connection,
+            health,
+            metrics,
+            sink,
+            died,
+            stop,
+            task,
+        });
     }
 
     pub(crate) fn start_all(&mut self) {
@@ -280,8 +302,10 @@ impl World {
         let delivery = &self.setup.delivery;
         let limit = self.setup.durable.max_ack_pending;
         let wanted = delivery.batch_size * delivery.max_in_flight_batches;
-        let parked =
-            delivery.max_parked.unwrap_or_else(|| (limit / 4).min(wanted / 4)).clamp(1, limit.div_ceil(2));
+        let parked = delivery
+            .max_parked
+            .unwrap_or_else(|| (limit / 4).min(wanted / 4))
+            .clamp(1, limit.div_ceil(2));
         wanted.min(limit.saturating_sub(parked)).max(1) + parked
     }
 
@@ -290,8 +314,11 @@ impl World {
         if let Some(daemon) = self.daemons[slot].take() {
             daemon.kill();
             self.crashes += 1;
-            self.journal().note(format!("daemon {} is killed", daemon.number()));
-            self.journal().write(Step::Ended { daemon: daemon.number() });
+            self.journal()
+                .note(format!("daemon {} is killed", daemon.number()));
+            self.journal().write(Step::Ended {
+                daemon: daemon.number(),
+            });
         }
         self.restart_at[slot] = Some(Instant::now() + pause);
     }
@@ -300,7 +327,8 @@ impl World {
     pub(crate) async fn stop(&mut self, slot: usize) -> Option<Ended> {
         let mut daemon = self.daemons[slot].take()?;
         let asked = Instant::now();
-        self.journal().note(format!("daemon {} is asked to stop", daemon.number()));
+        self.journal()
+            .note(format!("daemon {} is asked to stop", daemon.number()));
         daemon.stop.cancel();
         let longest = self.setup.delivery.shutdown_timeout + Duration::from_secs(1);
         let ended = tokio::time::timeout(longest, &mut daemon.task).await;
@@ -309,8 +337,12 @@ impl World {
         daemon.kill();
         let ended = match ended {
             Ok(Ok(Ok(ended))) => {
-                self.journal().write(Step::Stopped { daemon: number, unfinished: ended.unfinished });
-                self.journal().note(format!("daemon {number} stopped in {took:?}: {ended:?}"));
+                self.journal().write(Step::Stopped {
+                    daemon: number,
+                    unfinished: ended.unfinished,
+                });
+                self.journal()
+                    .note(format!("daemon {number} stopped in {took:?}: {ended:?}"));
                 Some(ended)
             }
             Ok(Ok(Err(error))) => {
@@ -319,11 +351,14 @@ impl World {
             }
             Ok(Err(_)) if daemon.died.load(Ordering::SeqCst) => None,
             Ok(Err(error)) => {
-                self.failures.push(format!("daemon {number} panicked while it stopped: {error}"));
+                self.failures.push(format!(
+                    "daemon {number} panicked while it stopped: {error}"
+                ));
                 None
             }
             Err(_) => {
-                self.failures.push(format!("daemon {number} did not stop within {longest:?}"));
+                self.failures
+                    .push(format!("daemon {number} did not stop within {longest:?}"));
                 None
             }
         };
@@ -334,7 +369,10 @@ impl World {
     /// The supervisor's round: takes note of daemons that ended, and starts those whose time has come.
     pub(crate) async fn supervise(&mut self) {
         for slot in 0..self.daemons.len() {
-            if self.daemons[slot].as_ref().is_some_and(|daemon| daemon.died.load(Ordering::SeqCst)) {
+            if self.daemons[slot]
+                .as_ref()
+                .is_some_and(|daemon| daemon.died.load(Ordering::SeqCst))
+            {
                 self.crash(slot, RESTART_DELAY);
             }
             if let Some(daemon) = self.daemons[slot].take_if(|daemon| daemon.task.is_finished()) {
@@ -343,8 +381,12 @@ impl World {
                 daemon.sink.kill();
                 match daemon.task.await {
                     Ok(Err(error)) => self.note_error(number, &error),
-                    Ok(Ok(ended)) => self.failures.push(format!("daemon {number} ended unasked: {ended:?}")),
-                    Err(error) => self.failures.push(format!("daemon {number} panicked: {error}")),
+                    Ok(Ok(ended)) => self
+                        .failures
+                        .push(format!("daemon {number} ended unasked: {ended:?}")),
+                    Err(error) => self
+                        .failures
+                        .push(format!("daemon {number} panicked: {error}")),
                 }
                 self.journal().write(Step::Ended { daemon: number });
                 self.restart_at[slot] = Some(Instant::now() + RESTART_DELAY);
@@ -356,7 +398,8 @@ impl World {
     }
 
     fn note_error(&mut self, number: u32, error: &RunError) {
-        self.journal().note(format!("daemon {number} ended by itself: {error}"));
+        self.journal()
+            .note(format!("daemon {number} ended by itself: {error}"));
         if matches!(error, RunError::Bug(_)) {
             self.failures.push(format!("daemon {number}: {error}"));
         }
@@ -368,9 +411,16 @@ impl World {
         let backlog = self.backlog().unwrap_or(0);
         for daemon in self.daemons.iter().flatten() {
             let own = usize::try_from(daemon.metrics.in_hand_messages.value()).unwrap_or(0);
-            let server = if by_server { self.server.held_by(daemon.connection.id()) } else { 0 };
+            let server = if by_server {
+                self.server.held_by(daemon.connection.id())
+            } else {
+                0
+            };
             let number = daemon.number();
-            self.journal().write(Step::InHand { daemon: number, deliveries: own.max(server) });
+            self.journal().write(Step::InHand {
+                daemon: number,
+                deliveries: own.max(server),
+            });
             self.journal().write(Step::Readiness {
                 daemon: number,
                 ready: daemon.health.is_ready(),
@@ -381,12 +431,18 @@ impl World {
 
     /// Messages to deliver or to settle; `None` when the durable is gone.
     pub(crate) fn backlog(&self) -> Option<u64> {
-        self.server.facts().map(|facts| facts.pending + facts.ack_pending as u64)
+        self.server
+            .facts()
+            .map(|facts| facts.pending + facts.ack_pending as u64)
     }
 
     /// How many messages all daemons have in memory, by their own count. After a purge the server counts fewer.
     pub(crate) fn in_hand(&self) -> i64 {
-        self.daemons.iter().flatten().map(|daemon| daemon.metrics.in_hand_messages.value()).sum()
+        self.daemons
+            .iter()
+            .flatten()
+            .map(|daemon| daemon.metrics.in_hand_messages.value())
+            .sum()
     }
 
     /// Supervises until everything is settled, or until `patience` is over; says whether it is.

@@ -48,7 +48,9 @@ impl Setup {
 
     async fn start_with(traffic: impl AsyncFnOnce(Vec<String>) -> Traffic) -> Self {
         let (cluster, client) = Cluster::start().await;
-        let plan = RigPlan::patient().source("num_replicas", 3).dead_letters("num_replicas", 3);
+        let plan = RigPlan::patient()
+            .source("num_replicas", 3)
+            .dead_letters("num_replicas", 3);
         plan.make(&client).await;
         for stream in ["SRC", "DLQ"] {
             client.all_replicas_current(stream).await;
@@ -56,7 +58,15 @@ impl Setup {
         let traffic = traffic(cluster.urls()).await;
         let folder = tempfile::tempdir().unwrap();
         let in_flight = InFlight::watch(cluster.urls()).await;
-        Self { cluster, client, folder, traffic, in_flight, repeated: 0, report: String::new() }
+        Self {
+            cluster,
+            client,
+            folder,
+            traffic,
+            in_flight,
+            repeated: 0,
+            report: String::new(),
+        }
     }
 
     pub(crate) fn directory(&self, name: &str) -> PathBuf {
@@ -82,7 +92,10 @@ impl Setup {
             .set("nats.servers", urls)
             .set("nats.ping_interval", "1s")
             .set("delivery.batch_size", i64::try_from(BATCH).unwrap())
-            .set("delivery.max_in_flight_batches", i64::try_from(BATCHES).unwrap())
+            .set(
+                "delivery.max_in_flight_batches",
+                i64::try_from(BATCHES).unwrap(),
+            )
             .set("sink.file.directory", directory.to_str().unwrap());
         settings
     }
@@ -92,27 +105,58 @@ impl Setup {
     pub(crate) async fn recovers(&mut self, fault: &str, directories: &[&Path]) {
         let (began, before) = (Instant::now(), self.traffic.ledger.last());
         let mut confirmed = None;
-        let found = eventually(RECOVERED, &format!("new messages are written after: {fault}"), async || {
-            if self.traffic.ledger.last() > before {
-                confirmed.get_or_insert_with(|| began.elapsed());
-            }
-            let written = directories.iter().map(|own| outcome::newest(own)).max().unwrap_or_default();
-            if written > before { Ok(written) } else { Err(format!("{written} written, {before} confirmed")) }
-        })
+        let found = eventually(
+            RECOVERED,
+            &format!("new messages are written after: {fault}"),
+            async || {
+                if self.traffic.ledger.last() > before {
+                    confirmed.get_or_insert_with(|| began.elapsed());
+                }
+                let written = directories
+                    .iter()
+                    .map(|own| outcome::newest(own))
+                    .max()
+                    .unwrap_or_default();
+                if written > before {
+                    Ok(written)
+                } else {
+                    Err(format!("{written} written, {before} confirmed"))
+                }
+            },
+        )
         .await;
         let written = began.elapsed();
-        let (confirmed, written) = (confirmed.unwrap_or(written).as_secs_f64(), written.as_secs_f64());
-        writeln!(self.report, "{confirmed:6.1} s {written:6.1} s  {fault} (sequence {found})").unwrap();
+        let (confirmed, written) = (
+            confirmed.unwrap_or(written).as_secs_f64(),
+            written.as_secs_f64(),
+        );
+        writeln!(
+            self.report,
+            "{confirmed:6.1} s {written:6.1} s  {fault} (sequence {found})"
+        )
+        .unwrap();
     }
 
     /// The same. Then checks that no more messages are in both directories than were in flight.
     async fn costs_no_more_than_was_in_flight(&mut self, fault: &str, directories: &[&Path]) {
         self.recovers(fault, directories).await;
-        let delivered = self.client.consumer_info("SRC", "w").await["delivered"]["stream_seq"].as_u64();
-        eventually(DRAINED, "every message that was delivered until now is settled", async || {
-            let info = self.client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await?;
-            if info["ack_floor"]["stream_seq"].as_u64() >= delivered { Ok(()) } else { Err(info.to_string()) }
-        })
+        let delivered =
+            self.client.consumer_info("SRC", "w").await["delivered"]["stream_seq"].as_u64();
+        eventually(
+            DRAINED,
+            "every message that was delivered until now is settled",
+            async || {
+                let info = self
+                    .client
+                    .try_api("CONSUMER.INFO.SRC.w", &Value::Null)
+                    .await?;
+                if info["ack_floor"]["stream_seq"].as_u64() >= delivered {
+                    Ok(())
+                } else {
+                    Err(info.to_string())
+                }
+            },
+        )
         .await;
         let before = std::mem::replace(&mut self.repeated, outcome::repeated(directories));
         let (repeated, in_flight) = (self.repeated - before, self.in_flight.take_highest());
@@ -121,32 +165,45 @@ impl Setup {
             "                    {in_flight} in flight, {repeated} of them in both directories"
         )
         .unwrap();
-        assert!(repeated <= in_flight, "more written twice than in flight:\n{}", self.report);
+        assert!(
+            repeated <= in_flight,
+            "more written twice than in flight:\n{}",
+            self.report
+        );
     }
 
     /// Kills each node in turn, and starts it again.
     async fn lose_every_node(&mut self, directories: &[&Path]) {
         for number in 0..self.cluster.nodes.len() {
             self.cluster.nodes[number].kill();
-            self.costs_no_more_than_was_in_flight(&format!("node {number} killed"), directories).await;
+            self.costs_no_more_than_was_in_flight(&format!("node {number} killed"), directories)
+                .await;
             self.cluster.nodes[number].restart().await;
             for stream in ["SRC", "DLQ"] {
                 self.client.all_replicas_current(stream).await;
             }
-            self.costs_no_more_than_was_in_flight(&format!("node {number} started again"), directories).await;
+            self.costs_no_more_than_was_in_flight(
+                &format!("node {number} started again"),
+                directories,
+            )
+            .await;
         }
     }
 
     async fn depose(&mut self, subject: &str, directories: &[&Path]) {
         self.client.api(subject, &Value::Null).await;
-        self.costs_no_more_than_was_in_flight(subject, directories).await;
+        self.costs_no_more_than_was_in_flight(subject, directories)
+            .await;
     }
 
     /// Ends the traffic and waits until the durable has nothing left.
     pub(crate) async fn quiet(self) -> (Client, Cluster, TempDir, crate::traffic::Ledger, String) {
         let ledger = self.traffic.stop().await;
         let client = self.client;
-        eventually(DRAINED, "the durable is drained", async || outcome::is_drained(&client).await).await;
+        eventually(DRAINED, "the durable is drained", async || {
+            outcome::is_drained(&client).await
+        })
+        .await;
         (client, self.cluster, self.folder, ledger, self.report)
     }
 }
@@ -168,22 +225,38 @@ async fn nodes_leaders_daemons_and_the_network_fail_in_turn_and_nothing_is_lost(
     second.ready().await;
 
     setup.lose_every_node(&directories).await;
-    setup.depose("STREAM.LEADER.STEPDOWN.SRC", &directories).await;
-    setup.depose("CONSUMER.LEADER.STEPDOWN.SRC.w", &directories).await;
-    setup.depose("STREAM.LEADER.STEPDOWN.DLQ", &directories).await;
+    setup
+        .depose("STREAM.LEADER.STEPDOWN.SRC", &directories)
+        .await;
+    setup
+        .depose("CONSUMER.LEADER.STEPDOWN.SRC.w", &directories)
+        .await;
+    setup
+        .depose("STREAM.LEADER.STEPDOWN.DLQ", &directories)
+        .await;
 
     first.kill();
-    setup.costs_no_more_than_was_in_flight("daemon one killed", &directories).await;
+    setup
+        .costs_no_more_than_was_in_flight("daemon one killed", &directories)
+        .await;
     let mut first = Daemon::start(&settings_one, &[]);
     first.ready().await;
     setup.recovers("daemon one started again", &[&one]).await;
 
     proxies.iter().for_each(Proxy::silence);
     setup.recovers("daemon two cut off", &[&one]).await;
-    stays(PARTITION, "the other daemon goes on", async || first.readiness().await.map(drop)).await;
-    assert!(!second.readiness().await.unwrap().ready, "a daemon without a connection is not ready");
+    stays(PARTITION, "the other daemon goes on", async || {
+        first.readiness().await.map(drop)
+    })
+    .await;
+    assert!(
+        !second.readiness().await.unwrap().ready,
+        "a daemon without a connection is not ready"
+    );
     proxies.iter().for_each(Proxy::open);
-    setup.costs_no_more_than_was_in_flight("daemon two back", &directories).await;
+    setup
+        .costs_no_more_than_was_in_flight("daemon two back", &directories)
+        .await;
 
     first.ready().await;
     second.ready().await;
@@ -205,14 +278,23 @@ async fn two_daemons_with_one_directory_take_turns_and_store_each_message_once()
     let mut active = Daemon::start(&settings, &[]);
     active.ready().await;
     let mut standby = Daemon::start(&settings, &[]);
-    standby.not_ready_because("sink_locked", Duration::from_secs(10)).await;
+    standby
+        .not_ready_because("sink_locked", Duration::from_secs(10))
+        .await;
     for round in 0..2 {
         active.kill();
-        setup.recovers(&format!("round {round}: the active daemon killed"), &[&shared]).await;
+        setup
+            .recovers(
+                &format!("round {round}: the active daemon killed"),
+                &[&shared],
+            )
+            .await;
         standby.ready().await;
         active = std::mem::replace(&mut standby, Daemon::start(&settings, &[]));
         setup.cluster.nodes[round].kill();
-        setup.recovers(&format!("round {round}: node {round} killed"), &[&shared]).await;
+        setup
+            .recovers(&format!("round {round}: node {round} killed"), &[&shared])
+            .await;
         setup.cluster.nodes[round].restart().await;
         setup.client.all_replicas_current("SRC").await;
         setup.client.all_replicas_current("DLQ").await;

@@ -147,7 +147,10 @@ impl Scene {
     /// Memory of the daemon that is never restarted.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.first.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmRSS:"))
+            .unwrap();
         line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
     }
 
@@ -178,10 +181,22 @@ impl Scene {
     async fn recovers(&mut self, what: &str) {
         let (mended, before) = (Instant::now(), self.traffic.ledger.last());
         let directories = self.directories();
-        eventually(RECOVERED, &format!("new messages are written after {what}"), async || {
-            let written = directories.iter().map(|own| outcome::newest(own)).max().unwrap_or_default();
-            if written > before { Ok(()) } else { Err(format!("{written} written, {before} confirmed")) }
-        })
+        eventually(
+            RECOVERED,
+            &format!("new messages are written after {what}"),
+            async || {
+                let written = directories
+                    .iter()
+                    .map(|own| outcome::newest(own))
+                    .max()
+                    .unwrap_or_default();
+                if written > before {
+                    Ok(())
+                } else {
+                    Err(format!("{written} written, {before} confirmed"))
+                }
+            },
+        )
         .await;
         assert_eq!(self.first.ended(), None, "the first daemon still runs");
         println!(
@@ -205,7 +220,10 @@ impl Scene {
                 let second = self.second.take().unwrap();
                 // The fault before may have started this daemon a moment ago. It handles signals only when `/livez` answers.
                 eventually(RECOVERED, "the second daemon lives", async || {
-                    second.alive().await.and_then(|lives| if lives { Ok(()) } else { Err("no".into()) })
+                    second
+                        .alive()
+                        .await
+                        .and_then(|lives| if lives { Ok(()) } else { Err("no".into()) })
                 })
                 .await;
                 second.stop().await;
@@ -218,7 +236,9 @@ impl Scene {
             }
             Fault::Unreadable => {
                 let mut publisher = RawClient::connect(&self.rig.server).await;
-                publisher.publish_with_block("src.unreadable", UNREADABLE, b"unreadable").await;
+                publisher
+                    .publish_with_block("src.unreadable", UNREADABLE, b"unreadable")
+                    .await;
             }
         }
     }
@@ -240,13 +260,17 @@ impl Scene {
 
     /// Waits, and checks that the first daemon runs.
     async fn lasts(&self, duration: Duration) {
-        stays(duration, "the process of the first daemon runs", async || {
-            if Path::new(&format!("/proc/{}", self.first.id())).exists() {
-                Ok(())
-            } else {
-                Err("it is gone".into())
-            }
-        })
+        stays(
+            duration,
+            "the process of the first daemon runs",
+            async || {
+                if Path::new(&format!("/proc/{}", self.first.id())).exists() {
+                    Ok(())
+                } else {
+                    Err("it is gone".into())
+                }
+            },
+        )
         .await;
     }
 
@@ -259,7 +283,10 @@ impl Scene {
         let directories = self.directories();
         let ledger = self.traffic.stop().await;
         let client = &self.rig.client;
-        eventually(DRAINED, "the durable is drained", async || outcome::is_drained(client).await).await;
+        eventually(DRAINED, "the durable is drained", async || {
+            outcome::is_drained(client).await
+        })
+        .await;
         let mut second = self.second.take().unwrap();
         self.first.ready().await;
         second.ready().await;
@@ -270,7 +297,11 @@ impl Scene {
         }
         let [one, two] = &directories;
         let twice = outcome::check(client, &[one, two], &ledger).await;
-        println!("{} faults, {} messages, {twice} of them in both directories", self.faults, ledger.last());
+        println!(
+            "{} faults, {} messages, {twice} of them in both directories",
+            self.faults,
+            ledger.last()
+        );
     }
 }
 
@@ -284,7 +315,9 @@ async fn unreadable(rig: &Rig) -> Vec<u64> {
     let mut from = 1;
     loop {
         let body = serde_json::json!({ "seq": from, "next_by_subj": "src.unreadable" });
-        let Ok(answer) = rig.client.try_api("STREAM.MSG.GET.SRC", &body).await else { return found };
+        let Ok(answer) = rig.client.try_api("STREAM.MSG.GET.SRC", &body).await else {
+            return found;
+        };
         let sequence = answer["message"]["seq"].as_u64().unwrap();
         found.push(sequence);
         from = sequence + 1;

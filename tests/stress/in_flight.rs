@@ -32,7 +32,10 @@ impl InFlight {
             let client = Client::connect_to(vec![url], options).await;
             watching.spawn(watch(client, Arc::clone(&highest)));
         }
-        Self { highest, _watching: watching }
+        Self {
+            highest,
+            _watching: watching,
+        }
     }
 
     /// The highest number since the last call.
@@ -46,7 +49,9 @@ async fn watch(client: Client, highest: Arc<AtomicUsize>) {
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        if let Ok(Ok(info)) = timeout(ANSWER, client.try_api("CONSUMER.INFO.SRC.w", &Value::Null)).await {
+        if let Ok(Ok(info)) =
+            timeout(ANSWER, client.try_api("CONSUMER.INFO.SRC.w", &Value::Null)).await
+        {
             let outstanding = info["num_ack_pending"].as_u64().unwrap_or_default();
             highest.fetch_max(outstanding.try_into().unwrap(), Ordering::Relaxed);
         }

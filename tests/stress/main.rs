@@ -8,7 +8,11 @@ mod cluster;
 mod faults;
 #[cfg(test)]
 #[path = "../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the integration tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the integration tests as well"
+)]
 mod harness;
 #[cfg(test)]
 mod in_flight;

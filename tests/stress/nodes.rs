@@ -27,7 +27,9 @@ impl Cluster {
     pub(crate) async fn start() -> (Self, Client) {
         let turn = CLUSTERS.acquire().await.unwrap();
         let ports = [free_port(), free_port(), free_port()];
-        let routes = ports.map(|port| format!("\"nats://127.0.0.1:{port}\"")).join(", ");
+        let routes = ports
+            .map(|port| format!("\"nats://127.0.0.1:{port}\""))
+            .join(", ");
         let mut nodes = Vec::new();
         for (number, port) in ports.iter().enumerate() {
             // The servers do not tell clients the addresses of the other nodes, so the test decides which nodes a daemon can
@@ -38,13 +40,23 @@ impl Cluster {
                  lame_duck_grace_period: \"500ms\"\ncluster {{ name: three, no_advertise: true, \
                  listen: \"127.0.0.1:{port}\", routes: [{routes}] }}"
             );
-            nodes.push(Server::start(&ServerPlan { kind: ServerKind::New, extra }).await);
+            nodes.push(
+                Server::start(&ServerPlan {
+                    kind: ServerKind::New,
+                    extra,
+                })
+                .await,
+            );
         }
         let cluster = Self { nodes, _turn: turn };
         let client = Client::connect_to(cluster.urls(), ConnectOptions::new()).await;
         eventually(FORMED, "three nodes form a cluster", async || {
             let stats = client.try_api("INFO", &Value::Null).await?;
-            if stats["api"]["errors"].is_u64() { Ok(()) } else { Err(stats.to_string()) }
+            if stats["api"]["errors"].is_u64() {
+                Ok(())
+            } else {
+                Err(stats.to_string())
+            }
         })
         .await;
         (cluster, client)
@@ -66,12 +78,26 @@ impl Server {
 impl Client {
     /// Waits until every replica of this stream has every message.
     pub(crate) async fn all_replicas_current(&self, stream: &str) {
-        eventually(FORMED, "every replica is online and has every message", async || {
-            let info = self.try_api(&format!("STREAM.INFO.{stream}"), &Value::Null).await?;
-            let replicas = info["cluster"]["replicas"].as_array().ok_or_else(|| info.to_string())?;
-            let current = replicas.iter().all(|one| one["current"] == true && one["offline"] != true);
-            if current && replicas.len() == 2 { Ok(()) } else { Err(info["cluster"].to_string()) }
-        })
+        eventually(
+            FORMED,
+            "every replica is online and has every message",
+            async || {
+                let info = self
+                    .try_api(&format!("STREAM.INFO.{stream}"), &Value::Null)
+                    .await?;
+                let replicas = info["cluster"]["replicas"]
+                    .as_array()
+                    .ok_or_else(|| info.to_string())?;
+                let current = replicas
+                    .iter()
+                    .all(|one| one["current"] == true && one["offline"] != true);
+                if current && replicas.len() == 2 {
+                    Ok(())
+                } else {
+                    Err(info["cluster"].to_string())
+                }
+            },
+        )
         .await;
     }
 }

@@ -8,7 +8,9 @@ use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{Client, Daemon, Rig, RigPlan, eventually, oversized, sequences, small, stays};
+use crate::harness::{
+    Client, Daemon, Rig, RigPlan, eventually, oversized, sequences, small, stays,
+};
 use crate::outcome;
 
 /// The length when it runs among the other tests.
@@ -61,7 +63,8 @@ impl Outage {
 }
 
 async fn survives(outage: Outage) {
-    let lasts = std::env::var("JETSINK_OUTAGE_SECONDS").map_or(USUAL_SECONDS, |text| text.parse().unwrap());
+    let lasts =
+        std::env::var("JETSINK_OUTAGE_SECONDS").map_or(USUAL_SECONDS, |text| text.parse().unwrap());
     // The server gives up after four deliveries. The outage lasts for three ack waits.
     let plan = RigPlan::default().durable("ack_wait", 5_000_000_000_u64);
     let rig = plan.clone().start().await;
@@ -75,34 +78,70 @@ async fn survives(outage: Outage) {
     outage.begin(&rig, &plan).await;
     let (began, stop) = (Instant::now(), CancellationToken::new());
     let ((good, bad), ()) = tokio::join!(publish_on(&rig.client, &stop), async {
-        daemon.not_ready_because("dead_letter_unavailable", Duration::from_secs(10)).await;
+        daemon
+            .not_ready_because("dead_letter_unavailable", Duration::from_secs(10))
+            .await;
         let told = began.elapsed();
-        daemon.not_ready_because("pulling stops", Duration::from_secs(20)).await;
+        daemon
+            .not_ready_because("pulling stops", Duration::from_secs(20))
+            .await;
         let (held, before) = (began.elapsed(), outcome::newest(&rig.sink()));
-        println!("{outage:?}: said so after {told:.1?}, held after {held:.1?} at sequence {before}");
-        assert!(before > 100, "the daemon wrote good messages until max_parked messages waited");
+        println!(
+            "{outage:?}: said so after {told:.1?}, held after {held:.1?} at sequence {before}"
+        );
+        assert!(
+            before > 100,
+            "the daemon wrote good messages until max_parked messages waited"
+        );
         let rest = Duration::from_secs(lasts).saturating_sub(began.elapsed());
-        stays(rest, "the daemon is not ready, and the server delivers nothing again", async || {
-            let seen = daemon.readiness().await?;
-            let info = rig.client.consumer_info("SRC", "w").await;
-            if !seen.ready && info["num_redelivered"] == 0 { Ok(()) } else { Err(format!("{seen:?} {info}")) }
-        })
+        stays(
+            rest,
+            "the daemon is not ready, and the server delivers nothing again",
+            async || {
+                let seen = daemon.readiness().await?;
+                let info = rig.client.consumer_info("SRC", "w").await;
+                if !seen.ready && info["num_redelivered"] == 0 {
+                    Ok(())
+                } else {
+                    Err(format!("{seen:?} {info}"))
+                }
+            },
+        )
         .await;
         outage.end(&rig, &plan).await;
         let repaired = Instant::now();
-        eventually(Duration::from_secs(60), "the daemon is ready again", async || {
-            let seen = daemon.readiness().await?;
-            if seen.ready { Ok(()) } else { Err(seen.body) }
-        })
+        eventually(
+            Duration::from_secs(60),
+            "the daemon is ready again",
+            async || {
+                let seen = daemon.readiness().await?;
+                if seen.ready { Ok(()) } else { Err(seen.body) }
+            },
+        )
         .await;
-        println!("{outage:?}: ready {:.1?} after the repair", repaired.elapsed());
+        println!(
+            "{outage:?}: ready {:.1?} after the repair",
+            repaired.elapsed()
+        );
         stop.cancel();
     });
     rig.drained(Duration::from_secs(60 + lasts)).await;
     daemon.stop().await;
-    println!("{outage:?}: {} good ones, {} rejected ones", good.len(), bad.len());
-    assert_eq!(sequences(&rig.sink()), good, "the sink has every good message once");
-    assert_eq!(rig.dead_letters().await, bad, "each rejected message has one dead letter");
+    println!(
+        "{outage:?}: {} good ones, {} rejected ones",
+        good.len(),
+        bad.len()
+    );
+    assert_eq!(
+        sequences(&rig.sink()),
+        good,
+        "the sink has every good message once"
+    );
+    assert_eq!(
+        rig.dead_letters().await,
+        bad,
+        "each rejected message has one dead letter"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

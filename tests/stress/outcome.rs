@@ -24,17 +24,40 @@ pub(crate) async fn check(client: &Client, directories: &[&Path], ledger: &Ledge
     let mut written = BTreeSet::new();
     let mut several = 0;
     for directory in directories {
-        let found = whole_records(directory).iter().map(Record::sequence).collect::<Vec<_>>();
+        let found = whole_records(directory)
+            .iter()
+            .map(Record::sequence)
+            .collect::<Vec<_>>();
         let set = found.iter().copied().collect::<BTreeSet<_>>();
-        assert_eq!(set.len(), found.len(), "{}: a sequence is there twice", directory.display());
+        assert_eq!(
+            set.len(),
+            found.len(),
+            "{}: a sequence is there twice",
+            directory.display()
+        );
         several += set.intersection(&written).count();
         written.extend(set);
     }
     let (good, bad) = (ledger.sequences(false), ledger.sequences(true));
-    let missing = good.iter().filter(|sequence| !written.contains(sequence)).collect::<Vec<_>>();
-    assert!(missing.is_empty(), "{} confirmed and in no sink: {:?}", missing.len(), few(&missing));
-    let wrong = bad.iter().filter(|sequence| written.contains(sequence)).collect::<Vec<_>>();
-    assert!(wrong.is_empty(), "rejected and in a sink: {:?}", few(&wrong));
+    let missing = good
+        .iter()
+        .filter(|sequence| !written.contains(sequence))
+        .collect::<Vec<_>>();
+    assert!(
+        missing.is_empty(),
+        "{} confirmed and in no sink: {:?}",
+        missing.len(),
+        few(&missing)
+    );
+    let wrong = bad
+        .iter()
+        .filter(|sequence| written.contains(sequence))
+        .collect::<Vec<_>>();
+    assert!(
+        wrong.is_empty(),
+        "rejected and in a sink: {:?}",
+        few(&wrong)
+    );
     let letters = dead_letters(client).await;
     let sequences: Vec<_> = letters.iter().map(|(sequence, _)| *sequence).collect();
     let unexpected = symmetric_difference(&sequences, &bad);
@@ -44,24 +67,35 @@ pub(crate) async fn check(client: &Client, directories: &[&Path], ledger: &Ledge
         letters.len(),
         bad.len(),
         few(&unexpected),
-        letters.iter().filter(|(sequence, _)| unexpected.contains(sequence)).collect::<Vec<_>>()
+        letters
+            .iter()
+            .filter(|(sequence, _)| unexpected.contains(sequence))
+            .collect::<Vec<_>>()
     );
     several
 }
 
 /// How many sequences are in more than one of these directories now.
 pub(crate) fn repeated(directories: &[&Path]) -> usize {
-    let mut all = directories.iter().flat_map(|own| sequences(own)).collect::<Vec<_>>();
+    let mut all = directories
+        .iter()
+        .flat_map(|own| sequences(own))
+        .collect::<Vec<_>>();
     all.sort_unstable();
     all.windows(2).filter(|pair| pair[0] == pair[1]).count()
 }
 
 /// The sequences that are in only one of the lists, or twice in `letters`.
 fn symmetric_difference(letters: &[u64], expected: &[u64]) -> Vec<u64> {
-    let mut difference =
-        letters.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect::<Vec<_>>();
-    let (letters, expected) =
-        (letters.iter().copied().collect::<BTreeSet<_>>(), expected.iter().copied().collect::<BTreeSet<_>>());
+    let mut difference = letters
+        .windows(2)
+        .filter(|pair| pair[0] == pair[1])
+        .map(|pair| pair[0])
+        .collect::<Vec<_>>();
+    let (letters, expected) = (
+        letters.iter().copied().collect::<BTreeSet<_>>(),
+        expected.iter().copied().collect::<BTreeSet<_>>(),
+    );
     difference.extend(letters.symmetric_difference(&expected));
     difference
 }
@@ -73,13 +107,21 @@ fn few<T: Copy>(all: &[T]) -> Vec<T> {
 /// The stream sequence and the headers of each dead letter, sorted, repeats included.
 async fn dead_letters(client: &Client) -> Vec<(u64, String)> {
     let info = client.stream_info("DLQ").await;
-    let (first, last) =
-        (info["state"]["first_seq"].as_u64().unwrap(), info["state"]["last_seq"].as_u64().unwrap());
+    let (first, last) = (
+        info["state"]["first_seq"].as_u64().unwrap(),
+        info["state"]["last_seq"].as_u64().unwrap(),
+    );
     let read = |letter: u64| async move {
-        let asked = client.api("STREAM.MSG.GET.DLQ", &json!({ "seq": letter })).await;
-        let block = STANDARD.decode(asked["message"]["hdrs"].as_str().unwrap()).unwrap();
+        let asked = client
+            .api("STREAM.MSG.GET.DLQ", &json!({ "seq": letter }))
+            .await;
+        let block = STANDARD
+            .decode(asked["message"]["hdrs"].as_str().unwrap())
+            .unwrap();
         let block = String::from_utf8(block).unwrap();
-        let line = block.lines().find_map(|line| line.strip_prefix("Jetsink-Stream-Sequence:"));
+        let line = block
+            .lines()
+            .find_map(|line| line.strip_prefix("Jetsink-Stream-Sequence:"));
         (line.unwrap().trim().parse::<u64>().unwrap(), block)
     };
     // A stream that never had a message has 0 as first and last sequence, and no message can have the sequence 0.
@@ -95,19 +137,32 @@ async fn dead_letters(client: &Client) -> Vec<(u64, String)> {
 /// Whether the durable has nothing left.
 pub(crate) async fn is_drained(client: &Client) -> Result<(), String> {
     let info: Value = client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await?;
-    if info["num_pending"] == 0 && info["num_ack_pending"] == 0 { Ok(()) } else { Err(info.to_string()) }
+    if info["num_pending"] == 0 && info["num_ack_pending"] == 0 {
+        Ok(())
+    } else {
+        Err(info.to_string())
+    }
 }
 
 /// The sequence of the last whole line of the segment that was written last; 0 when there is none. Reads the end of one file:
 /// it is asked many times a second.
 pub(crate) fn newest(directory: &Path) -> u64 {
-    let Ok(entries) = fs::read_dir(directory) else { return 0 };
+    let Ok(entries) = fs::read_dir(directory) else {
+        return 0;
+    };
     let files = entries.filter_map(|entry| {
         let entry = entry.ok()?;
         let modified = entry.metadata().ok()?.modified().ok()?;
-        entry.file_name().to_str()?.contains(".ndjson").then(|| (modified, entry.path()))
+        entry
+            .file_name()
+            .to_str()?
+            .contains(".ndjson")
+            .then(|| (modified, entry.path()))
     });
-    files.max().and_then(|(_, path)| last_sequence(&path)).unwrap_or_default()
+    files
+        .max()
+        .and_then(|(_, path)| last_sequence(&path))
+        .unwrap_or_default()
 }
 
 fn last_sequence(path: &Path) -> Option<u64> {

@@ -64,16 +64,27 @@ async fn every_node_is_upgraded_in_lame_duck_mode_and_no_daemon_restarts() {
         let began = Instant::now();
         setup.cluster.nodes[number].lame_duck().await;
         let took = began.elapsed().as_secs_f64();
-        let what =
-            format!("node {number} left in {took:.1} s{}", if led { ", it led the durable" } else { "" });
+        let what = format!(
+            "node {number} left in {took:.1} s{}",
+            if led { ", it led the durable" } else { "" }
+        );
         setup.recovers(&what, &directories).await;
         setup.cluster.nodes[number].restart().await;
         setup.replicas_are_current().await;
-        setup.recovers(&format!("node {number} started again"), &directories).await;
+        setup
+            .recovers(&format!("node {number} started again"), &directories)
+            .await;
     }
     let logs = ends_well(setup, daemons, &directories).await;
-    let errors = logs.lines().filter(|line| line.contains(" ERROR ")).collect::<Vec<_>>();
-    assert!(errors.is_empty(), "an upgrade is no error: {}", errors.join("\n"));
+    let errors = logs
+        .lines()
+        .filter(|line| line.contains(" ERROR "))
+        .collect::<Vec<_>>();
+    assert!(
+        errors.is_empty(),
+        "an upgrade is no error: {}",
+        errors.join("\n")
+    );
 }
 
 /// The daemon reports in time that it is not ready, and why, and continues to report it until it works again.
@@ -94,10 +105,18 @@ async fn tells_and_goes_on(daemon: &mut Daemon, lost: Instant) {
         Ok(())
     })
     .await;
-    stays(AWAY, "not ready, with a reason, while there is no quorum", async || {
-        let seen = daemon.readiness().await?;
-        if !seen.ready && !seen.body.trim().is_empty() { Ok(()) } else { Err(format!("{seen:?}")) }
-    })
+    stays(
+        AWAY,
+        "not ready, with a reason, while there is no quorum",
+        async || {
+            let seen = daemon.readiness().await?;
+            if !seen.ready && !seen.body.trim().is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        },
+    )
     .await;
 }
 
@@ -108,32 +127,52 @@ async fn survives_a_lost_quorum(leader_is_left: bool) {
     let directories = [one.as_path(), two.as_path()];
     let leader = setup.leader().await;
     let count = setup.cluster.nodes.len();
-    let left = if leader_is_left { leader } else { (leader + 1) % count };
+    let left = if leader_is_left {
+        leader
+    } else {
+        (leader + 1) % count
+    };
     let urls = setup.cluster.urls();
     let only = vec![urls[left].clone()];
-    let mut daemons =
-        [Daemon::start(&setup.settings(urls, &one), &[]), Daemon::start(&setup.settings(only, &two), &[])];
+    let mut daemons = [
+        Daemon::start(&setup.settings(urls, &one), &[]),
+        Daemon::start(&setup.settings(only, &two), &[]),
+    ];
     for daemon in &mut daemons {
         daemon.ready().await;
     }
     eventually(FLOWS, "messages flow", async || {
         let confirmed = setup.traffic.ledger.last();
-        if confirmed >= 200 { Ok(()) } else { Err(format!("{confirmed} confirmed")) }
+        if confirmed >= 200 {
+            Ok(())
+        } else {
+            Err(format!("{confirmed} confirmed"))
+        }
     })
     .await;
-    let away = (0..count).filter(|number| *number != left).collect::<Vec<_>>();
+    let away = (0..count)
+        .filter(|number| *number != left)
+        .collect::<Vec<_>>();
     for number in &away {
         setup.cluster.nodes[*number].kill();
     }
     let lost = Instant::now();
     let [first, second] = &mut daemons;
-    tokio::join!(tells_and_goes_on(first, lost), tells_and_goes_on(second, lost));
+    tokio::join!(
+        tells_and_goes_on(first, lost),
+        tells_and_goes_on(second, lost)
+    );
     for number in &away {
         setup.cluster.nodes[*number].restart().await;
     }
-    setup.recovers("two nodes started again", &directories).await;
+    setup
+        .recovers("two nodes started again", &directories)
+        .await;
     let logs = ends_well(setup, daemons, &directories).await;
-    assert!(!logs.contains("is the sink slow"), "the logs blame the sink: {logs}");
+    assert!(
+        !logs.contains("is the sink slow"),
+        "the logs blame the sink: {logs}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

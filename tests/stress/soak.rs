@@ -14,8 +14,10 @@ const USUAL_SECONDS: u64 = 40;
 const USUAL_SEED: u64 = 1;
 
 fn number(variable: &str, usual: u64) -> u64 {
-    std::env::var(variable)
-        .map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{variable}: {text:?} is no number")))
+    std::env::var(variable).map_or(usual, |text| {
+        text.parse()
+            .unwrap_or_else(|_| panic!("{variable}: {text:?} is no number"))
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,12 +48,18 @@ fn stays_flat(memory: &[u64]) {
     if quarter == 0 {
         return;
     }
-    let (early, late) = (median(&memory[quarter..2 * quarter]), median(&memory[3 * quarter..]));
+    let (early, late) = (
+        median(&memory[quarter..2 * quarter]),
+        median(&memory[3 * quarter..]),
+    );
     println!(
         "resident memory: median of the second quarter {} KiB, of the last {} KiB, most {} KiB",
         early / 1024,
         late / 1024,
         memory.iter().max().unwrap_or(&0) / 1024
     );
-    assert!(late <= early + early / 4 + 8 * 1024 * 1024, "memory grows: {early} to {late} bytes");
+    assert!(
+        late <= early + early / 4 + 8 * 1024 * 1024,
+        "memory grows: {early} to {late} bytes"
+    );
 }

@@ -18,18 +18,29 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn note(&self, sequence: u64, breaks_the_policy: bool) {
-        self.confirmed.lock().unwrap().insert(sequence, breaks_the_policy);
+        self.confirmed
+            .lock()
+            .unwrap()
+            .insert(sequence, breaks_the_policy);
     }
 
     /// The highest sequence so far.
     pub(crate) fn last(&self) -> u64 {
-        self.confirmed.lock().unwrap().last_key_value().map_or(0, |(sequence, _)| *sequence)
+        self.confirmed
+            .lock()
+            .unwrap()
+            .last_key_value()
+            .map_or(0, |(sequence, _)| *sequence)
     }
 
     /// The sequences of messages that break the policy (`true`), or do not.
     pub(crate) fn sequences(&self, breaking: bool) -> Vec<u64> {
         let confirmed = self.confirmed.lock().unwrap();
-        confirmed.iter().filter(|(_, breaks)| **breaks == breaking).map(|(sequence, _)| *sequence).collect()
+        confirmed
+            .iter()
+            .filter(|(_, breaks)| **breaks == breaking)
+            .map(|(sequence, _)| *sequence)
+            .collect()
     }
 }
 
@@ -58,9 +69,18 @@ impl Traffic {
             .reconnect_delay_callback(|_| Duration::from_millis(100));
         let client = options.connect(urls).await.unwrap();
         let (ledger, stop) = (Ledger::default(), CancellationToken::new());
-        let publishing =
-            tokio::spawn(publish_on(client, ledger.clone(), pause, breaking_every, stop.clone()));
-        Self { ledger, stop, publishing }
+        let publishing = tokio::spawn(publish_on(
+            client,
+            ledger.clone(),
+            pause,
+            breaking_every,
+            stop.clone(),
+        ));
+        Self {
+            ledger,
+            stop,
+            publishing,
+        }
     }
 
     /// Stops when the message under way is confirmed. Returns the ledger.
@@ -102,8 +122,13 @@ async fn publish_on(
 async fn publish(client: &async_nats::Client, number: u64, body: &str) -> Option<u64> {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Msg-Id", number.to_string());
-    let answer = client.request_with_headers("src.a", headers, body.to_owned().into()).await.ok()?;
+    let answer = client
+        .request_with_headers("src.a", headers, body.to_owned().into())
+        .await
+        .ok()?;
     let answer: Value = serde_json::from_slice(&answer.payload).ok()?;
     // The sequence is 0 if the message is not stored, for instance while a message of the same id waits for a quorum.
-    answer["seq"].as_u64().filter(|sequence| answer["error"].is_null() && *sequence > 0)
+    answer["seq"]
+        .as_u64()
+        .filter(|sequence| answer["error"].is_null() && *sequence > 0)
 }

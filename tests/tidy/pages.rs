@@ -8,8 +8,12 @@ use crate::rules::{fail_with, files, markdown_files, root, rust_files, text};
 /// The anchor that a heading gets: lower case, spaces to hyphens, other signs left out.
 fn anchor(heading: &str) -> String {
     let letters = heading.trim_start_matches('#').trim().to_lowercase();
-    let letters = letters.chars().filter(|letter| letter.is_alphanumeric() || " -_".contains(*letter));
-    letters.map(|letter| if letter == ' ' { '-' } else { letter }).collect()
+    let letters = letters
+        .chars()
+        .filter(|letter| letter.is_alphanumeric() || " -_".contains(*letter));
+    letters
+        .map(|letter| if letter == ' ' { '-' } else { letter })
+        .collect()
 }
 
 /// Whether a file exists and, where a part is named, has a heading or an `id` of this name.
@@ -18,7 +22,12 @@ fn leads_somewhere(file: &Path, part: &str) -> bool {
     let is_part = |line: &str| {
         line.starts_with('#') && anchor(line) == part || line.contains(&format!("id=\"{part}\""))
     };
-    full.exists() && (part.is_empty() || fs::read_to_string(&full).unwrap_or_default().lines().any(is_part))
+    full.exists()
+        && (part.is_empty()
+            || fs::read_to_string(&full)
+                .unwrap_or_default()
+                .lines()
+                .any(is_part))
 }
 
 #[test]
@@ -26,12 +35,20 @@ fn links_lead_somewhere() {
     let mut broken = Vec::new();
     for path in markdown_files() {
         let text = text(&path);
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        for link in text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next())
+        {
             if link.contains("://") || link.starts_with("mailto:") {
                 continue;
             }
             let (file, part) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
+            let target = if file.is_empty() {
+                path.clone()
+            } else {
+                path.parent().unwrap().join(file)
+            };
             let known = leads_somewhere(&target, part);
             if !known {
                 broken.push(format!("{}: {link}", path.display()));
@@ -44,16 +61,23 @@ fn links_lead_somewhere() {
 /// Comments and error texts name pages as `docs/guides/signing.md#changing-a-key`.
 #[test]
 fn references_to_pages_lead_somewhere() {
-    let folders = ["src", "tests", "config", "deploy"].iter().flat_map(|folder| files(folder));
+    let folders = ["src", "tests", "config", "deploy"]
+        .iter()
+        .flat_map(|folder| files(folder));
     let mut broken = Vec::new();
-    let is_data =
-        |path: &Path| path.starts_with("tests/fuzz") || path.starts_with("tests/compatibility/releases");
+    let is_data = |path: &Path| {
+        path.starts_with("tests/fuzz") || path.starts_with("tests/compatibility/releases")
+    };
     for path in folders.filter(|path| !is_data(path)) {
         let text = text(&path);
         for (start, _) in text.match_indices(concat!("docs", "/")) {
             let rest = text.split_at(start).1;
-            let end = rest.find(|sign: char| !sign.is_ascii_alphanumeric() && !"/-_.#".contains(sign));
-            let reference = rest.split_at(end.unwrap_or(rest.len())).0.trim_end_matches('.');
+            let end =
+                rest.find(|sign: char| !sign.is_ascii_alphanumeric() && !"/-_.#".contains(sign));
+            let reference = rest
+                .split_at(end.unwrap_or(rest.len()))
+                .0
+                .trim_end_matches('.');
             let (file, part) = reference.split_once('#').unwrap_or((reference, ""));
             if !leads_somewhere(Path::new(file), part) {
                 broken.push(format!("{}: {reference}", path.display()));
@@ -64,19 +88,32 @@ fn references_to_pages_lead_somewhere() {
             broken.push(format!("{}: \u{a7}", path.display()));
         }
     }
-    fail_with(&broken, "a reference to a page or heading that does not exist");
+    fail_with(
+        &broken,
+        "a reference to a page or heading that does not exist",
+    );
 }
 
 /// The tables of the guides that explain log lines quote them; `…` stands for what differs.
 #[test]
 fn log_lines_that_the_guides_quote_are_in_the_code() {
-    let code = rust_files("src").iter().map(|path| text(path)).collect::<String>();
+    let code = rust_files("src")
+        .iter()
+        .map(|path| text(path))
+        .collect::<String>();
     // A text that is broken over several lines is one text.
-    let code = code.replace("\\\n", "").split_whitespace().collect::<Vec<_>>().join(" ");
+    let code = code
+        .replace("\\\n", "")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     let mut broken = Vec::new();
     for path in markdown_files() {
         let text = text(&path);
-        let rows = text.lines().skip_while(|line| !line.starts_with("| the log says |")).skip(2);
+        let rows = text
+            .lines()
+            .skip_while(|line| !line.starts_with("| the log says |"))
+            .skip(2);
         let rows = rows.take_while(|line| line.starts_with('|'));
         for quoted in rows.filter_map(|row| row.split('`').nth(1)) {
             if !quoted.split('…').all(|part| code.contains(part.trim())) {
@@ -84,5 +121,8 @@ fn log_lines_that_the_guides_quote_are_in_the_code() {
             }
         }
     }
-    fail_with(&broken, "a log line that the code does not write (any more)");
+    fail_with(
+        &broken,
+        "a log line that the code does not write (any more)",
+    );
 }

@@ -35,7 +35,11 @@ pub fn signed_bytes(
 
 /// The fields in the order of the signed bytes.
 pub(super) fn ordered(fields: &[SignedField]) -> Vec<SignedField> {
-    SignedField::ALL.iter().copied().filter(|field| fields.contains(field)).collect()
+    SignedField::ALL
+        .iter()
+        .copied()
+        .filter(|field| fields.contains(field))
+        .collect()
 }
 
 /// The beginning of the signed bytes, up to the metadata. It is the same for all messages that one key signs.

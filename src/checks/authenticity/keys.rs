@@ -47,7 +47,9 @@ pub enum KeyError {
     )]
     NoPoint,
     /// A point of small order, for which anybody can make signatures.
-    #[error("it is a weak ed25519 public key, for which anybody can sign; make a pair with `jetsink keygen`")]
+    #[error(
+        "it is a weak ed25519 public key, for which anybody can sign; make a pair with `jetsink keygen`"
+    )]
     Weak,
     /// The system does not provide random bytes.
     #[error("the system provides no random bytes")]
@@ -116,12 +118,17 @@ impl KeyRing {
         let mut rules = Vec::with_capacity(settings.rules.len());
         for (position, rule) in settings.rules.iter().enumerate() {
             let mut keys: Vec<Key> = Vec::new();
-            for (signature, key) in
-                rule.signature.iter().flat_map(|own| own.keys.iter().map(move |key| (own, key)))
+            for (signature, key) in rule
+                .signature
+                .iter()
+                .flat_map(|own| own.keys.iter().map(move |key| (own, key)))
             {
                 let is_second = keys.iter().any(|own| own.id == key.key_id);
-                let read =
-                    if is_second { Err(KeyFault::IdTwice) } else { Key::read(signature.algorithm, key) };
+                let read = if is_second {
+                    Err(KeyFault::IdTwice)
+                } else {
+                    Key::read(signature.algorithm, key)
+                };
                 keys.push(read.map_err(|source| KeyRingError {
                     rule: position,
                     subject: rule.subject.as_str().to_owned(),
@@ -137,22 +144,28 @@ impl KeyRing {
     /// The key of a rule with this id, if it is valid for a message that the stream stored at this time.
     pub(super) fn get(&self, rule: usize, id: &str, stored_at: Timestamp) -> Option<&Key> {
         let keys = self.rules.get(rule)?;
-        keys.iter().find(|key| key.id == id).filter(|key| key.is_valid_at(stored_at))
+        keys.iter()
+            .find(|key| key.id == id)
+            .filter(|key| key.is_valid_at(stored_at))
     }
 
     /// The ids of the keys, each once, in the order of the rules.
     pub(super) fn ids(&self) -> Vec<String> {
         let mut seen = HashSet::new();
         let ids = self.rules.iter().flatten().map(|key| key.id.as_str());
-        ids.filter(|id| seen.insert(*id)).map(str::to_owned).collect()
+        ids.filter(|id| seen.insert(*id))
+            .map(str::to_owned)
+            .collect()
     }
 }
 
 impl Key {
     fn read(algorithm: Algorithm, settings: &KeySettings) -> Result<Self, KeyFault> {
         let secret = settings.source.read()?;
-        let verifier = Verifier::new(algorithm, &secret)
-            .map_err(|source| KeyFault::NoKey { place: settings.source.place(), source })?;
+        let verifier = Verifier::new(algorithm, &secret).map_err(|source| KeyFault::NoKey {
+            place: settings.source.place(),
+            source,
+        })?;
         Ok(Self {
             id: settings.key_id.clone(),
             not_before: settings.not_before,
@@ -193,13 +206,18 @@ impl Verifier {
         match algorithm {
             Algorithm::HmacSha256 => {
                 check_hmac_length(bytes.len())?;
-                let mac =
-                    Hmac::new_from_slice(&bytes).map_err(|_| KeyError::HmacLength { bytes: bytes.len() })?;
+                let mac = Hmac::new_from_slice(&bytes)
+                    .map_err(|_| KeyError::HmacLength { bytes: bytes.len() })?;
                 Ok(Self::HmacSha256(Box::new(mac)))
             }
             Algorithm::Ed25519 => {
-                let key = VerifyingKey::from_bytes(&ed25519_bytes(&bytes)?).map_err(|_| KeyError::NoPoint)?;
-                if key.is_weak() { Err(KeyError::Weak) } else { Ok(Self::Ed25519(Box::new(key))) }
+                let key = VerifyingKey::from_bytes(&ed25519_bytes(&bytes)?)
+                    .map_err(|_| KeyError::NoPoint)?;
+                if key.is_weak() {
+                    Err(KeyError::Weak)
+                } else {
+                    Ok(Self::Ed25519(Box::new(key)))
+                }
             }
         }
     }
@@ -208,17 +226,30 @@ impl Verifier {
 /// The bytes of a key text. White space is ignored: `openssl` breaks lines, and some editors add a byte order mark.
 pub(super) fn decoded(text: &Secret) -> Result<Zeroizing<Vec<u8>>, KeyError> {
     let is_ignored = |letter: &char| letter.is_whitespace() || *letter == '\u{feff}';
-    let text: Zeroizing<String> =
-        Zeroizing::new(text.expose().chars().filter(|letter| !is_ignored(letter)).collect());
-    STANDARD.decode(text.as_bytes()).map(Zeroizing::new).map_err(|_| KeyError::NotBase64)
+    let text: Zeroizing<String> = Zeroizing::new(
+        text.expose()
+            .chars()
+            .filter(|letter| !is_ignored(letter))
+            .collect(),
+    );
+    STANDARD
+        .decode(text.as_bytes())
+        .map(Zeroizing::new)
+        .map_err(|_| KeyError::NotBase64)
 }
 
 pub(super) fn check_hmac_length(bytes: usize) -> Result<(), KeyError> {
-    if HMAC_KEY.contains(&bytes) { Ok(()) } else { Err(KeyError::HmacLength { bytes }) }
+    if HMAC_KEY.contains(&bytes) {
+        Ok(())
+    } else {
+        Err(KeyError::HmacLength { bytes })
+    }
 }
 
 pub(super) fn ed25519_bytes(bytes: &[u8]) -> Result<[u8; ED25519_KEY], KeyError> {
-    bytes.try_into().map_err(|_| KeyError::Ed25519Length { bytes: bytes.len() })
+    bytes
+        .try_into()
+        .map_err(|_| KeyError::Ed25519Length { bytes: bytes.len() })
 }
 
 /// Shows the algorithm, never the key.

@@ -13,8 +13,8 @@ mod verify;
 pub use canonical::{SigningInput, signed_bytes};
 pub use keys::{KeyError, KeyFault, KeyRingError};
 pub use settings::{
-    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, AuthenticityTable,
-    KeySettings, SignatureRule, SignedField,
+    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
+    AuthenticityTable, KeySettings, SignatureRule, SignedField,
 };
 pub use signer::{Signature, SigningKey};
 pub(super) use verify::AuthenticityCheck;

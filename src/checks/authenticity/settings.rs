@@ -210,7 +210,11 @@ impl AuthenticityTable {
                 "message_authenticity.unmatched_subject_action = \"allow\": a message that no rule covers counts as authentic",
             );
         }
-        Authenticity::Required(AuthenticitySettings { headers: self.headers.clone(), rules, allow_unmatched })
+        Authenticity::Required(AuthenticitySettings {
+            headers: self.headers.clone(),
+            rules,
+            allow_unmatched,
+        })
     }
 }
 
@@ -220,7 +224,11 @@ impl AuthenticityRuleTable {
         let subject = self.subject.clone();
         for (index, field) in self.signed_fields.iter().enumerate() {
             checks.require(
-                !self.signed_fields.iter().take(index).any(|before| before == field),
+                !self
+                    .signed_fields
+                    .iter()
+                    .take(index)
+                    .any(|before| before == field),
                 &[&format!("{path}.signed_fields[{index}]")],
                 "stands there twice",
                 "keep one of them",
@@ -239,7 +247,10 @@ impl AuthenticityRuleTable {
                     "remove the key, or the exemption",
                 );
             }
-            return Some(AuthenticityRule { subject, signature: None });
+            return Some(AuthenticityRule {
+                subject,
+                signature: None,
+            });
         }
         if !self.signed_fields.contains(&SignedField::Subject) {
             checks.warn(format!(
@@ -249,7 +260,14 @@ impl AuthenticityRuleTable {
         }
         let keys = if self.keys.is_empty() {
             let (key_id, place) = (self.key_id.clone(), self.place.clone());
-            KeyTable { key_id, place, ..KeyTable::default() }.read(path, checks).into_iter().collect()
+            KeyTable {
+                key_id,
+                place,
+                ..KeyTable::default()
+            }
+            .read(path, checks)
+            .into_iter()
+            .collect()
         } else {
             if let Some(single) = of_one_key {
                 checks.refuse_together(
@@ -261,18 +279,30 @@ impl AuthenticityRuleTable {
             self.keys_of_list(&list, checks)
         };
         let Some(algorithm) = self.algorithm else {
-            checks.missing(&format!("{path}.algorithm"), "write \"hmac-sha256\" or \"ed25519\"");
+            checks.missing(
+                &format!("{path}.algorithm"),
+                "write \"hmac-sha256\" or \"ed25519\"",
+            );
             return None;
         };
-        let signature = SignatureRule { algorithm, keys, signed_fields: self.signed_fields.clone() };
-        Some(AuthenticityRule { subject, signature: Some(signature) })
+        let signature = SignatureRule {
+            algorithm,
+            keys,
+            signed_fields: self.signed_fields.clone(),
+        };
+        Some(AuthenticityRule {
+            subject,
+            signature: Some(signature),
+        })
     }
 
     fn keys_of_list(&self, list: &str, checks: &mut Checks<'_>) -> Vec<KeySettings> {
         let mut found: Vec<KeySettings> = Vec::new();
         for (index, key) in self.keys.iter().enumerate() {
             let path = format!("{list}[{index}]");
-            let Some(key) = key.read(&path, checks) else { continue };
+            let Some(key) = key.read(&path, checks) else {
+                continue;
+            };
             checks.require(
                 !found.iter().any(|before| before.key_id == key.key_id),
                 &[&format!("{path}.key_id")],
@@ -300,17 +330,29 @@ impl KeyTable {
         let source = self.place.source();
         checks.require(
             source.is_some(),
-            &[&at("key_file"), &at("key_env"), &at("key_credential"), &at("keys")],
+            &[
+                &at("key_file"),
+                &at("key_env"),
+                &at("key_credential"),
+                &at("keys"),
+            ],
             "the place of the key is missing",
             "add key_file, key_env or key_credential",
         );
         checks.require(
-            self.not_before.zip(self.not_after).is_none_or(|(first, last)| first < last),
+            self.not_before
+                .zip(self.not_after)
+                .is_none_or(|(first, last)| first < last),
             &[&at("not_after"), &at("not_before")],
             "is not later than not_before: the key would verify nothing",
             "swap the two, or correct one",
         );
         let (not_before, not_after) = (self.not_before, self.not_after);
-        Some(KeySettings { key_id: self.key_id.clone()?, source: source?, not_before, not_after })
+        Some(KeySettings {
+            key_id: self.key_id.clone()?,
+            source: source?,
+            not_before,
+            not_after,
+        })
     }
 }

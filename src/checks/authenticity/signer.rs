@@ -70,7 +70,9 @@ impl SigningKey {
     }
 
     fn from_seed(seed: &[u8; GENERATED]) -> Self {
-        Self(Kind::Ed25519(Box::new(ed25519_dalek::SigningKey::from_bytes(seed))))
+        Self(Kind::Ed25519(Box::new(
+            ed25519_dalek::SigningKey::from_bytes(seed),
+        )))
     }
 
     /// The algorithm of the key.
@@ -103,7 +105,12 @@ impl SigningKey {
 
     /// Signs a message.
     #[must_use]
-    pub fn sign(&self, key_id: &str, fields: &[SignedField], input: &SigningInput<'_>) -> Signature {
+    pub fn sign(
+        &self,
+        key_id: &str,
+        fields: &[SignedField],
+        input: &SigningInput<'_>,
+    ) -> Signature {
         let bytes = signed_bytes(self.algorithm(), key_id, fields, input);
         let text = match &self.0 {
             // Its length was checked, and a MAC accepts any length.
@@ -112,7 +119,11 @@ impl SigningKey {
                 .unwrap_or_default(),
             Kind::Ed25519(key) => STANDARD.encode(key.sign(&bytes).to_bytes()),
         };
-        Signature { algorithm: self.algorithm(), key_id: key_id.to_owned(), text }
+        Signature {
+            algorithm: self.algorithm(),
+            key_id: key_id.to_owned(),
+            text,
+        }
     }
 }
 
@@ -131,6 +142,9 @@ impl Signature {
 /// Shows the algorithm, never the key.
 impl fmt::Debug for SigningKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("SigningKey").field(&self.algorithm()).finish()
+        formatter
+            .debug_tuple("SigningKey")
+            .field(&self.algorithm())
+            .finish()
     }
 }

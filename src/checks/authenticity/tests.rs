@@ -30,7 +30,12 @@ struct Message {
 
 impl Message {
     fn new(subject: &str, payload: &[u8]) -> Self {
-        Self { subject: subject.into(), headers: Vec::new(), payload: payload.to_vec(), stored_at: 1_000 }
+        Self {
+            subject: subject.into(),
+            headers: Vec::new(),
+            payload: payload.to_vec(),
+            stored_at: 1_000,
+        }
     }
 
     fn header(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
@@ -61,7 +66,10 @@ impl Message {
         let input = input(&envelope, &reading.metadata);
         let signature = key.sign(key_id, fields, &input);
         let names = AuthenticityHeaders::default();
-        signature.headers(&names).iter().fold(self, |own, (name, value)| own.header(name, value))
+        signature
+            .headers(&names)
+            .iter()
+            .fold(self, |own, (name, value)| own.header(name, value))
     }
 }
 
@@ -76,7 +84,9 @@ fn input<'a>(envelope: &'a Envelope, metadata: &'a Metadata) -> SigningInput<'a>
 
 /// The settings with which a rule verifies the signatures of `key`.
 fn verifying(key: &SigningKey, key_id: &str) -> KeySettings {
-    let text = key.public_text().map_or_else(|| key.secret_text(), Secret::new);
+    let text = key
+        .public_text()
+        .map_or_else(|| key.secret_text(), Secret::new);
     KeySettings {
         key_id: key_id.into(),
         source: SecretSource::Inline(text),
@@ -93,18 +103,32 @@ fn rule(
 ) -> AuthenticityRule {
     AuthenticityRule {
         subject: SubjectPattern::parse(subject).unwrap(),
-        signature: Some(SignatureRule { algorithm, keys, signed_fields: fields.to_vec() }),
+        signature: Some(SignatureRule {
+            algorithm,
+            keys,
+            signed_fields: fields.to_vec(),
+        }),
     }
 }
 
 fn exempt(subject: &str) -> AuthenticityRule {
-    AuthenticityRule { subject: SubjectPattern::parse(subject).unwrap(), signature: None }
+    AuthenticityRule {
+        subject: SubjectPattern::parse(subject).unwrap(),
+        signature: None,
+    }
 }
 
 fn open(rules: Vec<AuthenticityRule>) -> AuthenticityCheck {
-    let settings =
-        AuthenticitySettings { headers: AuthenticityHeaders::default(), rules, allow_unmatched: false };
-    AuthenticityCheck::open(Authenticity::Required(settings), &MetadataSettings::default()).unwrap()
+    let settings = AuthenticitySettings {
+        headers: AuthenticityHeaders::default(),
+        rules,
+        allow_unmatched: false,
+    };
+    AuthenticityCheck::open(
+        Authenticity::Required(settings),
+        &MetadataSettings::default(),
+    )
+    .unwrap()
 }
 
 fn judge(check: &AuthenticityCheck, envelope: &Envelope) -> Result<(), Box<Rejection>> {
@@ -118,7 +142,11 @@ fn reason(check: &AuthenticityCheck, message: &Message) -> Option<ReasonCode> {
         assert_eq!(rejection.stage, Stage::Authenticity);
         // Only a signed field that cannot be read has another error type.
         let malformed = rejection.reason == ReasonCode::MissionMetadataInvalid;
-        let expected = if malformed { ErrorType::Validation } else { ErrorType::PolicyViolation };
+        let expected = if malformed {
+            ErrorType::Validation
+        } else {
+            ErrorType::PolicyViolation
+        };
         assert_eq!(rejection.error_type, expected);
         rejection.reason
     })

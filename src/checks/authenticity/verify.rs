@@ -45,14 +45,24 @@ impl AuthenticityCheck {
             Authenticity::Required(settings) => settings,
             Authenticity::NotRequired => {
                 let headers = AuthenticityHeaders::default();
-                AuthenticitySettings { headers, rules: Vec::new(), allow_unmatched: true }
+                AuthenticitySettings {
+                    headers,
+                    rules: Vec::new(),
+                    allow_unmatched: true,
+                }
             }
         };
         let keys = KeyRing::read(&settings)?;
         let asked = settings.rules.iter().map(|rule| {
-            rule.signature.as_ref().map(|signature| Asked::new(signature, &settings.headers, metadata))
+            rule.signature
+                .as_ref()
+                .map(|signature| Asked::new(signature, &settings.headers, metadata))
         });
-        Ok(Self { asked: asked.collect(), settings, keys })
+        Ok(Self {
+            asked: asked.collect(),
+            settings,
+            keys,
+        })
     }
 
     /// Whether no message needs a signature.
@@ -67,7 +77,10 @@ impl AuthenticityCheck {
 
     /// Whether a rule requires a public-key signature.
     pub(in crate::checks) fn is_heavy(&self) -> bool {
-        self.asked.iter().flatten().any(|asked| asked.algorithm == Algorithm::Ed25519)
+        self.asked
+            .iter()
+            .flatten()
+            .any(|asked| asked.algorithm == Algorithm::Ed25519)
     }
 
     pub(in crate::checks) fn check<'a>(
@@ -95,10 +108,16 @@ impl AuthenticityCheck {
         let (names, headers) = (&self.settings.headers, &envelope.headers);
         asked.check_once(headers)?;
         let Some(algorithm) = text(headers, &names.algorithm) else {
-            return Err(missing(ReasonCode::AlgorithmHeaderMissing, &names.algorithm));
+            return Err(missing(
+                ReasonCode::AlgorithmHeaderMissing,
+                &names.algorithm,
+            ));
         };
         if !is_named(asked.algorithm, algorithm) {
-            let detail = format!("the rule asks for {}; the message names another", asked.algorithm.as_str());
+            let detail = format!(
+                "the rule asks for {}; the message names another",
+                asked.algorithm.as_str()
+            );
             return Err(reject(ReasonCode::AlgorithmMismatch, detail));
         }
         let Some(key_id) = text(headers, &names.key_id) else {
@@ -109,16 +128,21 @@ impl AuthenticityCheck {
             return Err(reject(ReasonCode::KeyIdMismatch, detail));
         };
         let Some(signature) = text(headers, &names.signature) else {
-            return Err(missing(ReasonCode::SignatureHeaderMissing, &names.signature));
+            return Err(missing(
+                ReasonCode::SignatureHeaderMissing,
+                &names.signature,
+            ));
         };
         asked.check_signed_values(reading)?;
         if envelope.body != Body::Present {
-            let detail =
-                "the durable is headers-only: the signature covers the body, so it cannot be verified";
+            let detail = "the durable is headers-only: the signature covers the body, so it cannot be verified";
             return Err(reject(ReasonCode::SignatureInvalid, detail));
         }
         let Ok(signature) = STANDARD.decode(signature) else {
-            return Err(reject(ReasonCode::SignatureInvalid, "the signature is not standard base64"));
+            return Err(reject(
+                ReasonCode::SignatureInvalid,
+                "the signature is not standard base64",
+            ));
         };
         let input = SigningInput {
             subject: &envelope.subject,
@@ -141,15 +165,29 @@ impl AuthenticityCheck {
 impl Asked {
     fn new(rule: &SignatureRule, own: &AuthenticityHeaders, metadata: &MetadataSettings) -> Self {
         let fields = ordered(&rule.signed_fields);
-        let mut headers = vec![own.algorithm.clone(), own.key_id.clone(), own.signature.clone()];
-        let signed = fields.iter().flat_map(|field| headers_behind(*field, metadata));
+        let mut headers = vec![
+            own.algorithm.clone(),
+            own.key_id.clone(),
+            own.signature.clone(),
+        ];
+        let signed = fields
+            .iter()
+            .flat_map(|field| headers_behind(*field, metadata));
         headers.extend(signed.map(str::to_owned));
-        Self { algorithm: rule.algorithm, fields, headers }
+        Self {
+            algorithm: rule.algorithm,
+            fields,
+            headers,
+        }
     }
 
     /// Checks that each header that the signature needs occurs only once.
     fn check_once(&self, headers: &Headers) -> Result<(), Box<Rejection>> {
-        match self.headers.iter().find(|name| headers.all_ignoring_case(name).nth(1).is_some()) {
+        match self
+            .headers
+            .iter()
+            .find(|name| headers.all_ignoring_case(name).nth(1).is_some())
+        {
             None => Ok(()),
             Some(name) => {
                 let detail = format!("the header {name} occurs twice, or in two spellings");
@@ -160,7 +198,9 @@ impl Asked {
 
     /// If a signed field cannot be read, reports why. That explains more than an invalid signature.
     fn check_signed_values(&self, reading: &Reading) -> Result<(), Box<Rejection>> {
-        let Some(malformed) = &reading.malformed else { return Ok(()) };
+        let Some(malformed) = &reading.malformed else {
+            return Ok(());
+        };
         let possible: &[SignedField] = if malformed.reason == ReasonCode::MissionMetadataInvalid {
             // Other headers whose bytes are not text have this reason too.
             &[
@@ -169,15 +209,21 @@ impl Asked {
                 SignedField::MissionMetadata,
                 SignedField::Priority,
             ]
-        } else if [ReasonCode::SecurityLabelsInvalid, ReasonCode::SecurityLabelNotAllowed]
-            .contains(&malformed.reason)
+        } else if [
+            ReasonCode::SecurityLabelsInvalid,
+            ReasonCode::SecurityLabelNotAllowed,
+        ]
+        .contains(&malformed.reason)
         {
             &[SignedField::SecurityLabels]
         } else {
             return Ok(());
         };
         if possible.iter().any(|field| self.fields.contains(field)) {
-            Err(Box::new(Rejection { stage: Stage::Authenticity, ..(**malformed).clone() }))
+            Err(Box::new(Rejection {
+                stage: Stage::Authenticity,
+                ..(**malformed).clone()
+            }))
         } else {
             Ok(())
         }
@@ -189,14 +235,22 @@ fn headers_behind(field: SignedField, metadata: &MetadataSettings) -> Vec<&str> 
     let names = &metadata.headers;
     match field {
         SignedField::Subject => Vec::new(),
-        SignedField::MessageId => MESSAGE_ID_HEADERS.into_iter().chain([ORIGINAL_ID_HEADER]).collect(),
+        SignedField::MessageId => MESSAGE_ID_HEADERS
+            .into_iter()
+            .chain([ORIGINAL_ID_HEADER])
+            .collect(),
         SignedField::Priority => vec![&names.priority],
         SignedField::Classification => vec![&names.classification],
         SignedField::Labels => vec![&names.labels],
         SignedField::MissionMetadata => vec![&names.mission_metadata],
         // Missing fields of the security labels are filled from the metadata.
         SignedField::SecurityLabels => match &metadata.security_labels {
-            Some(labels) => vec![&labels.header, &names.priority, &names.classification, &names.labels],
+            Some(labels) => vec![
+                &labels.header,
+                &names.priority,
+                &names.classification,
+                &names.labels,
+            ],
             None => Vec::new(),
         },
     }
@@ -211,7 +265,13 @@ fn text<'a>(headers: &'a Headers, name: &str) -> Option<&'a str> {
 
 /// Whether a text names the algorithm. Upper and lower case, `_` and `-` are the same.
 fn is_named(algorithm: Algorithm, text: &str) -> bool {
-    let letters = text.bytes().map(|letter| if letter == b'_' { b'-' } else { letter.to_ascii_lowercase() });
+    let letters = text.bytes().map(|letter| {
+        if letter == b'_' {
+            b'-'
+        } else {
+            letter.to_ascii_lowercase()
+        }
+    });
     letters.eq(algorithm.as_str().bytes())
 }
 

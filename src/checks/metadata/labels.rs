@@ -12,7 +12,9 @@ pub(super) fn text(text: &str) -> Option<String> {
 pub(super) fn unique<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
     // A set, since a message can have thousands of labels.
     let mut seen = HashSet::new();
-    let kept = texts.map(str::trim).filter(|text| !text.is_empty() && seen.insert(*text));
+    let kept = texts
+        .map(str::trim)
+        .filter(|text| !text.is_empty() && seen.insert(*text));
     kept.map(str::to_owned).collect()
 }
 

@@ -11,5 +11,9 @@ pub(super) fn read(value: &[u8]) -> Result<Option<String>, MetadataError> {
 
 /// One JSON object, or `None` for a blank value.
 pub(super) fn document(value: &[u8], max_bytes: usize) -> Result<Option<Object>, JsonError> {
-    if value.trim_ascii().is_empty() { Ok(None) } else { Object::parse(value, max_bytes).map(Some) }
+    if value.trim_ascii().is_empty() {
+        Ok(None)
+    } else {
+        Object::parse(value, max_bytes).map(Some)
+    }
 }

@@ -13,8 +13,8 @@ mod settings;
 use std::sync::Arc;
 
 pub use settings::{
-    AllowedLabels, MAX_DOCUMENT_BYTES, MetadataError, MetadataHeaders, MetadataRule, MetadataSettings,
-    MetadataValues, SecurityLabelRule, SecurityLabelSettings, SecurityLabelTable,
+    AllowedLabels, MAX_DOCUMENT_BYTES, MetadataError, MetadataHeaders, MetadataRule,
+    MetadataSettings, MetadataValues, SecurityLabelRule, SecurityLabelSettings, SecurityLabelTable,
 };
 
 use self::security_labels::Profile;
@@ -42,7 +42,9 @@ pub(super) struct MetadataReader {
 
 impl MetadataReader {
     pub(super) fn new(settings: MetadataSettings) -> Self {
-        Self { settings: Arc::new(settings) }
+        Self {
+            settings: Arc::new(settings),
+        }
     }
 
     pub(super) fn headers(&self) -> &MetadataHeaders {
@@ -51,7 +53,11 @@ impl MetadataReader {
 
     pub(super) fn read(&self, envelope: &Envelope) -> Reading {
         let names = &self.settings.headers;
-        let mut fields = Fields { settings: &self.settings, envelope, fault: None };
+        let mut fields = Fields {
+            settings: &self.settings,
+            envelope,
+            fault: None,
+        };
         let mut metadata = Metadata {
             priority: fields.read(
                 (&names.priority, "priority"),
@@ -82,7 +88,11 @@ impl MetadataReader {
         Reading {
             metadata: SharedMetadata::new(metadata),
             malformed: fields.fault.as_ref().map(rejection),
-            own_labels: envelope.headers.all_ignoring_case(&names.labels).next().is_some(),
+            own_labels: envelope
+                .headers
+                .all_ignoring_case(&names.labels)
+                .next()
+                .is_some(),
         }
     }
 }
@@ -109,8 +119,11 @@ impl Fields<'_> {
         }
         let subject = &self.envelope.subject;
         let mut rules = self.settings.rules.iter();
-        let rule = rules.find(|rule| given(&rule.values).is_some() && rule.subject.matches(subject));
-        given(rule.map_or(&self.settings.defaults, |rule| &rule.values)).clone().unwrap_or_default()
+        let rule =
+            rules.find(|rule| given(&rule.values).is_some() && rule.subject.matches(subject));
+        given(rule.map_or(&self.settings.defaults, |rule| &rule.values))
+            .clone()
+            .unwrap_or_default()
     }
 
     /// The value, or nothing if it is malformed.
@@ -130,7 +143,11 @@ fn only_value<'a>(
 ) -> Option<Result<&'a [u8], MetadataError>> {
     let mut values = headers.all_ignoring_case(name);
     let first = values.next()?;
-    Some(if values.all(|value| value == first) { Ok(first) } else { Err(MetadataError::Ambiguous { field }) })
+    Some(if values.all(|value| value == first) {
+        Ok(first)
+    } else {
+        Err(MetadataError::Ambiguous { field })
+    })
 }
 
 /// The security labels from their header, a rule or the default. Missing fields are filled from the other metadata.
@@ -140,15 +157,24 @@ fn security_labels(
     metadata: &Metadata,
 ) -> Result<Option<String>, MetadataError> {
     let allowed = &settings.allowed;
-    let profile = if let Some(value) = only_value(&envelope.headers, &settings.header, SECURITY_LABELS) {
-        Profile::read(value?, settings.max_bytes, allowed)?
-    } else {
-        let rule = settings.rules.iter().find(|rule| rule.subject.matches(&envelope.subject));
-        let text = rule.map_or(&settings.default, |rule| &rule.profile).as_deref().unwrap_or_default();
-        // The configuration has checked the limit. This text is in its normal form, which can be longer.
-        Profile::read(text.as_bytes(), usize::MAX, allowed)?
-    };
-    profile.map(|profile| profile.complete(metadata, allowed)).transpose()
+    let profile =
+        if let Some(value) = only_value(&envelope.headers, &settings.header, SECURITY_LABELS) {
+            Profile::read(value?, settings.max_bytes, allowed)?
+        } else {
+            let rule = settings
+                .rules
+                .iter()
+                .find(|rule| rule.subject.matches(&envelope.subject));
+            let text = rule
+                .map_or(&settings.default, |rule| &rule.profile)
+                .as_deref()
+                .unwrap_or_default();
+            // The configuration has checked the limit. This text is in its normal form, which can be longer.
+            Profile::read(text.as_bytes(), usize::MAX, allowed)?
+        };
+    profile
+        .map(|profile| profile.complete(metadata, allowed))
+        .transpose()
 }
 
 /// A header as text. Bytes that are not text are a fault, so that a default does not replace them.
@@ -158,11 +184,15 @@ fn text<'a>(field: &'static str, value: &'a [u8]) -> Result<&'a str, MetadataErr
 
 fn rejection(error: &MetadataError) -> Box<Rejection> {
     let reason = match error {
-        MetadataError::Ambiguous { field: SECURITY_LABELS } => ReasonCode::SecurityLabelsInvalid,
+        MetadataError::Ambiguous {
+            field: SECURITY_LABELS,
+        } => ReasonCode::SecurityLabelsInvalid,
         MetadataError::Ambiguous { .. }
         | MetadataError::NotText { .. }
         | MetadataError::MissionMetadata(_) => ReasonCode::MissionMetadataInvalid,
-        MetadataError::SecurityLabels(_) | MetadataError::Profile { .. } => ReasonCode::SecurityLabelsInvalid,
+        MetadataError::SecurityLabels(_) | MetadataError::Profile { .. } => {
+            ReasonCode::SecurityLabelsInvalid
+        }
         MetadataError::NotAllowed { .. } => ReasonCode::SecurityLabelNotAllowed,
     };
     Box::new(Rejection {

@@ -16,8 +16,14 @@ const MAX_CHARACTERS: usize = 512;
 const MAX_TEXTS: usize = 128;
 
 /// The fields that are texts, besides the profile name.
-const TEXTS: [&str; 6] =
-    ["priority", "classification", "owner", "originator", "policy_id", "retention_category"];
+const TEXTS: [&str; 6] = [
+    "priority",
+    "classification",
+    "owner",
+    "originator",
+    "policy_id",
+    "retention_category",
+];
 /// The fields that are lists of texts.
 const LISTS: [&str; 3] = ["labels", "releasability", "handling_caveats"];
 
@@ -40,11 +46,18 @@ impl Profile {
         allowed: &AllowedLabels,
     ) -> Result<Option<Self>, MetadataError> {
         let document = document(value, max_bytes).map_err(MetadataError::SecurityLabels)?;
-        let Some(document) = document else { return Ok(None) };
-        let mut profile = Self { fields: BTreeMap::new(), extensions: None };
+        let Some(document) = document else {
+            return Ok(None);
+        };
+        let mut profile = Self {
+            fields: BTreeMap::new(),
+            extensions: None,
+        };
         for (name, json) in document.iter() {
             if let Some(field) = TEXTS.into_iter().find(|own| *own == name) {
-                profile.fields.insert(field, Vec::from_iter(text_of(field, json)?));
+                profile
+                    .fields
+                    .insert(field, Vec::from_iter(text_of(field, json)?));
             } else if let Some(field) = LISTS.into_iter().find(|own| *own == name) {
                 profile.fields.insert(field, list_of(field, json)?);
             } else if name == "profile" {
@@ -116,9 +129,16 @@ impl Profile {
             // Writing into memory cannot fail.
             ((*field).to_owned(), json.unwrap_or_default())
         });
-        let extensions = self.extensions.iter().map(|json| ("extensions".to_owned(), json.clone()));
+        let extensions = self
+            .extensions
+            .iter()
+            .map(|json| ("extensions".to_owned(), json.clone()));
         let profile = ("profile".to_owned(), format!("\"{PROFILE}\""));
-        fields.chain(extensions).chain([profile]).collect::<Object>().canonical()
+        fields
+            .chain(extensions)
+            .chain([profile])
+            .collect::<Object>()
+            .canonical()
     }
 }
 
@@ -128,7 +148,8 @@ const fn fault(field: &'static str, fault: &'static str) -> MetadataError {
 
 /// The trimmed text. Null and blank mean that there is none.
 fn text_of(field: &'static str, json: &str) -> Result<Option<String>, MetadataError> {
-    let text: Option<String> = serde_json::from_str(json).map_err(|_| fault(field, "is not a text"))?;
+    let text: Option<String> =
+        serde_json::from_str(json).map_err(|_| fault(field, "is not a text"))?;
     let text = text.as_deref().and_then(labels::text);
     check_texts(field, text.as_slice())?;
     Ok(text)
@@ -156,7 +177,10 @@ fn check_texts(field: &'static str, texts: &[String]) -> Result<(), MetadataErro
     if texts.iter().any(|text| text.contains(['\0', '\r', '\n'])) {
         return Err(fault(field, "holds NUL or a line break"));
     }
-    if texts.iter().any(|text| text.chars().count() > MAX_CHARACTERS) {
+    if texts
+        .iter()
+        .any(|text| text.chars().count() > MAX_CHARACTERS)
+    {
         return Err(fault(field, "has more than 512 characters"));
     }
     Ok(())

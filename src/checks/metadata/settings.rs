@@ -142,7 +142,10 @@ impl MetadataSettings {
 /// Reads values of the configuration, with the functions that read the headers of messages.
 impl MetadataValues {
     fn check_values(&mut self, prefix: &str, checks: &mut Checks<'_>) {
-        for text in [&mut self.priority, &mut self.classification].into_iter().flatten() {
+        for text in [&mut self.priority, &mut self.classification]
+            .into_iter()
+            .flatten()
+        {
             *text = text.take().and_then(|text| Self::text_of(&text));
         }
         if let Some(labels) = &mut self.labels {
@@ -300,9 +303,16 @@ impl SecurityLabelTable {
         let settings = &self.settings;
         let allowed = settings.allowed.lists();
         if !self.enabled {
-            let others = [("default", settings.default.is_some()), ("rules", !settings.rules.is_empty())];
+            let others = [
+                ("default", settings.default.is_some()),
+                ("rules", !settings.rules.is_empty()),
+            ];
             let lists = allowed.map(|(key, texts)| (key, !texts.is_empty()));
-            for (key, _) in lists.into_iter().chain(others).filter(|(_, is_set)| *is_set) {
+            for (key, _) in lists
+                .into_iter()
+                .chain(others)
+                .filter(|(_, is_set)| *is_set)
+            {
                 checks.refuse_together(
                     &[key, "enabled"],
                     "is set, but has no effect while security_labels is off",
@@ -326,7 +336,11 @@ impl SecurityLabelTable {
         let mut settings = settings.clone();
         settings.default = self.profile("default", settings.default.as_ref(), checks);
         for (index, rule) in settings.rules.iter_mut().enumerate() {
-            rule.profile = self.profile(&format!("rules[{index}].profile"), rule.profile.as_ref(), checks);
+            rule.profile = self.profile(
+                &format!("rules[{index}].profile"),
+                rule.profile.as_ref(),
+                checks,
+            );
         }
         warn_of_unreachable(settings.rules.iter().map(|rule| &rule.subject), checks);
         Some(settings)

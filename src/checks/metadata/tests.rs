@@ -1,6 +1,8 @@
 //! Where each field comes from, and which values are malformed.
 
-use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{
+    Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest,
+};
 use serde_json::{Value, json};
 
 use super::*;
@@ -17,16 +19,25 @@ fn read(settings: MetadataSettings, message: EnvelopeBuilder) -> Reading {
 
 fn reason(reading: &Reading) -> Option<ReasonCode> {
     let rejection = reading.malformed.as_deref()?;
-    assert_eq!((rejection.stage, rejection.error_type), (Stage::Size, ErrorType::Validation));
+    assert_eq!(
+        (rejection.stage, rejection.error_type),
+        (Stage::Size, ErrorType::Validation)
+    );
     Some(rejection.reason)
 }
 
 fn with_labels(security: SecurityLabelSettings) -> MetadataSettings {
-    MetadataSettings { security_labels: Some(security), ..MetadataSettings::default() }
+    MetadataSettings {
+        security_labels: Some(security),
+        ..MetadataSettings::default()
+    }
 }
 
 /// The normal form of a profile, or the text of the rejection.
-fn labels_of(profile: impl Into<bytes::Bytes>, security: SecurityLabelSettings) -> Result<Value, String> {
+fn labels_of(
+    profile: impl Into<bytes::Bytes>,
+    security: SecurityLabelSettings,
+) -> Result<Value, String> {
     let message = builders::envelope(1)
         .header("Nats-Sinks-Priority", "high")
         .header("Nats-Sinks-Labels", "x;y")
@@ -37,7 +48,9 @@ fn labels_of(profile: impl Into<bytes::Bytes>, security: SecurityLabelSettings) 
             assert_eq!(reading.metadata.security_labels, None);
             Err(format!("{}: {}", rejection.reason, rejection.detail))
         }
-        None => Ok(serde_json::from_str(reading.metadata.security_labels.as_ref().unwrap()).unwrap()),
+        None => {
+            Ok(serde_json::from_str(reading.metadata.security_labels.as_ref().unwrap()).unwrap())
+        }
     }
 }
 
@@ -52,12 +65,18 @@ fn headers_are_found_in_any_case() {
         .header("Nats-Sinks-Priority", " high ")
         .header("Nats-Sinks-Classification", "  ")
         .header("NATS-SINKS-LABELS", " x;y ;; x")
-        .header("Nats-Sinks-Mission-Metadata", " {\"b\" : 1.0, \"a\":\"\\u00e9\"} ");
+        .header(
+            "Nats-Sinks-Mission-Metadata",
+            " {\"b\" : 1.0, \"a\":\"\\u00e9\"} ",
+        );
     let reading = read(MetadataSettings::default(), message);
     assert_eq!(reading.metadata.priority.as_deref(), Some("high"));
     assert_eq!(reading.metadata.classification, None);
     assert_eq!(reading.metadata.labels, ["x", "y"]);
-    assert_eq!(reading.metadata.mission_metadata.as_deref(), Some("{\"a\":\"é\",\"b\":1.0}"));
+    assert_eq!(
+        reading.metadata.mission_metadata.as_deref(),
+        Some("{\"a\":\"é\",\"b\":1.0}")
+    );
     assert!(reading.own_labels);
     assert_eq!(reason(&reading), None);
     assert!(!format!("{reading:?}").contains("high"));
@@ -66,11 +85,19 @@ fn headers_are_found_in_any_case() {
 /// jetsink would check only one of the two values, but store both.
 #[test]
 fn a_header_with_two_values_is_a_fault() {
-    let names = ["Priority", "Classification", "Labels", "Mission-Metadata", "Security-Labels"];
+    let names = [
+        "Priority",
+        "Classification",
+        "Labels",
+        "Mission-Metadata",
+        "Security-Labels",
+    ];
     for name in names.map(|name| format!("Nats-Sinks-{name}")) {
         for again in [name.clone(), name.to_uppercase()] {
             for (first, second) in [("{}", "{\"a\":1}"), ("", "{}"), ("{}", " ")] {
-                let message = builders::envelope(1).header(&*name, first).header(&*again, second);
+                let message = builders::envelope(1)
+                    .header(&*name, first)
+                    .header(&*again, second);
                 let reading = read(with_labels(SecurityLabelSettings::default()), message);
                 let expected = if name.ends_with("Security-Labels") {
                     ReasonCode::SecurityLabelsInvalid
@@ -78,7 +105,13 @@ fn a_header_with_two_values_is_a_fault() {
                     ReasonCode::MissionMetadataInvalid
                 };
                 assert_eq!(reason(&reading), Some(expected), "{name} {again}");
-                assert!(reading.malformed.unwrap().detail.ends_with("more than once, with different values"));
+                assert!(
+                    reading
+                        .malformed
+                        .unwrap()
+                        .detail
+                        .ends_with("more than once, with different values")
+                );
                 assert_eq!(*reading.metadata, Metadata::default());
             }
         }
@@ -133,9 +166,18 @@ fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_d
     let read = |message: EnvelopeBuilder| reader.read(&message.build());
     let of = |subject: &str| read(builders::envelope(1).subject(subject)).metadata;
     let default = Some("{\"default\":0}");
-    assert_eq!(fields(&of("z")), (Some("default"), Some("default"), "d".into(), default));
-    assert_eq!(fields(&of("a.z")), (Some("rule 1"), None, "d".into(), default));
-    assert_eq!(fields(&of("a.b")), (Some("rule 1"), None, "r;s".into(), Some("{\"rule\":2}")));
+    assert_eq!(
+        fields(&of("z")),
+        (Some("default"), Some("default"), "d".into(), default)
+    );
+    assert_eq!(
+        fields(&of("a.z")),
+        (Some("rule 1"), None, "d".into(), default)
+    );
+    assert_eq!(
+        fields(&of("a.b")),
+        (Some("rule 1"), None, "r;s".into(), Some("{\"rule\":2}"))
+    );
     let blank = builders::envelope(1)
         .subject("a.b")
         .header("Nats-Sinks-Priority", "\t")
@@ -143,10 +185,18 @@ fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_d
         .header("Nats-Sinks-Labels", ";")
         .header("Nats-Sinks-Mission-Metadata", "");
     let reading = read(blank);
-    assert_eq!(fields(&reading.metadata), (None, Some("own"), String::new(), None));
+    assert_eq!(
+        fields(&reading.metadata),
+        (None, Some("own"), String::new(), None)
+    );
     assert!(reading.own_labels && reading.malformed.is_none());
-    let one = builders::envelope(1).subject("a.z").header("Nats-Sinks-Priority", "own");
-    assert_eq!(fields(&read(one).metadata), (Some("own"), None, "d".into(), default));
+    let one = builders::envelope(1)
+        .subject("a.z")
+        .header("Nats-Sinks-Priority", "own");
+    assert_eq!(
+        fields(&read(one).metadata),
+        (Some("own"), None, "d".into(), default)
+    );
 }
 
 #[test]
@@ -163,18 +213,38 @@ fn a_malformed_header_is_a_fault_of_its_message() {
     };
     let invalid = |detail: &str| Some((ReasonCode::MissionMetadataInvalid, detail.to_owned()));
     assert_eq!(mission(b"{}"), None);
-    assert_eq!(mission(b"[1]"), invalid("mission metadata: it is not a JSON object"));
+    assert_eq!(
+        mission(b"[1]"),
+        invalid("mission metadata: it is not a JSON object")
+    );
     assert_eq!(
         mission(b"{\"CANARY\":1,\"CANARY\":1}"),
-        invalid("mission metadata: it is not strict JSON: an object has a key twice at line 1 column 23")
+        invalid(
+            "mission metadata: it is not strict JSON: an object has a key twice at line 1 column 23"
+        )
     );
-    assert_eq!(mission(b"{\"a\":\xff}"), invalid("mission metadata: it is not UTF-8 text"));
+    assert_eq!(
+        mission(b"{\"a\":\xff}"),
+        invalid("mission metadata: it is not UTF-8 text")
+    );
     let value = |bytes: usize| format!("{{\"a\":\"{}\"}}", "x".repeat(bytes - 8));
     assert_eq!(mission(value(8192).as_bytes()), None);
-    assert_eq!(mission(value(8193).as_bytes()), invalid("mission metadata: it has more than 8192 bytes"));
-    let deep = |depth: usize| format!("{}{{}}{}", "{\"a\":".repeat(depth - 1), "}".repeat(depth - 1));
+    assert_eq!(
+        mission(value(8193).as_bytes()),
+        invalid("mission metadata: it has more than 8192 bytes")
+    );
+    let deep = |depth: usize| {
+        format!(
+            "{}{{}}{}",
+            "{\"a\":".repeat(depth - 1),
+            "}".repeat(depth - 1)
+        )
+    };
     assert_eq!(mission(deep(8).as_bytes()), None);
-    assert_eq!(mission(deep(9).as_bytes()), invalid("mission metadata: it is nested deeper than 8"));
+    assert_eq!(
+        mission(deep(9).as_bytes()),
+        invalid("mission metadata: it is nested deeper than 8")
+    );
     assert_eq!(mission(b"{\"a\":9007199254740991}"), None);
     assert_eq!(
         mission(b"{\"a\":9007199254740992}"),
@@ -189,9 +259,15 @@ fn a_header_that_is_no_text_is_never_taken_for_nothing() {
         ("Nats-Sinks-Classification", "classification"),
         ("Nats-Sinks-Labels", "labels"),
     ] {
-        let reading = read(rules(), builders::envelope(1).header(header, &b"CANARY\xff"[..]));
+        let reading = read(
+            rules(),
+            builders::envelope(1).header(header, &b"CANARY\xff"[..]),
+        );
         assert_eq!(reason(&reading), Some(ReasonCode::MissionMetadataInvalid));
-        assert_eq!(reading.malformed.unwrap().detail, format!("{field}: it is not UTF-8 text"));
+        assert_eq!(
+            reading.malformed.unwrap().detail,
+            format!("{field}: it is not UTF-8 text")
+        );
     }
 }
 
@@ -249,14 +325,22 @@ fn what_a_profile_lacks_comes_from_the_metadata() {
     let of = |profile: &'static str| labels_of(profile, SecurityLabelSettings::default()).unwrap();
     assert_eq!(of("{}"), expected(Some("high"), &["x", "y"]));
     // Null and blank set a field to nothing, so the metadata does not fill it.
-    assert_eq!(of("{\"priority\":null,\"labels\":\" ; \"}"), expected(None, &[]));
+    assert_eq!(
+        of("{\"priority\":null,\"labels\":\" ; \"}"),
+        expected(None, &[])
+    );
     assert_eq!(
         of("{\"priority\":\" \",\"labels\":null,\"extensions\":null,\"profile\":null}"),
         expected(None, &[])
     );
     // Without a header, a rule and a default there are no security labels.
     let message = builders::envelope(1).header("Nats-Sinks-Priority", "high");
-    assert_eq!(read(with_labels(SecurityLabelSettings::default()), message).metadata.security_labels, None);
+    assert_eq!(
+        read(with_labels(SecurityLabelSettings::default()), message)
+            .metadata
+            .security_labels,
+        None
+    );
 }
 
 #[test]
@@ -265,13 +349,21 @@ fn what_is_filled_in_keeps_the_rules_of_the_profile() {
         let message = builders::envelope(1)
             .header(header, value)
             .header("Nats-Sinks-Security-Labels", "{\"owner\":\"o\"}");
-        reason(&read(with_labels(SecurityLabelSettings::default()), message))
+        reason(&read(
+            with_labels(SecurityLabelSettings::default()),
+            message,
+        ))
     };
     let invalid = Some(ReasonCode::SecurityLabelsInvalid);
     assert_eq!(filled("Nats-Sinks-Priority", "\u{e9}".repeat(512)), None);
     assert_eq!(filled("Nats-Sinks-Priority", "\u{e9}".repeat(513)), invalid);
     assert_eq!(filled("Nats-Sinks-Classification", "a\0b".into()), invalid);
-    let many = |count: usize| (0..count).map(|index| index.to_string()).collect::<Vec<_>>().join(";");
+    let many = |count: usize| {
+        (0..count)
+            .map(|index| index.to_string())
+            .collect::<Vec<_>>()
+            .join(";")
+    };
     assert_eq!(filled("Nats-Sinks-Labels", many(128)), None);
     assert_eq!(filled("Nats-Sinks-Labels", many(129)), invalid);
 }
@@ -281,24 +373,48 @@ fn each_bound_of_a_profile() {
     let of = |field: &str, value: Value| {
         let mut profile = serde_json::Map::new();
         profile.insert(field.to_owned(), value);
-        labels_of(Value::Object(profile).to_string(), SecurityLabelSettings::default()).err()
+        labels_of(
+            Value::Object(profile).to_string(),
+            SecurityLabelSettings::default(),
+        )
+        .err()
     };
     let invalid = |text: &str| Some(format!("security_labels_invalid: security labels: {text}"));
-    for field in ["priority", "classification", "owner", "originator", "policy_id", "retention_category"] {
+    for field in [
+        "priority",
+        "classification",
+        "owner",
+        "originator",
+        "policy_id",
+        "retention_category",
+    ] {
         assert_eq!(of(field, "\u{e9}".repeat(512).into()), None);
         assert_eq!(
             of(field, "x".repeat(513).into()),
             invalid(&format!("{field} has more than 512 characters"))
         );
         for bad in ["a\0b", "a\rb", "a\nb"] {
-            assert_eq!(of(field, bad.into()), invalid(&format!("{field} holds NUL or a line break")));
+            assert_eq!(
+                of(field, bad.into()),
+                invalid(&format!("{field} holds NUL or a line break"))
+            );
         }
-        assert_eq!(of(field, json!(1)), invalid(&format!("{field} is not a text")));
+        assert_eq!(
+            of(field, json!(1)),
+            invalid(&format!("{field} is not a text"))
+        );
     }
     for field in ["labels", "releasability", "handling_caveats"] {
-        let many = |count: usize| (0..count).map(|index| index.to_string()).collect::<Vec<_>>();
+        let many = |count: usize| {
+            (0..count)
+                .map(|index| index.to_string())
+                .collect::<Vec<_>>()
+        };
         assert_eq!(of(field, many(128).into()), None);
-        assert_eq!(of(field, many(129).into()), invalid(&format!("{field} has more than 128 entries")));
+        assert_eq!(
+            of(field, many(129).into()),
+            invalid(&format!("{field} has more than 128 entries"))
+        );
         assert_eq!(
             of(field, many(129).join(";").into()),
             invalid(&format!("{field} has more than 128 entries"))
@@ -308,20 +424,44 @@ fn each_bound_of_a_profile() {
             of(field, json!(["x".repeat(513)])),
             invalid(&format!("{field} has more than 512 characters"))
         );
-        assert_eq!(of(field, json!(["a\nb"])), invalid(&format!("{field} holds NUL or a line break")));
-        assert_eq!(of(field, json!([1])), invalid(&format!("{field} has an entry that is not a text")));
+        assert_eq!(
+            of(field, json!(["a\nb"])),
+            invalid(&format!("{field} holds NUL or a line break"))
+        );
+        assert_eq!(
+            of(field, json!([1])),
+            invalid(&format!("{field} has an entry that is not a text"))
+        );
         assert_eq!(
             of(field, json!({})),
             invalid(&format!("{field} is neither a text nor an array of texts"))
         );
     }
-    assert_eq!(of("profile", "other".into()), invalid("profile is not nats-sinks.security-label.v1"));
-    assert_eq!(of("extensions", json!([])), invalid("extensions is not an object"));
-    assert_eq!(of("CANARY", json!(1)), invalid("a field is not known to the profile"));
-    assert_eq!(refused("null"), "security_labels_invalid: security labels: it is not a JSON object");
-    let small = SecurityLabelSettings { max_bytes: 13, ..SecurityLabelSettings::default() };
+    assert_eq!(
+        of("profile", "other".into()),
+        invalid("profile is not nats-sinks.security-label.v1")
+    );
+    assert_eq!(
+        of("extensions", json!([])),
+        invalid("extensions is not an object")
+    );
+    assert_eq!(
+        of("CANARY", json!(1)),
+        invalid("a field is not known to the profile")
+    );
+    assert_eq!(
+        refused("null"),
+        "security_labels_invalid: security labels: it is not a JSON object"
+    );
+    let small = SecurityLabelSettings {
+        max_bytes: 13,
+        ..SecurityLabelSettings::default()
+    };
     assert!(labels_of("{\"owner\":\"o\"}", small.clone()).is_ok());
-    assert_eq!(labels_of("{\"owner\":\"oo\"}", small).err(), invalid("it has more than 13 bytes"));
+    assert_eq!(
+        labels_of("{\"owner\":\"oo\"}", small).err(),
+        invalid("it has more than 13 bytes")
+    );
 }
 
 #[test]
@@ -339,7 +479,9 @@ fn allowed_values() {
     };
     let of = |profile: &'static str| labels_of(profile, security.clone()).err();
     let not_allowed = |field: &str| {
-        Some(format!("security_label_not_allowed: security labels: {field} is not one of the allowed values"))
+        Some(format!(
+            "security_label_not_allowed: security labels: {field} is not one of the allowed values"
+        ))
     };
     // A missing value passes a list of allowed values. A policy rule can require the value.
     assert_eq!(of("{}"), None);
@@ -347,10 +489,22 @@ fn allowed_values() {
     let all = "{\"classification\":\"SECRET\",\"releasability\":\"A\",\"handling_caveats\":\"C\",\"retention_category\":\"R\"}";
     assert_eq!(of(all), None);
     assert_eq!(of("{\"priority\":\"HIGH\"}"), not_allowed("priority"));
-    assert_eq!(of("{\"classification\":\"CANARY\"}"), not_allowed("classification"));
-    assert_eq!(of("{\"releasability\":\"A;B\"}"), not_allowed("releasability"));
-    assert_eq!(of("{\"handling_caveats\":[\"D\"]}"), not_allowed("handling_caveats"));
-    assert_eq!(of("{\"retention_category\":\"S\"}"), not_allowed("retention_category"));
+    assert_eq!(
+        of("{\"classification\":\"CANARY\"}"),
+        not_allowed("classification")
+    );
+    assert_eq!(
+        of("{\"releasability\":\"A;B\"}"),
+        not_allowed("releasability")
+    );
+    assert_eq!(
+        of("{\"handling_caveats\":[\"D\"]}"),
+        not_allowed("handling_caveats")
+    );
+    assert_eq!(
+        of("{\"retention_category\":\"S\"}"),
+        not_allowed("retention_category")
+    );
     // Values that are filled in from the metadata must be allowed too.
     let message = builders::envelope(1)
         .header("Nats-Sinks-Classification", "OPEN")
@@ -365,18 +519,29 @@ fn allowed_values() {
 
 #[test]
 fn security_labels_of_rules_and_the_default() {
-    let mut security = SecurityLabelSettings { max_bytes: 200, ..SecurityLabelSettings::default() };
+    let mut security = SecurityLabelSettings {
+        max_bytes: 200,
+        ..SecurityLabelSettings::default()
+    };
     let own = security.profile_of("{\"owner\":\"rule\"}").unwrap();
-    assert!(own.as_ref().unwrap().len() < 200, "the test needs a profile that is shorter than max_bytes");
+    assert!(
+        own.as_ref().unwrap().len() < 200,
+        "the test needs a profile that is shorter than max_bytes"
+    );
     assert_eq!(security.profile_of(" "), Ok(None));
     assert!(security.profile_of("{").is_err());
-    let rule = |subject, profile| SecurityLabelRule { subject: pattern(subject), profile };
+    let rule = |subject, profile| SecurityLabelRule {
+        subject: pattern(subject),
+        profile,
+    };
     security.rules = vec![
         rule("a.none", None),
         rule("a.>", own),
         rule("a.b", security.profile_of("{\"owner\":\"never\"}").unwrap()),
     ];
-    security.default = security.profile_of("{\"owner\":\"default\",\"labels\":\"d\"}").unwrap();
+    security.default = security
+        .profile_of("{\"owner\":\"default\",\"labels\":\"d\"}")
+        .unwrap();
     let mut settings = rules();
     settings.security_labels = Some(security);
     let reader = MetadataReader::new(settings);
@@ -385,13 +550,23 @@ fn security_labels_of_rules_and_the_default() {
         assert_eq!(reason(&reading), None);
         reading.metadata.security_labels.as_deref().map(|text| {
             let labels: Value = serde_json::from_str(text).unwrap();
-            (labels["owner"].clone(), labels["priority"].clone(), labels["labels"].clone())
+            (
+                labels["owner"].clone(),
+                labels["priority"].clone(),
+                labels["labels"].clone(),
+            )
         })
     };
     let message = |subject: &str| builders::envelope(1).subject(subject);
-    assert_eq!(of(message("a.b")), Some((json!("rule"), json!("rule 1"), json!(["r", "s"]))));
+    assert_eq!(
+        of(message("a.b")),
+        Some((json!("rule"), json!("rule 1"), json!(["r", "s"])))
+    );
     assert_eq!(of(message("a.none")), None);
-    assert_eq!(of(message("z")), Some((json!("default"), json!("default"), json!(["d"]))));
+    assert_eq!(
+        of(message("z")),
+        Some((json!("default"), json!("default"), json!(["d"])))
+    );
     let header = "Nats-Sinks-Security-Labels";
     assert_eq!(of(message("a.b").header(header, " ")), None);
     assert_eq!(
@@ -399,14 +574,20 @@ fn security_labels_of_rules_and_the_default() {
         Some((json!("own"), json!("rule 1"), json!(["r", "s"])))
     );
     let urgent = message("z").header("Nats-Sinks-Priority", "urgent");
-    assert_eq!(of(urgent), Some((json!("default"), json!("urgent"), json!(["d"]))));
+    assert_eq!(
+        of(urgent),
+        Some((json!("default"), json!("urgent"), json!(["d"])))
+    );
 }
 
 #[test]
 fn without_security_labels_their_header_is_plain_data() {
     let message = builders::envelope(1).header("Nats-Sinks-Security-Labels", "no profile");
     let reading = read(MetadataSettings::default(), message);
-    assert_eq!((reason(&reading), &*reading.metadata), (None, &Metadata::default()));
+    assert_eq!(
+        (reason(&reading), &*reading.metadata),
+        (None, &Metadata::default())
+    );
 }
 
 fn any_header() -> impl Strategy<Value = (&'static str, Vec<u8>)> {

@@ -5,7 +5,10 @@
 //! much memory. Such a schema is refused at start. A branch for objects and one for arrays are harmless together: a value has one
 //! type, so only one of them goes deeper.
 
-#![expect(clippy::indexing_slicing, reason = "numbers of nodes are indices of the list that gave them")]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "numbers of nodes are indices of the list that gave them"
+)]
 
 use std::collections::HashMap;
 
@@ -42,13 +45,21 @@ impl Applies {
     /// `None`: the keyword applies no schema to a value of this type.
     fn of(keyword: &str, container: Container) -> Option<Self> {
         match (keyword, container) {
-            ("anyOf" | "oneOf" | "allOf" | "not" | "if" | "$ref" | "$dynamicRef" | "$recursiveRef", _)
+            (
+                "anyOf" | "oneOf" | "allOf" | "not" | "if" | "$ref" | "$dynamicRef"
+                | "$recursiveRef",
+                _,
+            )
             | ("dependentSchemas" | "dependencies", Container::Object) => Some(Self::Itself),
             ("then" | "else", _) => Some(Self::Consequence),
-            ("properties" | "additionalProperties" | "unevaluatedProperties", Container::Object)
-            | ("items" | "prefixItems" | "additionalItems" | "unevaluatedItems", Container::Array) => {
-                Some(Self::Children)
-            }
+            (
+                "properties" | "additionalProperties" | "unevaluatedProperties",
+                Container::Object,
+            )
+            | (
+                "items" | "prefixItems" | "additionalItems" | "unevaluatedItems",
+                Container::Array,
+            ) => Some(Self::Children),
             ("patternProperties", Container::Object) | ("contains", Container::Array) => {
                 Some(Self::ChildrenAgain)
             }
@@ -58,8 +69,14 @@ impl Applies {
 }
 
 /// These keywords hold several schemas that all apply.
-const SEVERAL: [&str; 6] =
-    ["anyOf", "oneOf", "allOf", "dependentSchemas", "dependencies", "patternProperties"];
+const SEVERAL: [&str; 6] = [
+    "anyOf",
+    "oneOf",
+    "allOf",
+    "dependentSchemas",
+    "dependencies",
+    "patternProperties",
+];
 
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
 pub(super) fn doubling(schema: &Value) -> Option<String> {
@@ -67,9 +84,13 @@ pub(super) fn doubling(schema: &Value) -> Option<String> {
     graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref());
     graph.follow_references();
     let rings = graph.rings();
-    let doubles =
-        [Container::Object, Container::Array].map(|container| graph.first_doubling(&rings, container));
-    doubles.into_iter().flatten().min().map(|node| graph.nodes[node].pointer.clone())
+    let doubles = [Container::Object, Container::Array]
+        .map(|container| graph.first_doubling(&rings, container));
+    doubles
+        .into_iter()
+        .flatten()
+        .min()
+        .map(|node| graph.nodes[node].pointer.clone())
 }
 
 struct Node<'a> {
@@ -92,24 +113,40 @@ struct Graph<'a> {
 impl<'a> Graph<'a> {
     fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
         let own = self.nodes.len();
-        let id = value.get("$id").or_else(|| value.get("id")).and_then(Value::as_str);
-        let base =
-            id.and_then(|id| resolve(outer_base?, split_fragment(id).0)).or_else(|| outer_base.cloned());
+        let id = value
+            .get("$id")
+            .or_else(|| value.get("id"))
+            .and_then(Value::as_str);
+        let base = id
+            .and_then(|id| resolve(outer_base?, split_fragment(id).0))
+            .or_else(|| outer_base.cloned());
         if let Some(base) = &base {
             self.by_base.entry(base.to_string()).or_insert(own);
         }
         self.by_pointer.insert(pointer.to_owned(), own);
-        self.nodes.push(Node { value, pointer: pointer.to_owned(), base: base.clone(), edges: Vec::new() });
+        self.nodes.push(Node {
+            value,
+            pointer: pointer.to_owned(),
+            base: base.clone(),
+            edges: Vec::new(),
+        });
         let inner: Vec<(String, &Value)> = match value {
-            Value::Object(members) => {
-                members.iter().filter(|(key, _)| !DATA.contains(&key.as_str())).map(named).collect()
-            }
-            Value::Array(elements) => {
-                elements.iter().enumerate().map(|(index, inner)| (index.to_string(), inner)).collect()
-            }
+            Value::Object(members) => members
+                .iter()
+                .filter(|(key, _)| !DATA.contains(&key.as_str()))
+                .map(named)
+                .collect(),
+            Value::Array(elements) => elements
+                .iter()
+                .enumerate()
+                .map(|(index, inner)| (index.to_string(), inner))
+                .collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
         };
-        for (key, inner) in inner.into_iter().filter(|(_, inner)| inner.is_object() || inner.is_array()) {
+        for (key, inner) in inner
+            .into_iter()
+            .filter(|(_, inner)| inner.is_object() || inner.is_array())
+        {
             let escaped = key.replace('~', "~0").replace('/', "~1");
             let child = self.add(inner, &format!("{pointer}/{escaped}"), base.as_ref());
             self.nodes[own].edges.push((key, child));
@@ -121,17 +158,20 @@ impl<'a> Graph<'a> {
     fn follow_references(&mut self) {
         for node in 0..self.nodes.len() {
             for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
-                let Some(reference) = self.nodes[node].value.get(keyword).and_then(Value::as_str) else {
+                let Some(reference) = self.nodes[node].value.get(keyword).and_then(Value::as_str)
+                else {
                     continue;
                 };
                 let target = match keyword {
                     "$ref" => self.target(node, reference),
-                    "$dynamicRef" => {
-                        self.outermost_anchor(reference).or_else(|| self.target(node, reference))
-                    }
+                    "$dynamicRef" => self
+                        .outermost_anchor(reference)
+                        .or_else(|| self.target(node, reference)),
                     _ => None,
                 };
-                self.nodes[node].edges.push((keyword.to_owned(), target.unwrap_or(0)));
+                self.nodes[node]
+                    .edges
+                    .push((keyword.to_owned(), target.unwrap_or(0)));
             }
         }
     }
@@ -142,28 +182,49 @@ impl<'a> Graph<'a> {
         let root = *self.by_base.get(base.as_ref()?.as_str())?;
         let fragment = percent_decode_str(fragment).decode_utf8().ok()?;
         if fragment.is_empty() || fragment.starts_with('/') {
-            return self.by_pointer.get(&format!("{}{fragment}", self.nodes[root].pointer)).copied();
+            return self
+                .by_pointer
+                .get(&format!("{}{fragment}", self.nodes[root].pointer))
+                .copied();
         }
         // Drafts 4 to 7 write an anchor as an id.
         let id = format!("#{fragment}");
-        let names = [("$anchor", &*fragment), ("$dynamicAnchor", &*fragment), ("$id", &*id), ("id", &*id)];
-        let is_named = |node: &Node<'_>| names.iter().any(|(keyword, name)| node.value[*keyword] == *name);
-        self.nodes.iter().position(|node| node.base == base && is_named(node))
+        let names = [
+            ("$anchor", &*fragment),
+            ("$dynamicAnchor", &*fragment),
+            ("$id", &*id),
+            ("id", &*id),
+        ];
+        let is_named = |node: &Node<'_>| {
+            names
+                .iter()
+                .any(|(keyword, name)| node.value[*keyword] == *name)
+        };
+        self.nodes
+            .iter()
+            .position(|node| node.base == base && is_named(node))
     }
 
     fn outermost_anchor(&self, reference: &str) -> Option<usize> {
         let (_, name) = split_fragment(reference);
-        self.nodes.iter().position(|node| node.value["$dynamicAnchor"] == name)
+        self.nodes
+            .iter()
+            .position(|node| node.value["$dynamicAnchor"] == name)
     }
 
     /// The number of the ring to which each node belongs. All nodes of a ring lead to one another.
     fn rings(&self) -> Vec<usize> {
         let mut backwards = vec![Vec::new(); self.nodes.len()];
         for (own, node) in self.nodes.iter().enumerate() {
-            node.edges.iter().for_each(|(_, other)| backwards[*other].push(own));
+            node.edges
+                .iter()
+                .for_each(|(_, other)| backwards[*other].push(own));
         }
-        let forwards: Vec<Vec<usize>> =
-            self.nodes.iter().map(|node| node.edges.iter().map(|(_, other)| *other).collect()).collect();
+        let forwards: Vec<Vec<usize>> = self
+            .nodes
+            .iter()
+            .map(|node| node.edges.iter().map(|(_, other)| *other).collect())
+            .collect();
         let mut order = Vec::new();
         let mut seen = vec![false; self.nodes.len()];
         for start in 0..self.nodes.len() {
@@ -195,15 +256,28 @@ impl<'a> Graph<'a> {
     }
 
     /// The branches of this schema that check the same value and lead back to the schema.
-    fn ways_back(&self, own: usize, rings: &[usize], container: Container, leads_back: &[bool]) -> usize {
+    fn ways_back(
+        &self,
+        own: usize,
+        rings: &[usize],
+        container: Container,
+        leads_back: &[bool],
+    ) -> usize {
         let (mut ways, mut has_children, mut has_consequence) = (0, false, false);
         for (keyword, inner) in &self.nodes[own].edges {
-            let Some(applies) = Applies::of(keyword, container) else { continue };
+            let Some(applies) = Applies::of(keyword, container) else {
+                continue;
+            };
             // A value in this one can have any type.
             let goes_deeper = matches!(applies, Applies::Children | Applies::ChildrenAgain);
-            let is_back = |schema: usize| rings[schema] == rings[own] && (goes_deeper || leads_back[schema]);
+            let is_back =
+                |schema: usize| rings[schema] == rings[own] && (goes_deeper || leads_back[schema]);
             let count = if SEVERAL.contains(&keyword.as_str()) {
-                self.nodes[*inner].edges.iter().filter(|(_, schema)| is_back(*schema)).count()
+                self.nodes[*inner]
+                    .edges
+                    .iter()
+                    .filter(|(_, schema)| is_back(*schema))
+                    .count()
             } else {
                 usize::from(is_back(*inner))
             };
@@ -222,7 +296,11 @@ fn split_fragment(reference: &str) -> (&str, &str) {
 }
 
 fn resolve(base: &Uri<String>, document: &str) -> Option<Uri<String>> {
-    if document.is_empty() { Some(base.clone()) } else { uri::resolve_against(&base.borrow(), document).ok() }
+    if document.is_empty() {
+        Some(base.clone())
+    } else {
+        uri::resolve_against(&base.borrow(), document).ok()
+    }
 }
 
 fn named<'a>((key, inner): (&String, &'a Value)) -> (String, &'a Value) {

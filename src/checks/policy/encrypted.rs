@@ -35,7 +35,9 @@ struct Encryption {
 
 /// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing of the body.
 pub(super) fn check(payload: &[u8]) -> Result<(), &'static str> {
-    read(payload).ok_or("the body is not an object with exactly the fields of the envelope")?.check()
+    read(payload)
+        .ok_or("the body is not an object with exactly the fields of the envelope")?
+        .check()
 }
 
 fn read(payload: &[u8]) -> Option<Encryption> {
@@ -60,7 +62,8 @@ impl Encryption {
         if self.key_id.trim().is_empty() {
             return Err("its key id is blank");
         }
-        if !nonce.contains(&self.nonce_size_bytes) || decoded_size(&self.nonce) != Some(self.nonce_size_bytes)
+        if !nonce.contains(&self.nonce_size_bytes)
+            || decoded_size(&self.nonce) != Some(self.nonce_size_bytes)
         {
             return Err(
                 "its nonce is not base64, or its size is not the stated one or not allowed for the algorithm",
@@ -78,14 +81,19 @@ impl Encryption {
             return Err("its ciphertext is not base64, or shorter than the tag");
         }
         match &self.plaintext_sha256 {
-            Some(hash) if !is_sha256(hash) => Err("its plaintext_sha256 is not 64 lower-case hex digits"),
+            Some(hash) if !is_sha256(hash) => {
+                Err("its plaintext_sha256 is not 64 lower-case hex digits")
+            }
             Some(_) | None => Ok(()),
         }
     }
 }
 
 fn is_sha256(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    text.len() == 64
+        && text
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// The number of bytes in strict standard base64.

@@ -37,11 +37,16 @@ impl PolicyCheck {
     pub(super) fn open(policy: Policy) -> Result<Self, PolicyError> {
         let settings = match policy {
             Policy::Required(settings) => settings,
-            Policy::NotRequired => {
-                PolicySettings { only_warns: false, allow_unmatched: true, rules: Vec::new() }
-            }
+            Policy::NotRequired => PolicySettings {
+                only_warns: false,
+                allow_unmatched: true,
+                rules: Vec::new(),
+            },
         };
-        Ok(Self { only_warns: settings.only_warns, rules: Rules::open(&settings)? })
+        Ok(Self {
+            only_warns: settings.only_warns,
+            rules: Rules::open(&settings)?,
+        })
     }
 
     /// Whether every message passes.
@@ -57,9 +62,14 @@ impl PolicyCheck {
     /// Checks a message by the rules.
     pub(super) fn check(&self, bounded: &Bounded<'_>) -> Result<Permitted, Box<Rejection>> {
         let authentic = bounded.authentic();
-        match self.rules.judge(authentic.envelope(), &authentic.reading().metadata) {
+        match self
+            .rules
+            .judge(authentic.envelope(), &authentic.reading().metadata)
+        {
             Ok(()) => Ok(Permitted { warning: None }),
-            Err(violation) if self.only_warns => Ok(Permitted { warning: Some(violation) }),
+            Err(violation) if self.only_warns => Ok(Permitted {
+                warning: Some(violation),
+            }),
             Err(violation) => Err(violation),
         }
     }

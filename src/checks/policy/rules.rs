@@ -29,7 +29,10 @@ impl Rules {
         let mut schemas = HashMap::new();
         let rules = settings.rules.iter().enumerate();
         let rules = rules.map(|(number, rule)| Rule::open(number, rule, &mut schemas));
-        Ok(Self { allow_unmatched: settings.allow_unmatched, rules: rules.collect::<Result<_, _>>()? })
+        Ok(Self {
+            allow_unmatched: settings.allow_unmatched,
+            rules: rules.collect::<Result<_, _>>()?,
+        })
     }
 
     /// Whether every message passes.
@@ -42,10 +45,22 @@ impl Rules {
         self.rules.iter().any(|rule| rule.schema.is_some())
     }
 
-    pub(super) fn judge(&self, envelope: &Envelope, metadata: &Metadata) -> Result<(), Box<Rejection>> {
-        let mut body = JsonBody { payload: &envelope.payload, is_strict: None, value: None };
+    pub(super) fn judge(
+        &self,
+        envelope: &Envelope,
+        metadata: &Metadata,
+    ) -> Result<(), Box<Rejection>> {
+        let mut body = JsonBody {
+            payload: &envelope.payload,
+            is_strict: None,
+            value: None,
+        };
         let mut covered = self.allow_unmatched;
-        for rule in self.rules.iter().filter(|rule| rule.asked.subject.matches(&envelope.subject)) {
+        for rule in self
+            .rules
+            .iter()
+            .filter(|rule| rule.asked.subject.matches(&envelope.subject))
+        {
             covered = true;
             rule.judge_metadata(metadata)?;
             rule.judge_body(envelope)?;
@@ -55,7 +70,10 @@ impl Rules {
         if covered {
             Ok(())
         } else {
-            Err(violation(ReasonCode::SubjectNotCoveredByPolicy, "no policy rule matches the subject"))
+            Err(violation(
+                ReasonCode::SubjectNotCoveredByPolicy,
+                "no policy rule matches the subject",
+            ))
         }
     }
 }
@@ -82,8 +100,15 @@ impl Rule {
     ) -> Result<Self, PolicyError> {
         let can_be_carried =
             |label: &String| !label.is_empty() && label.trim() == label && !label.contains(';');
-        if let Some(label) = rule.required_labels.iter().find(|label| !can_be_carried(label)) {
-            return Err(PolicyError::Label { rule: number, label: label.clone() });
+        if let Some(label) = rule
+            .required_labels
+            .iter()
+            .find(|label| !can_be_carried(label))
+        {
+            return Err(PolicyError::Label {
+                rule: number,
+                label: label.clone(),
+            });
         }
         let mqtt_qos = rule
             .require_mqtt_qos
@@ -98,25 +123,43 @@ impl Rule {
             })?;
             schemas.insert(path.clone(), Arc::new(schema));
         }
-        let schema = rule.json_schema.as_ref().and_then(|path| schemas.get(path)).cloned();
-        Ok(Self { asked: rule.clone(), mqtt_qos: mqtt_qos.transpose()?, schema })
+        let schema = rule
+            .json_schema
+            .as_ref()
+            .and_then(|path| schemas.get(path))
+            .cloned();
+        Ok(Self {
+            asked: rule.clone(),
+            mqtt_qos: mqtt_qos.transpose()?,
+            schema,
+        })
     }
 
     fn judge_metadata(&self, metadata: &Metadata) -> Result<(), Box<Rejection>> {
         use ReasonCode as Code;
         let asked = &self.asked;
         if asked.require_priority && metadata.priority.is_none() {
-            return Err(violation(Code::PriorityRequired, "a rule for the subject requires a priority"));
+            return Err(violation(
+                Code::PriorityRequired,
+                "a rule for the subject requires a priority",
+            ));
         }
         if asked.require_classification && metadata.classification.is_none() {
             let detail = "a rule for the subject requires a classification";
             return Err(violation(Code::ClassificationRequired, detail));
         }
-        if let Some(label) = asked.required_labels.iter().find(|label| !metadata.labels.contains(label)) {
+        if let Some(label) = asked
+            .required_labels
+            .iter()
+            .find(|label| !metadata.labels.contains(label))
+        {
             let detail = format!("a required label is missing: {label}");
             return Err(violation(Code::RequiredLabelMissing, detail));
         }
-        match (&metadata.mission_metadata, &asked.allowed_mission_metadata_keys) {
+        match (
+            &metadata.mission_metadata,
+            &asked.allowed_mission_metadata_keys,
+        ) {
             (None, _) if asked.require_mission_metadata => {
                 let detail = "a rule for the subject requires mission metadata";
                 Err(violation(Code::MissionMetadataRequired, detail))
@@ -143,7 +186,8 @@ impl Rule {
             refuse_omitted(envelope, ReasonCode::PayloadTooLarge)?;
             let size = envelope.payload.len();
             if size > limit {
-                let detail = format!("the payload has {size} bytes, the limit of a rule is {limit}");
+                let detail =
+                    format!("the payload has {size} bytes, the limit of a rule is {limit}");
                 return Err(violation(ReasonCode::PayloadTooLarge, detail));
             }
         }
@@ -151,32 +195,47 @@ impl Rule {
     }
 
     fn judge_mqtt(&self, envelope: &Envelope) -> Result<(), Box<Rejection>> {
-        let Some(asked) = self.mqtt_qos else { return Ok(()) };
+        let Some(asked) = self.mqtt_qos else {
+            return Ok(());
+        };
         match envelope.mqtt().map(|mqtt| mqtt.qos) {
             Some(qos) if qos < asked => {
                 let (qos, asked) = (qos.number(), asked.number());
-                let detail = format!("the message came with MQTT QoS {qos}, a rule asks for {asked}");
+                let detail =
+                    format!("the message came with MQTT QoS {qos}, a rule asks for {asked}");
                 Err(violation(ReasonCode::MqttQosTooLow, detail))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    fn judge_json(&self, envelope: &Envelope, body: &mut JsonBody<'_>) -> Result<(), Box<Rejection>> {
+    fn judge_json(
+        &self,
+        envelope: &Envelope,
+        body: &mut JsonBody<'_>,
+    ) -> Result<(), Box<Rejection>> {
         if !self.asked.require_json && self.schema.is_none() {
             return Ok(());
         }
         refuse_omitted(envelope, ReasonCode::PayloadNotJson)?;
-        if !*body.is_strict.get_or_insert_with(|| json::strict(body.payload).is_some()) {
+        if !*body
+            .is_strict
+            .get_or_insert_with(|| json::strict(body.payload).is_some())
+        {
             let cause = json::why_not_strict(body.payload);
             let detail = format!("a rule for the subject requires strict JSON: {cause}");
             return Err(violation(ReasonCode::PayloadNotJson, detail));
         }
-        let Some(schema) = &self.schema else { return Ok(()) };
+        let Some(schema) = &self.schema else {
+            return Ok(());
+        };
         // Strict JSON can always be read.
-        let value =
-            body.value.get_or_insert_with(|| serde_json::from_slice(body.payload).unwrap_or_default());
-        schema.judge(value).map_err(|misfit| violation(ReasonCode::SchemaViolation, misfit.to_string()))
+        let value = body
+            .value
+            .get_or_insert_with(|| serde_json::from_slice(body.payload).unwrap_or_default());
+        schema
+            .judge(value)
+            .map_err(|misfit| violation(ReasonCode::SchemaViolation, misfit.to_string()))
     }
 }
 

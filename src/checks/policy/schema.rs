@@ -123,7 +123,10 @@ impl Schema {
             return Ok(());
         }
         let (at, keyword) = match self.validator.validate(instance) {
-            Err(error) => (self.tell(error.instance_path(), instance), error.kind().keyword().to_owned()),
+            Err(error) => (
+                self.tell(error.instance_path(), instance),
+                error.kind().keyword().to_owned(),
+            ),
             Ok(()) => ("the root".to_owned(), "schema".to_owned()),
         };
         Err(Misfit { at, keyword })
@@ -144,11 +147,20 @@ impl Schema {
             let key = segment.replace("~1", "/").replace("~0", "~");
             let is_index = matches!(inner, Some(Value::Array(_)));
             told.push('/');
-            told.push_str(if is_index || self.names.contains(&key) { segment } else { "*" });
+            told.push_str(if is_index || self.names.contains(&key) {
+                segment
+            } else {
+                "*"
+            });
             inner = match inner {
-                Some(Value::Array(elements)) => key.parse().ok().and_then(|index: usize| elements.get(index)),
+                Some(Value::Array(elements)) => key
+                    .parse()
+                    .ok()
+                    .and_then(|index: usize| elements.get(index)),
                 Some(Value::Object(members)) => members.get(&key),
-                Some(Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) | None => None,
+                Some(Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) | None => {
+                    None
+                }
             };
         }
         told
@@ -157,27 +169,44 @@ impl Schema {
 
 fn read_file(path: &Path) -> Result<String, SchemaError> {
     // Checked before the file is opened, since opening a pipe would wait for a writer.
-    if !std::fs::metadata(expand_home(path)).map_err(SchemaError::Unreadable)?.is_file() {
+    if !std::fs::metadata(expand_home(path))
+        .map_err(SchemaError::Unreadable)?
+        .is_file()
+    {
         return Err(SchemaError::NoFile);
     }
-    Input::File(path).text(SMALL_FILE).map_err(|error| match error {
-        InputError::TooLarge { .. } => SchemaError::TooLarge,
-        InputError::Unreadable(_) | InputError::LineTooLong { .. } | InputError::NotText { .. } => {
-            SchemaError::Unreadable(error.into())
-        }
-    })
+    Input::File(path)
+        .text(SMALL_FILE)
+        .map_err(|error| match error {
+            InputError::TooLarge { .. } => SchemaError::TooLarge,
+            InputError::Unreadable(_)
+            | InputError::LineTooLong { .. }
+            | InputError::NotText { .. } => SchemaError::Unreadable(error.into()),
+        })
 }
 
 fn unusable(error: &ValidationError<'_>) -> SchemaError {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the kinds of another library's error")]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the kinds of another library's error"
+    )]
     match error.kind() {
-        ValidationErrorKind::Referencing(reference) => SchemaError::Reference(cut(&reference.to_string())),
-        _ => SchemaError::Invalid { at: pointer(error.instance_path()), reason: cut(&error.to_string()) },
+        ValidationErrorKind::Referencing(reference) => {
+            SchemaError::Reference(cut(&reference.to_string()))
+        }
+        _ => SchemaError::Invalid {
+            at: pointer(error.instance_path()),
+            reason: cut(&error.to_string()),
+        },
     }
 }
 
 fn pointer(location: &Location) -> String {
-    if location.is_empty() { "the root".to_owned() } else { cut(location.as_str()) }
+    if location.is_empty() {
+        "the root".to_owned()
+    } else {
+        cut(location.as_str())
+    }
 }
 
 /// The beginning of a text.
@@ -202,7 +231,9 @@ fn collect_names(schema: Value, names: &mut BTreeSet<String>) {
                 collect_names(inner, names);
             }
         }
-        Value::Array(elements) => elements.into_iter().for_each(|inner| collect_names(inner, names)),
+        Value::Array(elements) => elements
+            .into_iter()
+            .for_each(|inner| collect_names(inner, names)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -216,7 +247,9 @@ mod tests {
     }
 
     fn judged(schema: &Schema, body: &str) -> Result<(), String> {
-        schema.judge(&serde_json::from_str(body).unwrap()).map_err(|misfit| misfit.to_string())
+        schema
+            .judge(&serde_json::from_str(body).unwrap())
+            .map_err(|misfit| misfit.to_string())
     }
 
     /// Asserts that the body does not fit the schema, and at which place.
@@ -231,22 +264,47 @@ mod tests {
         assert_misfit(order, r#"{"order":{"id":"CANARY"}}"#, "/order/id: type");
         let list = r#"{"properties":{"a/b":{"items":{"type":"integer"}}}}"#;
         assert_misfit(list, r#"{"a/b":[1,"CANARY"]}"#, "/a~1b/1: type");
-        assert_misfit(r#"{"properties":{"":{"type":"null"}}}"#, r#"{"":"CANARY"}"#, "/: type");
+        assert_misfit(
+            r#"{"properties":{"":{"type":"null"}}}"#,
+            r#"{"":"CANARY"}"#,
+            "/: type",
+        );
         let map = r#"{"additionalProperties":{"properties":{"id":{"type":"integer"}}}}"#;
         assert_misfit(map, r#"{"CANARY":{"id":"CANARY"}}"#, "/*/id: type");
-        assert_misfit(map, r#"{"4111111111111111":{"id":"CANARY"}}"#, "/*/id: type");
+        assert_misfit(
+            map,
+            r#"{"4111111111111111":{"id":"CANARY"}}"#,
+            "/*/id: type",
+        );
         for (text, keyword) in [
-            (r#"{"additionalProperties":false,"properties":{"b":{}}}"#, "additionalProperties"),
+            (
+                r#"{"additionalProperties":false,"properties":{"b":{}}}"#,
+                "additionalProperties",
+            ),
             (r#"{"propertyNames":{"maxLength":1}}"#, "propertyNames"),
             (r#"{"required":["x"]}"#, "required"),
-            (r#"{"oneOf":[{"required":["a"]},{"required":["b"]}]}"#, "oneOf"),
+            (
+                r#"{"oneOf":[{"required":["a"]},{"required":["b"]}]}"#,
+                "oneOf",
+            ),
             (r#"{"enum":[1]}"#, "enum"),
-            (r#"{"unevaluatedProperties":false}"#, "unevaluatedProperties"),
+            (
+                r#"{"unevaluatedProperties":false}"#,
+                "unevaluatedProperties",
+            ),
             ("false", "falseSchema"),
         ] {
-            assert_misfit(text, r#"{"CANARY":"CANARY"}"#, &format!("the root: {keyword}"));
+            assert_misfit(
+                text,
+                r#"{"CANARY":"CANARY"}"#,
+                &format!("the root: {keyword}"),
+            );
         }
-        assert_misfit(r#"{"pattern":"^[a-z]+$"}"#, r#""CANARY""#, "the root: pattern");
+        assert_misfit(
+            r#"{"pattern":"^[a-z]+$"}"#,
+            r#""CANARY""#,
+            "the root: pattern",
+        );
         assert_misfit(r#"{"format":"uuid"}"#, r#""CANARY""#, "the root: format");
     }
 
@@ -267,12 +325,24 @@ mod tests {
     fn numbers_are_exact_where_they_fit_into_64_bits_and_doubles_beyond() {
         for (text, body, fits) in [
             (r#"{"const":9007199254740992}"#, "9007199254740993", false),
-            (r#"{"maximum":18446744073709551615}"#, "18446744073709551616", false),
-            (r#"{"minimum":-9223372036854775808}"#, "-9223372036854775808", true),
+            (
+                r#"{"maximum":18446744073709551615}"#,
+                "18446744073709551616",
+                false,
+            ),
+            (
+                r#"{"minimum":-9223372036854775808}"#,
+                "-9223372036854775808",
+                true,
+            ),
             (r#"{"type":"integer"}"#, "1.0", true),
             (r#"{"type":"integer"}"#, "1e20", true),
             (r#"{"multipleOf":0.01}"#, "0.07", true),
-            (r#"{"const":18446744073709551616}"#, "18446744073709551617", true),
+            (
+                r#"{"const":18446744073709551616}"#,
+                "18446744073709551617",
+                true,
+            ),
             (r#"{"maximum":0.1}"#, "0.10000000000000001", true),
         ] {
             assert_eq!(judged(&schema(text), body).is_ok(), fits, "{text} {body}");
@@ -281,11 +351,15 @@ mod tests {
 
     #[test]
     fn the_draft_is_what_the_schema_says() {
-        let old = r#"{"$schema":"http://json-schema.org/draft-07/schema#","items":[{"type":"integer"}]}"#;
+        let old =
+            r#"{"$schema":"http://json-schema.org/draft-07/schema#","items":[{"type":"integer"}]}"#;
         assert_misfit(old, r#"["x"]"#, "/0: type");
         let now = r#"{"prefixItems":[{"type":"integer"}]}"#;
         assert_misfit(now, r#"["x"]"#, "/0: type");
-        assert_eq!(judged(&schema(r#"{"format":"of our own"}"#), r#""x""#), Ok(()));
+        assert_eq!(
+            judged(&schema(r#"{"format":"of our own"}"#), r#""x""#),
+            Ok(())
+        );
     }
 
     #[test]
@@ -314,7 +388,10 @@ mod tests {
             }
         }
         std::fs::write(&main, r#"{"$schema":"https://example.com/meta"}"#).unwrap();
-        assert!(matches!(Schema::open(&main), Err(SchemaError::Reference(_))));
+        assert!(matches!(
+            Schema::open(&main),
+            Err(SchemaError::Reference(_))
+        ));
     }
 
     #[test]
@@ -332,7 +409,10 @@ mod tests {
             ("[]", "the root"),
             (r#"{"pattern":"(?=a)b"}"#, "/pattern"),
             (r#"{"pattern":"("}"#, "/pattern"),
-            (r#"{"patternProperties":{"(a)\\1":{}}}"#, "/patternProperties/(a)\\1"),
+            (
+                r#"{"patternProperties":{"(a)\\1":{}}}"#,
+                "/patternProperties/(a)\\1",
+            ),
         ] {
             match Schema::compile(text.as_bytes()) {
                 Err(SchemaError::Invalid { at, .. }) => assert_eq!(at, place, "{text}"),
@@ -340,18 +420,39 @@ mod tests {
             }
         }
         let nested = format!("{}{}", "[".repeat(127), "]".repeat(127));
-        for text in ["", "{", r#"{"type":"string","type":"null"}"#, "{\"maximum\":1e400}", &nested] {
-            assert!(matches!(Schema::compile(text.as_bytes()), Err(SchemaError::NotStrict(_))), "{text}");
+        for text in [
+            "",
+            "{",
+            r#"{"type":"string","type":"null"}"#,
+            "{\"maximum\":1e400}",
+            &nested,
+        ] {
+            assert!(
+                matches!(
+                    Schema::compile(text.as_bytes()),
+                    Err(SchemaError::NotStrict(_))
+                ),
+                "{text}"
+            );
         }
         let error = Schema::compile(b"{\n\"required\": [\"a\",]\n}").unwrap_err();
-        assert_eq!(error.to_string(), "the file is not strict JSON: trailing comma at line 2 column 18");
+        assert_eq!(
+            error.to_string(),
+            "the file is not strict JSON: trailing comma at line 2 column 18"
+        );
     }
 
     #[test]
     fn what_is_no_schema_file_is_refused_at_start() {
         let here = tempfile::tempdir().unwrap();
-        assert!(matches!(Schema::open(&here.path().join("missing")), Err(SchemaError::Unreadable(_))));
-        assert!(matches!(Schema::open(here.path()), Err(SchemaError::NoFile)));
+        assert!(matches!(
+            Schema::open(&here.path().join("missing")),
+            Err(SchemaError::Unreadable(_))
+        ));
+        assert!(matches!(
+            Schema::open(here.path()),
+            Err(SchemaError::NoFile)
+        ));
         let large = here.path().join("large.json");
         std::fs::write(&large, " ".repeat((1 << 20) + 1)).unwrap();
         assert!(matches!(Schema::open(&large), Err(SchemaError::TooLarge)));
@@ -368,8 +469,15 @@ mod tests {
         let text = format!(r#"{{"allOf":[{text},{{"type":["array","integer"]}}]}}"#);
         let body = format!("{}\"CANARY\"{}", "[".repeat(126), "]".repeat(126));
         let worker = std::thread::Builder::new().stack_size(2 << 20);
-        let judged = worker.spawn(move || judged(&schema(&text), &body)).unwrap().join().unwrap();
-        let place = format!("the payload does not fit the schema at {}: type", "/0".repeat(126));
+        let judged = worker
+            .spawn(move || judged(&schema(&text), &body))
+            .unwrap()
+            .join()
+            .unwrap();
+        let place = format!(
+            "the payload does not fit the schema at {}: type",
+            "/0".repeat(126)
+        );
         assert_eq!(judged, Err(place));
     }
 
@@ -386,6 +494,10 @@ mod tests {
     #[test]
     fn a_hostile_text_is_judged_at_once() {
         let text = r#"{"pattern":"^(a+)+$"}"#;
-        assert_misfit(text, &format!("\"{}!\"", "a".repeat(100_000)), "the root: pattern");
+        assert_misfit(
+            text,
+            &format!("\"{}!\"", "a".repeat(100_000)),
+            "the root: pattern",
+        );
     }
 }

@@ -162,6 +162,10 @@ impl PolicyTable {
             );
         }
         let allow_unmatched = self.unmatched_subject_action == UnmatchedSubjectAction::Allow;
-        Policy::Required(PolicySettings { only_warns, allow_unmatched, rules: self.rules.clone() })
+        Policy::Required(PolicySettings {
+            only_warns,
+            allow_unmatched,
+            rules: self.rules.clone(),
+        })
     }
 }

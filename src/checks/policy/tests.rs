@@ -23,7 +23,11 @@ fn rule(subject: &str, ask: impl FnOnce(&mut PolicyRule)) -> PolicyRule {
 }
 
 fn settings(rules: Vec<PolicyRule>) -> PolicySettings {
-    PolicySettings { only_warns: false, allow_unmatched: false, rules }
+    PolicySettings {
+        only_warns: false,
+        allow_unmatched: false,
+        rules,
+    }
 }
 
 fn rules(rules: Vec<PolicyRule>) -> Rules {
@@ -39,7 +43,13 @@ fn body(payload: impl Into<Bytes>) -> Envelope {
 }
 
 fn omitted(original_size: Option<u64>) -> Envelope {
-    builders::envelope(1).payload("").body(Body::Omitted { original_size, malformed: false }).build()
+    builders::envelope(1)
+        .payload("")
+        .body(Body::Omitted {
+            original_size,
+            malformed: false,
+        })
+        .build()
 }
 
 fn from_mqtt(header: &'static str) -> Envelope {
@@ -66,7 +76,12 @@ fn assert_violates(
         detail: detail.into(),
         quote: None,
     };
-    assert_eq!(rules.judge(envelope, metadata).map_err(|violation| *violation), Err(expected));
+    assert_eq!(
+        rules
+            .judge(envelope, metadata)
+            .map_err(|violation| *violation),
+        Err(expected)
+    );
 }
 
 fn schema_file(folder: &tempfile::TempDir, text: &str) -> PathBuf {
@@ -87,7 +102,10 @@ fn encrypted(field: &str, json: Option<&str>) -> String {
         ("ciphertext", "\"AAECAwQFBgcICQoLDA0ODxAR\""),
         ("ciphertext_encoding", "\"base64\""),
         ("tag_length", "16"),
-        ("plaintext_sha256", "\"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\""),
+        (
+            "plaintext_sha256",
+            "\"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\"",
+        ),
         ("plaintext_size_bytes", "2"),
     ];
     let mut out = Vec::new();
@@ -107,15 +125,31 @@ fn metadata_that_a_rule_requires() {
     let (none, envelope) = (Metadata::default(), body("{}"));
 
     let priority = only(|own| own.require_priority = true);
-    assert_passes(&priority, &envelope, &Metadata { priority: Some("high".into()), ..none.clone() });
+    assert_passes(
+        &priority,
+        &envelope,
+        &Metadata {
+            priority: Some("high".into()),
+            ..none.clone()
+        },
+    );
     let detail = "a rule for the subject requires a priority";
     assert_violates(&priority, &envelope, &none, Code::PriorityRequired, detail);
 
     let classification = only(|own| own.require_classification = true);
-    let with = Metadata { classification: Some("open".into()), ..none.clone() };
+    let with = Metadata {
+        classification: Some("open".into()),
+        ..none.clone()
+    };
     assert_passes(&classification, &envelope, &with);
     let detail = "a rule for the subject requires a classification";
-    assert_violates(&classification, &envelope, &none, Code::ClassificationRequired, detail);
+    assert_violates(
+        &classification,
+        &envelope,
+        &none,
+        Code::ClassificationRequired,
+        detail,
+    );
 
     let labels = only(|own| own.required_labels = vec!["audit".into(), "eu".into()]);
     let with = |labels: &[&str]| Metadata {
@@ -124,26 +158,71 @@ fn metadata_that_a_rule_requires() {
     };
     assert_passes(&labels, &envelope, &with(&["eu", "other", "audit"]));
     let missing = Code::RequiredLabelMissing;
-    assert_violates(&labels, &envelope, &none, missing, "a required label is missing: audit");
-    assert_violates(&labels, &envelope, &with(&["audit", "EU"]), missing, "a required label is missing: eu");
+    assert_violates(
+        &labels,
+        &envelope,
+        &none,
+        missing,
+        "a required label is missing: audit",
+    );
+    assert_violates(
+        &labels,
+        &envelope,
+        &with(&["audit", "EU"]),
+        missing,
+        "a required label is missing: eu",
+    );
 
     let mission = only(|own| own.require_mission_metadata = true);
-    let with = |text: &str| Metadata { mission_metadata: Some(text.into()), ..Metadata::default() };
+    let with = |text: &str| Metadata {
+        mission_metadata: Some(text.into()),
+        ..Metadata::default()
+    };
     assert_passes(&mission, &envelope, &with("{}"));
     let detail = "a rule for the subject requires mission metadata";
-    assert_violates(&mission, &envelope, &none, Code::MissionMetadataRequired, detail);
+    assert_violates(
+        &mission,
+        &envelope,
+        &none,
+        Code::MissionMetadataRequired,
+        detail,
+    );
 
-    let keys = only(|own| own.allowed_mission_metadata_keys = Some(vec!["z".into(), "a\"ü".into()]));
+    let keys =
+        only(|own| own.allowed_mission_metadata_keys = Some(vec!["z".into(), "a\"ü".into()]));
     assert_passes(&keys, &envelope, &none);
     assert_passes(&keys, &envelope, &with("{}"));
-    assert_passes(&keys, &envelope, &with(r#"{"a\"ü":{"CANARY":1},"z":[{"b":1}]}"#));
+    assert_passes(
+        &keys,
+        &envelope,
+        &with(r#"{"a\"ü":{"CANARY":1},"z":[{"b":1}]}"#),
+    );
     let detail = "mission metadata has a key that a rule does not allow";
-    for text in [r#"{"CANARY":1,"z":1}"#, r#"{"z":1,"zz":1}"#, r#"{"Z":1}"#, "[]", "{", ""] {
-        assert_violates(&keys, &envelope, &with(text), Code::MissionMetadataKeyNotAllowed, detail);
+    for text in [
+        r#"{"CANARY":1,"z":1}"#,
+        r#"{"z":1,"zz":1}"#,
+        r#"{"Z":1}"#,
+        "[]",
+        "{",
+        "",
+    ] {
+        assert_violates(
+            &keys,
+            &envelope,
+            &with(text),
+            Code::MissionMetadataKeyNotAllowed,
+            detail,
+        );
     }
     let none_at_all = only(|own| own.allowed_mission_metadata_keys = Some(Vec::new()));
     assert_passes(&none_at_all, &envelope, &with("{}"));
-    assert_violates(&none_at_all, &envelope, &with("{\"a\":1}"), Code::MissionMetadataKeyNotAllowed, detail);
+    assert_violates(
+        &none_at_all,
+        &envelope,
+        &with("{\"a\":1}"),
+        Code::MissionMetadataKeyNotAllowed,
+        detail,
+    );
 }
 
 #[test]
@@ -169,14 +248,26 @@ fn an_encrypted_payload() {
     for payload in no_envelopes() {
         assert_not_encrypted(&payload, FIELDS);
     }
-    assert_violates(&asked, &omitted(None), &none, ReasonCode::EncryptedPayloadRequired, OMITTED);
+    assert_violates(
+        &asked,
+        &omitted(None),
+        &none,
+        ReasonCode::EncryptedPayloadRequired,
+        OMITTED,
+    );
 }
 
 fn assert_not_encrypted(payload: &str, why: &str) {
     let asked = only(|own| own.require_encrypted_payload = true);
     let detail = format!("a rule for the subject requires an encrypted payload: {why}");
     let envelope = body(payload.to_owned());
-    assert_violates(&asked, &envelope, &Metadata::default(), ReasonCode::EncryptedPayloadRequired, &detail);
+    assert_violates(
+        &asked,
+        &envelope,
+        &Metadata::default(),
+        ReasonCode::EncryptedPayloadRequired,
+        &detail,
+    );
 }
 
 #[test]
@@ -189,12 +280,24 @@ fn every_field_of_an_encrypted_payload_is_judged() {
     let large = format!("\"{}====\"", "A".repeat(1020));
     let padding_within = format!("\"{}=={}\"", "A".repeat(1022), "A".repeat(1024));
     let refused = [
-        ("schema", Some("\"nats_sinks.encrypted_payload.v2\""), "its schema or version is not known"),
+        (
+            "schema",
+            Some("\"nats_sinks.encrypted_payload.v2\""),
+            "its schema or version is not known",
+        ),
         ("version", Some("2"), "its schema or version is not known"),
         ("version", Some("1.0"), fields),
         ("version", Some("\"1\""), fields),
-        ("algorithm", Some("\"AES-256-GCM\""), "its algorithm is not known"),
-        ("algorithm", Some("\"aes-128-gcm\""), "its algorithm is not known"),
+        (
+            "algorithm",
+            Some("\"AES-256-GCM\""),
+            "its algorithm is not known",
+        ),
+        (
+            "algorithm",
+            Some("\"aes-128-gcm\""),
+            "its algorithm is not known",
+        ),
         ("key_id", Some("\" \""), "its key id is blank"),
         ("key_id", Some("null"), fields),
         ("nonce", Some("\"AAECAwQFBgcICQo\""), nonce),
@@ -207,11 +310,23 @@ fn every_field_of_an_encrypted_payload_is_judged() {
         ("ciphertext", Some("\"\""), ciphertext),
         ("ciphertext", Some("\"AAECAwQFBgcICQoLDA0ODw\""), ciphertext),
         ("ciphertext", Some("\"AAECAwQFBgcICQoLDA0O\""), ciphertext),
-        ("ciphertext", Some("\"-_ECAwQFBgcICQoLDA0ODxAR\""), ciphertext),
-        ("ciphertext", Some("\"AAECAwQFBgcICQoLDA0ODxB=\""), ciphertext),
+        (
+            "ciphertext",
+            Some("\"-_ECAwQFBgcICQoLDA0ODxAR\""),
+            ciphertext,
+        ),
+        (
+            "ciphertext",
+            Some("\"AAECAwQFBgcICQoLDA0ODxB=\""),
+            ciphertext,
+        ),
         ("ciphertext", Some(&*large), ciphertext),
         ("ciphertext", Some(&*padding_within), ciphertext),
-        ("ciphertext_encoding", Some("\"base64url\""), "its encoding is not known"),
+        (
+            "ciphertext_encoding",
+            Some("\"base64url\""),
+            "its encoding is not known",
+        ),
         ("plaintext_sha256", Some("\"E3\""), hash),
         ("plaintext_size_bytes", Some("-1"), fields),
         ("plaintext_size_bytes", Some("true"), fields),
@@ -241,7 +356,9 @@ fn no_envelopes() -> Vec<String> {
     ];
     let mut bodies = names.map(|name| encrypted(name, None)).to_vec();
     let good = encrypted("", None);
-    let inner = good.trim_start_matches("{\"_nats_sinks_encryption\":").trim_end_matches('}');
+    let inner = good
+        .trim_start_matches("{\"_nats_sinks_encryption\":")
+        .trim_end_matches('}');
     bodies.extend([
             String::new(),
             "CANARY".into(),
@@ -268,9 +385,21 @@ fn the_size_of_the_payload() {
         assert_passes(&asked, &body(payload), &none);
     }
     let detail = "the payload has 4 bytes, the limit of a rule is 3";
-    assert_violates(&asked, &body("1234"), &none, ReasonCode::PayloadTooLarge, detail);
+    assert_violates(
+        &asked,
+        &body("1234"),
+        &none,
+        ReasonCode::PayloadTooLarge,
+        detail,
+    );
     for size in [None, Some(1)] {
-        assert_violates(&asked, &omitted(size), &none, ReasonCode::PayloadTooLarge, OMITTED);
+        assert_violates(
+            &asked,
+            &omitted(size),
+            &none,
+            ReasonCode::PayloadTooLarge,
+            OMITTED,
+        );
     }
 }
 
@@ -282,7 +411,13 @@ fn the_quality_of_service_of_mqtt() {
         assert_passes(&asked, &envelope, &none);
     }
     let detail = "the message came with MQTT QoS 0, a rule asks for 1";
-    assert_violates(&asked, &from_mqtt("0"), &none, ReasonCode::MqttQosTooLow, detail);
+    assert_violates(
+        &asked,
+        &from_mqtt("0"),
+        &none,
+        ReasonCode::MqttQosTooLow,
+        detail,
+    );
     let none_at_all = only(|own| own.require_mqtt_qos = Some(0));
     assert_passes(&none_at_all, &from_mqtt("0"), &none);
 }
@@ -293,7 +428,10 @@ fn a_payload_of_json() {
     let path = schema_file(&folder, r#"{"properties":{"id":{"type":"integer"}}}"#);
     let strict = only(|own| own.require_json = true);
     let schema = only(|own| own.json_schema = Some(path));
-    assert!(schema.are_heavy() && !strict.are_heavy(), "the check of a schema can take seconds");
+    assert!(
+        schema.are_heavy() && !strict.are_heavy(),
+        "the check of a schema can take seconds"
+    );
     let none = Metadata::default();
     let nested = "[".repeat(127) + &"]".repeat(127);
     let not_json = |cause: &str| format!("a rule for the subject requires strict JSON: {cause}");
@@ -304,20 +442,44 @@ fn a_payload_of_json() {
         for (payload, cause) in [
             (&b""[..], "it is empty"),
             (b"CANARY", "expected value at line 1 column 1"),
-            (b"{\"a\":1,\"\\u0061\":2}", "an object has a key twice at line 1 column 18"),
+            (
+                b"{\"a\":1,\"\\u0061\":2}",
+                "an object has a key twice at line 1 column 18",
+            ),
             (b"NaN", "expected value at line 1 column 1"),
             (b"{\"id\":1} 2", "trailing characters at line 1 column 10"),
-            (nested.as_bytes(), "more than 126 levels of nesting at line 1 column 128"),
+            (
+                nested.as_bytes(),
+                "more than 126 levels of nesting at line 1 column 128",
+            ),
             (b"\"\xff\"", "invalid UTF-8 at byte 2"),
         ] {
             let envelope = body(payload.to_vec());
-            assert_violates(asked, &envelope, &none, ReasonCode::PayloadNotJson, &not_json(cause));
+            assert_violates(
+                asked,
+                &envelope,
+                &none,
+                ReasonCode::PayloadNotJson,
+                &not_json(cause),
+            );
         }
-        assert_violates(asked, &omitted(None), &none, ReasonCode::PayloadNotJson, OMITTED);
+        assert_violates(
+            asked,
+            &omitted(None),
+            &none,
+            ReasonCode::PayloadNotJson,
+            OMITTED,
+        );
     }
     assert_passes(&strict, &body("{\"id\":\"x\"}"), &none);
     let detail = "the payload does not fit the schema at /id: type";
-    assert_violates(&schema, &body("{\"id\":\"CANARY\"}"), &none, ReasonCode::SchemaViolation, detail);
+    assert_violates(
+        &schema,
+        &body("{\"id\":\"CANARY\"}"),
+        &none,
+        ReasonCode::SchemaViolation,
+        detail,
+    );
 }
 
 #[test]
@@ -333,15 +495,34 @@ fn every_rule_that_matches_applies_in_its_order() {
     assert_violates(&both, &body("{}"), &none, Code::PayloadTooLarge, detail);
     let detail = "a rule for the subject requires a priority";
     assert_violates(&both, &body("1"), &none, Code::PriorityRequired, detail);
-    assert_passes(&both, &body("1"), &Metadata { priority: Some("p".into()), ..none.clone() });
+    assert_passes(
+        &both,
+        &body("1"),
+        &Metadata {
+            priority: Some("p".into()),
+            ..none.clone()
+        },
+    );
     let other = |subject: &str| builders::envelope(1).subject(subject).payload("1").build();
     let detail = "a rule for the subject requires a classification";
-    assert_violates(&both, &other("src.b"), &none, Code::ClassificationRequired, detail);
+    assert_violates(
+        &both,
+        &other("src.b"),
+        &none,
+        Code::ClassificationRequired,
+        detail,
+    );
     for subject in ["src", "src.a.b", "SRC.a"] {
-        let (code, detail) = (Code::SubjectNotCoveredByPolicy, "no policy rule matches the subject");
+        let (code, detail) = (
+            Code::SubjectNotCoveredByPolicy,
+            "no policy rule matches the subject",
+        );
         assert_violates(&both, &other(subject), &none, code, detail);
     }
-    let lenient = PolicySettings { allow_unmatched: true, ..settings(Vec::new()) };
+    let lenient = PolicySettings {
+        allow_unmatched: true,
+        ..settings(Vec::new())
+    };
     assert_passes(&Rules::open(&lenient).unwrap(), &body("{}"), &none);
 }
 
@@ -364,7 +545,10 @@ fn within_a_rule_the_order_is_that_of_the_format() {
         own.json_schema = Some(path);
     });
     let mut metadata = Metadata::default();
-    let mut envelope = builders::envelope(1).header("Nmqtt-Pub", "0").payload("x").build();
+    let mut envelope = builders::envelope(1)
+        .header("Nmqtt-Pub", "0")
+        .payload("x")
+        .build();
     let mends: [fn(&mut Metadata, &mut Envelope); 8] = [
         |own, _| own.priority = Some("p".into()),
         |own, _| own.classification = Some("c".into()),
@@ -377,10 +561,22 @@ fn within_a_rule_the_order_is_that_of_the_format() {
     ];
     let mut reasons = Vec::new();
     for mend in mends {
-        reasons.push(everything.judge(&envelope, &metadata).unwrap_err().reason.as_str());
+        reasons.push(
+            everything
+                .judge(&envelope, &metadata)
+                .unwrap_err()
+                .reason
+                .as_str(),
+        );
         mend(&mut metadata, &mut envelope);
     }
-    reasons.push(everything.judge(&envelope, &metadata).unwrap_err().reason.as_str());
+    reasons.push(
+        everything
+            .judge(&envelope, &metadata)
+            .unwrap_err()
+            .reason
+            .as_str(),
+    );
     assert_eq!(
         reasons,
         [
@@ -399,10 +595,20 @@ fn within_a_rule_the_order_is_that_of_the_format() {
 
 #[test]
 fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
-    let asks = vec![rule(">", |own| own.require_priority = true), rule(">", |own| own.require_json = true)];
+    let asks = vec![
+        rule(">", |own| own.require_priority = true),
+        rule(">", |own| own.require_json = true),
+    ];
     for (only_warns, allow_unmatched) in [(false, false), (true, false), (true, true)] {
-        let policy = PolicySettings { only_warns, allow_unmatched, rules: asks.clone() };
-        let settings = GateSettings { policy: Policy::Required(policy), ..GateSettings::default() };
+        let policy = PolicySettings {
+            only_warns,
+            allow_unmatched,
+            rules: asks.clone(),
+        };
+        let settings = GateSettings {
+            policy: Policy::Required(policy),
+            ..GateSettings::default()
+        };
         let gate = Gate::open(settings).unwrap();
         assert_eq!(gate.absent_checks(), ["authenticity"]);
         let expected = Rejection {
@@ -418,7 +624,9 @@ fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
         } else {
             assert_eq!(verdict, Verdict::Rejected(expected));
         }
-        let good = builders::envelope(1).header("Nats-Sinks-Priority", "high").build();
+        let good = builders::envelope(1)
+            .header("Nats-Sinks-Priority", "high")
+            .build();
         assert_eq!(gate.judge(&good).verdict, Verdict::Permitted);
     }
 }
@@ -430,24 +638,40 @@ fn a_policy_that_cannot_be_used_says_where_and_what_to_do() {
     let opened = |ask: &dyn Fn(&mut PolicyRule)| {
         let rules = vec![rule(">", |_| {}), rule("a.*", ask)];
         let policy = Policy::Required(settings(rules));
-        match Gate::open(GateSettings { policy, ..GateSettings::default() }) {
+        match Gate::open(GateSettings {
+            policy,
+            ..GateSettings::default()
+        }) {
             Err(GateError::Policy(error)) => error,
             other => panic!("{other:?}"),
         }
     };
     for label in ["", " a", "a;b", "a\n"] {
-        let error = opened(&|own| own.required_labels = vec!["good".into(), label.into()]).to_string();
-        assert!(error.starts_with("pre_sink_policy.rules[1].required_labels: "), "{error}");
+        let error =
+            opened(&|own| own.required_labels = vec!["good".into(), label.into()]).to_string();
+        assert!(
+            error.starts_with("pre_sink_policy.rules[1].required_labels: "),
+            "{error}"
+        );
     }
     let error = opened(&|own| own.require_mqtt_qos = Some(3)).to_string();
-    assert_eq!(error, "pre_sink_policy.rules[1].require_mqtt_qos: MQTT has no QoS 3; set 0, 1 or 2");
+    assert_eq!(
+        error,
+        "pre_sink_policy.rules[1].require_mqtt_qos: MQTT has no QoS 3; set 0, 1 or 2"
+    );
     let error = opened(&|own| own.json_schema = Some(path.clone()));
     assert_eq!(
         error.to_string(),
-        format!("pre_sink_policy.rules[1].json_schema: {} cannot be used", path.display())
+        format!(
+            "pre_sink_policy.rules[1].json_schema: {} cannot be used",
+            path.display()
+        )
     );
     let source = std::error::Error::source(&error).unwrap().to_string();
-    assert!(source.contains("copy what it names into `$defs`"), "{source}");
+    assert!(
+        source.contains("copy what it names into `$defs`"),
+        "{source}"
+    );
 }
 
 #[test]
@@ -459,7 +683,13 @@ fn two_rules_share_one_schema_file() {
     let detail = "the payload does not fit the schema at the root: type";
     for subject in ["src.a", "src.b"] {
         let envelope = builders::envelope(1).subject(subject).payload("1").build();
-        assert_violates(&both, &envelope, &Metadata::default(), ReasonCode::SchemaViolation, detail);
+        assert_violates(
+            &both,
+            &envelope,
+            &Metadata::default(),
+            ReasonCode::SchemaViolation,
+            detail,
+        );
     }
 }
 
@@ -480,10 +710,16 @@ fn body_rules(folder: &tempfile::TempDir) -> Vec<Rules> {
 
 fn assert_tells_nothing(rules: &[Rules], payload: &[u8], text: &str) {
     let envelope = body(payload.to_vec());
-    let metadata = Metadata { mission_metadata: Some(text.into()), ..Metadata::default() };
+    let metadata = Metadata {
+        mission_metadata: Some(text.into()),
+        ..Metadata::default()
+    };
     for asked in rules {
         if let Err(violation) = asked.judge(&envelope, &metadata) {
-            assert_eq!((violation.stage, violation.error_type), (Stage::Policy, ErrorType::PolicyViolation));
+            assert_eq!(
+                (violation.stage, violation.error_type),
+                (Stage::Policy, ErrorType::PolicyViolation)
+            );
             assert!(!violation.detail.contains("CANARY"), "{}", violation.detail);
             assert!(violation.detail.len() <= 512, "{}", violation.detail);
         }

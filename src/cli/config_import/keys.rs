@@ -12,7 +12,10 @@ pub(super) const OFF: &[(&str, &[(&str, &str)])] = &[
     ("delivery.priority_lanes", &[]),
     ("message_authenticity", &[]),
     ("metrics", &[]),
-    ("mission_metadata", &[("message_metadata.mission_metadata_header", "Not-Read")]),
+    (
+        "mission_metadata",
+        &[("message_metadata.mission_metadata_header", "Not-Read")],
+    ),
     ("plugins", &[]),
     ("pre_sink_policy", &[]),
     ("push_consumer", &[]),
@@ -53,8 +56,13 @@ pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
 ];
 
 /// Tables in which all other keys have the same name and meaning in jetsink.
-pub(super) const SAME: &[&str] =
-    &["dead_letter.", "message_authenticity.", "pre_sink_policy.", "security_labels.", "size_policy."];
+pub(super) const SAME: &[&str] = &[
+    "dead_letter.",
+    "message_authenticity.",
+    "pre_sink_policy.",
+    "security_labels.",
+    "size_policy.",
+];
 
 /// Keys that change nothing here: jetsink does so anyway, or has nothing like it and loses nothing.
 pub(super) const NO_EFFECT: &str = "
@@ -75,7 +83,8 @@ pub(super) const OF_SINGLE_OBJECTS: &str = "
     sink.s3.key_prefix sink.s3.object_suffix sink.s3.sidecar_suffix sink.s3.metadata_mode sink.s3.content_type
     sink.s3.max_key_bytes sink.s3.max_metadata_bytes";
 
-const ONE_SINK_EACH: &str = "run one jetsink for each sink, each with its own durable and filter_subjects";
+const ONE_SINK_EACH: &str =
+    "run one jetsink for each sink, each with its own durable and filter_subjects";
 const NO_WEBSOCKET_HEADERS: &str =
     "jetsink sends no headers with the WebSocket upgrade: authenticate with the keys of [nats]";
 const NO_PROFILES: &str =
@@ -91,10 +100,16 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("nats.stream", Is("consumer.stream")),
     ("nats.consumer", Is("consumer.durable")),
     ("nats.subject", List("consumer.filter_subjects")),
-    ("nats.durable", Always("true", "jetsink needs a durable, and creates it")),
+    (
+        "nats.durable",
+        Always("true", "jetsink needs a durable, and creates it"),
+    ),
     ("nats.name", Is("nats.name")),
     ("nats.user", Is("nats.user")),
-    ("nats.password", Secret("nats.password_file", "nats-password")),
+    (
+        "nats.password",
+        Secret("nats.password_file", "nats-password"),
+    ),
     ("nats.password_env", Is("nats.password_env")),
     ("nats.token", Secret("nats.token_file", "nats-token")),
     ("nats.token_env", Is("nats.token_env")),
@@ -103,28 +118,67 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("nats.tls_ca_file", Is("nats.tls.ca_file")),
     ("nats.tls_cert_file", Is("nats.tls.certificate_file")),
     ("nats.tls_key_file", Is("nats.tls.key_file")),
-    ("nats.tls_verify", Always("true", "jetsink always verifies servers: set nats.tls.ca_file")),
+    (
+        "nats.tls_verify",
+        Always(
+            "true",
+            "jetsink always verifies servers: set nats.tls.ca_file",
+        ),
+    ),
     ("nats.websocket_headers", Never(NO_WEBSOCKET_HEADERS)),
     ("nats.websocket_headers_env", Never(NO_WEBSOCKET_HEADERS)),
-    ("nats.allow_reconnect", Always("true", "jetsink always connects again")),
+    (
+        "nats.allow_reconnect",
+        Always("true", "jetsink always connects again"),
+    ),
     ("nats.connect_timeout_seconds", Is("nats.connect_timeout")),
     ("nats.ping_interval_seconds", Is("nats.ping_interval")),
     // There `reconcile` also refuses a durable that differs.
     (
         "consumer_management.mode",
-        Named("consumer.mode", &[("bind_only", "bind"), ("reconcile", "create_if_missing")]),
+        Named(
+            "consumer.mode",
+            &[("bind_only", "bind"), ("reconcile", "create_if_missing")],
+        ),
     ),
-    ("consumer_management.filter_subjects", List("consumer.filter_subjects")),
-    ("consumer_management.deliver_policy", Is("consumer.deliver_policy")),
-    ("consumer_management.replay_policy", Always("instant", "jetsink reads as fast as it can")),
-    ("consumer_management.ack_wait_seconds", Is("consumer.ack_wait")),
-    ("consumer_management.max_deliver", Is("consumer.max_deliver")),
-    ("consumer_management.backoff_seconds", Is("consumer.backoff")),
-    ("consumer_management.max_ack_pending", Is("consumer.max_ack_pending")),
-    ("consumer_management.max_waiting", Is("consumer.max_waiting")),
+    (
+        "consumer_management.filter_subjects",
+        List("consumer.filter_subjects"),
+    ),
+    (
+        "consumer_management.deliver_policy",
+        Is("consumer.deliver_policy"),
+    ),
+    (
+        "consumer_management.replay_policy",
+        Always("instant", "jetsink reads as fast as it can"),
+    ),
+    (
+        "consumer_management.ack_wait_seconds",
+        Is("consumer.ack_wait"),
+    ),
+    (
+        "consumer_management.max_deliver",
+        Is("consumer.max_deliver"),
+    ),
+    (
+        "consumer_management.backoff_seconds",
+        Is("consumer.backoff"),
+    ),
+    (
+        "consumer_management.max_ack_pending",
+        Is("consumer.max_ack_pending"),
+    ),
+    (
+        "consumer_management.max_waiting",
+        Is("consumer.max_waiting"),
+    ),
     (
         "consumer_management.headers_only",
-        Named("consumer.headers_only", &[("true", "expected"), ("false", "refused")]),
+        Named(
+            "consumer.headers_only",
+            &[("true", "expected"), ("false", "refused")],
+        ),
     ),
     ("consumer_management.num_replicas", Is("consumer.replicas")),
     (
@@ -132,46 +186,123 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         Named("consumer.storage", &[("true", "memory"), ("false", "file")]),
     ),
     ("consumer_management.metadata", Is("consumer.metadata")),
-    ("push_consumer", Never("jetsink pulls: see docs/guides/consumers.md#taking-over-from-another-program")),
+    (
+        "push_consumer",
+        Never("jetsink pulls: see docs/guides/consumers.md#taking-over-from-another-program"),
+    ),
     ("delivery.batch_size", Is("delivery.batch_size")),
-    ("delivery.max_retries", Always("5", "jetsink tries until the sink works; see delivery.max_attempts")),
+    (
+        "delivery.max_retries",
+        Always(
+            "5",
+            "jetsink tries until the sink works; see delivery.max_attempts",
+        ),
+    ),
     ("delivery.retry_backoff_ms", Is("delivery.retry.initial")),
     ("delivery.retry_backoff_max_ms", Is("delivery.retry.max")),
     (
         "delivery.retry_backoff_mode",
-        Always("exponential", "set delivery.retry.multiplier; 1.0 is a fixed delay"),
+        Always(
+            "exponential",
+            "set delivery.retry.multiplier; 1.0 is a fixed delay",
+        ),
     ),
-    ("delivery.retry_backoff_multiplier", Is("delivery.retry.multiplier")),
-    ("delivery.retry_jitter", Always("full", "set delivery.retry.jitter")),
-    ("delivery.temporary_failure_action", Always("nak", "jetsink keeps the messages and tries again")),
-    ("delivery.priority_lanes", Never("run one jetsink for each priority, with its own durable and subject")),
-    ("delivery.ack_confirmation.enabled", Is("delivery.ack_confirmation.enabled")),
-    ("logging.level", Named("logging.filter", &[("WARNING", "warn"), ("CRITICAL", "error")])),
-    ("logging.payload_logging", Always("false", "jetsink logs no payloads: jetsink dlq show prints them")),
-    ("metrics", Never("set admin.listen = \"127.0.0.1:9464\": Prometheus reads /metrics there")),
+    (
+        "delivery.retry_backoff_multiplier",
+        Is("delivery.retry.multiplier"),
+    ),
+    (
+        "delivery.retry_jitter",
+        Always("full", "set delivery.retry.jitter"),
+    ),
+    (
+        "delivery.temporary_failure_action",
+        Always("nak", "jetsink keeps the messages and tries again"),
+    ),
+    (
+        "delivery.priority_lanes",
+        Never("run one jetsink for each priority, with its own durable and subject"),
+    ),
+    (
+        "delivery.ack_confirmation.enabled",
+        Is("delivery.ack_confirmation.enabled"),
+    ),
+    (
+        "logging.level",
+        Named(
+            "logging.filter",
+            &[("WARNING", "warn"), ("CRITICAL", "error")],
+        ),
+    ),
+    (
+        "logging.payload_logging",
+        Always(
+            "false",
+            "jetsink logs no payloads: jetsink dlq show prints them",
+        ),
+    ),
+    (
+        "metrics",
+        Never("set admin.listen = \"127.0.0.1:9464\": Prometheus reads /metrics there"),
+    ),
     (
         "advisories",
-        Never("jetsink dlq init creates a stream for them, and the daemon makes dead letters of them"),
+        Never(
+            "jetsink dlq init creates a stream for them, and the daemon makes dead letters of them",
+        ),
     ),
-    ("message_metadata.priority.header", Is("message_metadata.priority_header")),
-    ("message_metadata.priority.default", Is("message_metadata.default_priority")),
-    ("message_metadata.classification.header", Is("message_metadata.classification_header")),
-    ("message_metadata.classification.default", Is("message_metadata.default_classification")),
-    ("message_metadata.labels.header", Is("message_metadata.labels_header")),
-    ("message_metadata.labels.default", List("message_metadata.default_labels")),
+    (
+        "message_metadata.priority.header",
+        Is("message_metadata.priority_header"),
+    ),
+    (
+        "message_metadata.priority.default",
+        Is("message_metadata.default_priority"),
+    ),
+    (
+        "message_metadata.classification.header",
+        Is("message_metadata.classification_header"),
+    ),
+    (
+        "message_metadata.classification.default",
+        Is("message_metadata.default_classification"),
+    ),
+    (
+        "message_metadata.labels.header",
+        Is("message_metadata.labels_header"),
+    ),
+    (
+        "message_metadata.labels.default",
+        List("message_metadata.default_labels"),
+    ),
     ("message_metadata.rules", Tables("message_metadata.rules")),
     ("message_metadata.rules[].subject", Is("subject")),
     ("message_metadata.rules[].priority", Text("priority")),
-    ("message_metadata.rules[].classification", Text("classification")),
+    (
+        "message_metadata.rules[].classification",
+        Text("classification"),
+    ),
     ("message_metadata.rules[].labels", List("labels")),
-    ("mission_metadata.header", Is("message_metadata.mission_metadata_header")),
-    ("mission_metadata.default", Is("message_metadata.default_mission_metadata")),
+    (
+        "mission_metadata.header",
+        Is("message_metadata.mission_metadata_header"),
+    ),
+    (
+        "mission_metadata.default",
+        Is("message_metadata.default_mission_metadata"),
+    ),
     ("mission_metadata.rules", Tables("message_metadata.rules")),
     ("mission_metadata.rules[].subject", Is("subject")),
-    ("mission_metadata.rules[].metadata", Text("mission_metadata")),
+    (
+        "mission_metadata.rules[].metadata",
+        Text("mission_metadata"),
+    ),
     (
         "mission_metadata.max_bytes",
-        Always("8192", "set size_policy.max_mission_metadata_bytes, at most 8 KiB"),
+        Always(
+            "8192",
+            "set size_policy.max_mission_metadata_bytes, at most 8 KiB",
+        ),
     ),
     ("mission_metadata.allowed_profiles", Never(NO_PROFILES)),
     ("mission_metadata.profiles", Never(NO_PROFILES)),
@@ -180,17 +311,30 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("security_labels.rules[].profile", Text("profile")),
     (
         "encryption",
-        Never("jetsink stores bodies as they came: let the producers encrypt, or encrypt the destination"),
+        Never(
+            "jetsink stores bodies as they came: let the producers encrypt, or encrypt the destination",
+        ),
     ),
-    ("message_authenticity.rules", Tables("message_authenticity.rules")),
-    ("message_authenticity.rules[].key_b64", Secret("key_file", "signature-key")),
+    (
+        "message_authenticity.rules",
+        Tables("message_authenticity.rules"),
+    ),
+    (
+        "message_authenticity.rules[].key_b64",
+        Secret("key_file", "signature-key"),
+    ),
     ("message_authenticity.rules[].key_b64_env", Is("key_env")),
     (
         "custody",
-        Never("jetsink makes no hashes; payload_mode = \"text_envelope\" stores the SHA-256 of each body"),
+        Never(
+            "jetsink makes no hashes; payload_mode = \"text_envelope\" stores the SHA-256 of each body",
+        ),
     ),
     ("pre_sink_policy.rules", Tables("pre_sink_policy.rules")),
-    ("pre_sink_policy.rules[].required_labels", List("required_labels")),
+    (
+        "pre_sink_policy.rules[].required_labels",
+        List("required_labels"),
+    ),
     ("routing", Never(ONE_SINK_EACH)),
     ("sinks", Never(ONE_SINK_EACH)),
     ("plugins", Never("see docs/guides/writing-a-sink.md")),
@@ -201,27 +345,57 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("sink.coherence", Never(OVER_HTTP)),
     ("sink.foundry", Never(OVER_HTTP)),
     ("sink.gotham", Never(OVER_HTTP)),
-    ("sink.spool", Never("add the [sink] behind the spool: messages wait on the stream while it is away")),
+    (
+        "sink.spool",
+        Never("add the [sink] behind the spool: messages wait on the stream while it is away"),
+    ),
     ("sink.file.type", Named("sink.type", &[("file", "files")])),
     ("sink.file.directory", Is("sink.files.directory")),
     (
         "sink.file.create_directory",
-        Always("true", "jetsink creates a missing directory: mount its disk first"),
+        Always(
+            "true",
+            "jetsink creates a missing directory: mount its disk first",
+        ),
     ),
-    ("sink.file.filename_strategy", Always("stream_sequence", "jetsink names files by stream and sequence")),
-    ("sink.file.duplicate_policy", Always("skip_existing", "jetsink never writes a message again")),
+    (
+        "sink.file.filename_strategy",
+        Always(
+            "stream_sequence",
+            "jetsink names files by stream and sequence",
+        ),
+    ),
+    (
+        "sink.file.duplicate_policy",
+        Always("skip_existing", "jetsink never writes a message again"),
+    ),
     ("sink.file.payload_mode", Is("sink.files.payload_mode")),
-    ("sink.file.extension", Always(".json", "jetsink names the files .json")),
+    (
+        "sink.file.extension",
+        Always(".json", "jetsink names the files .json"),
+    ),
     (
         "sink.file.compression",
-        Always("none", "choose sink.type = \"file\": it compresses files of many messages"),
+        Always(
+            "none",
+            "choose sink.type = \"file\": it compresses files of many messages",
+        ),
     ),
-    ("sink.file.include_metadata", Always("true", "a full record always has the headers")),
+    (
+        "sink.file.include_metadata",
+        Always("true", "a full record always has the headers"),
+    ),
     (
         "sink.file.partition_by_subject",
-        Named("sink.files.partition", &[("true", "subject"), ("false", "none")]),
+        Named(
+            "sink.files.partition",
+            &[("true", "subject"), ("false", "none")],
+        ),
     ),
-    ("sink.file.pretty", Always("false", "jq prints the files with line breaks")),
+    (
+        "sink.file.pretty",
+        Always("false", "jq prints the files with line breaks"),
+    ),
     ("sink.http.type", Is("sink.type")),
     ("sink.http.order", Is("delivery.order")),
     ("sink.http.url", Url("sink.http.url", "sink.http.url_file")),
@@ -232,42 +406,81 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         ),
     ),
     ("sink.http.include_metadata", Always("true", FULL_RECORD)),
-    ("sink.http.include_mission_metadata", Always("true", FULL_RECORD)),
-    ("sink.http.include_security_labels", Always("true", FULL_RECORD)),
+    (
+        "sink.http.include_mission_metadata",
+        Always("true", FULL_RECORD),
+    ),
+    (
+        "sink.http.include_security_labels",
+        Always("true", FULL_RECORD),
+    ),
     ("sink.http.method", Is("sink.http.method")),
-    ("sink.http.body_format", Named("sink.http.record", &[("envelope", "full")])),
     (
         "sink.http.body_format",
-        Always("payload", "the endpoint gets other fields: see docs/reference/records.md"),
+        Named("sink.http.record", &[("envelope", "full")]),
+    ),
+    (
+        "sink.http.body_format",
+        Always(
+            "payload",
+            "the endpoint gets other fields: see docs/reference/records.md",
+        ),
     ),
     ("sink.http.headers", Templates("sink.http.headers")),
-    ("sink.http.headers_env", Secret("sink.http.headers_file", "http-headers")),
+    (
+        "sink.http.headers_env",
+        Secret("sink.http.headers_file", "http-headers"),
+    ),
     (
         "sink.http.request_timeout_seconds",
         Always("10.0", "delivery.write_timeout is the deadline of a batch"),
     ),
-    ("sink.http.max_request_bytes", Always("1048576", "set size_policy.max_payload_bytes")),
+    (
+        "sink.http.max_request_bytes",
+        Always("1048576", "set size_policy.max_payload_bytes"),
+    ),
     (
         "sink.http.success_statuses",
-        Always("[200,201,202,204]", "set sink.http.statuses, such as { 409 = \"stored\" }"),
+        Always(
+            "[200,201,202,204]",
+            "set sink.http.statuses, such as { 409 = \"stored\" }",
+        ),
     ),
     (
         "sink.http.retry_statuses",
-        Always("[408,425,429,500,502,503,504]", "set sink.http.statuses, such as { 404 = \"retry\" }"),
+        Always(
+            "[408,425,429,500,502,503,504]",
+            "set sink.http.statuses, such as { 404 = \"retry\" }",
+        ),
     ),
     ("sink.http.payload_mode", Is("sink.http.payload_mode")),
     (
         "sink.http.idempotency.header",
-        Always("Idempotency-Key", "add it to sink.http.headers: \"{idempotency_key}\""),
+        Always(
+            "Idempotency-Key",
+            "add it to sink.http.headers: \"{idempotency_key}\"",
+        ),
     ),
-    ("sink.http.idempotency.strategy", Always("idempotency_key", "add a header to sink.http.headers")),
-    ("sink.s3.type", Named("sink.type", &[("s3", "object_store")])),
+    (
+        "sink.http.idempotency.strategy",
+        Always("idempotency_key", "add a header to sink.http.headers"),
+    ),
+    (
+        "sink.s3.type",
+        Named("sink.type", &[("s3", "object_store")]),
+    ),
     // By now it is a URL with the prefix.
     ("sink.s3.bucket", Is("sink.object_store.url")),
     ("sink.s3.endpoint_url", Is("sink.object_store.endpoint")),
     ("sink.s3.region_name", Is("sink.object_store.region")),
     ("sink.s3.payload_mode", Is("sink.object_store.payload_mode")),
-    ("sink.s3.compression", Named("sink.object_store.format", &[("none", "ndjson"), ("gzip", "ndjson.gz")])),
+    (
+        "sink.s3.compression",
+        Named(
+            "sink.object_store.format",
+            &[("none", "ndjson"), ("gzip", "ndjson.gz")],
+        ),
+    ),
     (
         "sink.s3.object_format",
         Never(
@@ -281,9 +494,18 @@ pub(super) const KEYS: &[(&str, Here)] = &[
             "jetsink recognizes a repeated message by stream and sequence",
         ),
     ),
-    ("sink.s3.duplicate_policy", Always("skip_existing", "jetsink never writes a message again")),
-    ("sink.s3.object_metadata", Never("jetsink sets no metadata on objects")),
-    ("sink.s3.max_object_bytes", Always("16777216", "set size_policy.max_payload_bytes")),
+    (
+        "sink.s3.duplicate_policy",
+        Always("skip_existing", "jetsink never writes a message again"),
+    ),
+    (
+        "sink.s3.object_metadata",
+        Never("jetsink sets no metadata on objects"),
+    ),
+    (
+        "sink.s3.max_object_bytes",
+        Always("16777216", "set size_policy.max_payload_bytes"),
+    ),
     (
         "sink.s3.server_side_encryption",
         Always(
@@ -298,10 +520,19 @@ pub(super) const KEYS: &[(&str, Here)] = &[
             "jetsink reads no profiles: set sink.object_store.access_key_id and secret_access_key_file",
         ),
     ),
-    ("sink.s3.aws_access_key_id_env", Always("AWS_ACCESS_KEY_ID", "name the variable AWS_ACCESS_KEY_ID")),
+    (
+        "sink.s3.aws_access_key_id_env",
+        Always("AWS_ACCESS_KEY_ID", "name the variable AWS_ACCESS_KEY_ID"),
+    ),
     (
         "sink.s3.aws_secret_access_key_env",
-        Always("AWS_SECRET_ACCESS_KEY", "name the variable AWS_SECRET_ACCESS_KEY"),
+        Always(
+            "AWS_SECRET_ACCESS_KEY",
+            "name the variable AWS_SECRET_ACCESS_KEY",
+        ),
     ),
-    ("sink.s3.aws_session_token_env", Always("AWS_SESSION_TOKEN", "name the variable AWS_SESSION_TOKEN")),
+    (
+        "sink.s3.aws_session_token_env",
+        Always("AWS_SESSION_TOKEN", "name the variable AWS_SESSION_TOKEN"),
+    ),
 ];

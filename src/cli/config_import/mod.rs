@@ -58,16 +58,24 @@ const SECTIONS: [&str; 11] = [
 pub(super) fn run(Command::Import(Arguments { file }): &Command) -> Done {
     let input = Input::argument(file);
     let theirs = read(input).map_err(|why| fail(EXIT_DATA, &format!("{input}: {why}")))?;
-    let Translation { settings, mut left_out } = translate(&theirs);
+    let Translation {
+        settings,
+        mut left_out,
+    } = translate(&theirs);
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     left_out.extend(protections::switches_among(variables));
-    let text = toml(&settings).map_err(|error| fail(1, &format!("cannot write the answer: {error}")))?;
+    let text =
+        toml(&settings).map_err(|error| fail(1, &format!("cannot write the answer: {error}")))?;
     let written = output::to_stdout(&text);
     for line in &left_out {
         output::to_stderr(&format!("{line}\n"));
     }
     check(&text, settings.contains_key("sink"))?;
-    Ok(if left_out.is_empty() { written } else { ExitCode::FAILURE })
+    Ok(if left_out.is_empty() {
+        written
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 fn read(input: Input<'_>) -> Result<Map<String, Value>, String> {
@@ -81,10 +89,17 @@ fn read(input: Input<'_>) -> Result<Map<String, Value>, String> {
 /// Reports what is wrong with the printed configuration.
 fn check(text: &str, has_sink: bool) -> Result<(), ExitCode> {
     let name = "the printed configuration";
-    let Err(mut error) = config::parse(text, Path::new(name), &Environment::default()) else { return Ok(()) };
+    let Err(mut error) = config::parse(text, Path::new(name), &Environment::default()) else {
+        return Ok(());
+    };
     if !has_sink && let ConfigError::Invalid(problems) = &mut error {
         // They are about the default sink, which nobody has chosen.
-        problems.retain(|problem| !problem.key.as_ref().is_some_and(|key| key.starts_with("sink.")));
+        problems.retain(|problem| {
+            !problem
+                .key
+                .as_ref()
+                .is_some_and(|key| key.starts_with("sink."))
+        });
         output::to_stderr(&format!("{name} has no [sink] yet, so it is not valid\n"));
         if problems.is_empty() {
             return Err(ExitCode::from(EXIT_CONFIG));
@@ -95,7 +110,11 @@ fn check(text: &str, has_sink: bool) -> Result<(), ExitCode> {
 }
 
 fn toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {
-    let sections = SECTIONS.iter().filter_map(|name| Some(json!({ *name: settings.get(*name)? })));
-    let texts = sections.map(|section| toml::to_string(&section)).collect::<Result<Vec<_>, _>>()?;
+    let sections = SECTIONS
+        .iter()
+        .filter_map(|name| Some(json!({ *name: settings.get(*name)? })));
+    let texts = sections
+        .map(|section| toml::to_string(&section))
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(format!("{REMARK}{}", texts.join("\n")))
 }

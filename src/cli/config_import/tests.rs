@@ -12,15 +12,26 @@ fn import(theirs: &Value) -> (String, Vec<String>, Loaded) {
     let text = super::toml(&settings).unwrap();
     let loaded = config::parse(&text, Path::new("c.toml"), &Environment::default());
     let loaded = loaded.unwrap_or_else(|error| panic!("{error}\n{text}"));
-    let keys = left_out.iter().map(|line| line.split(':').next().unwrap().to_owned()).collect();
+    let keys = left_out
+        .iter()
+        .map(|line| line.split(':').next().unwrap().to_owned())
+        .collect();
     (text, keys, loaded)
 }
 
 #[track_caller]
 fn assert_settings(loaded: &Loaded, expected: &Value) {
     for (key, value) in expected.as_object().unwrap() {
-        let entry = loaded.effective.entries().iter().find(|entry| entry.path == *key);
-        assert_eq!(entry.unwrap_or_else(|| panic!("{key}")).value.as_ref(), Some(value), "{key}");
+        let entry = loaded
+            .effective
+            .entries()
+            .iter()
+            .find(|entry| entry.path == *key);
+        assert_eq!(
+            entry.unwrap_or_else(|| panic!("{key}")).value.as_ref(),
+            Some(value),
+            "{key}"
+        );
     }
 }
 
@@ -30,7 +41,10 @@ fn example(sink: &Value, others: &Value) -> Value {
         "nats": { "url": "nats://127.0.0.1:4222", "stream": "ORDERS", "consumer": "archive", "subject": "orders.>" },
         "sink": sink,
     });
-    theirs.as_object_mut().unwrap().extend(others.as_object().unwrap().clone());
+    theirs
+        .as_object_mut()
+        .unwrap()
+        .extend(others.as_object().unwrap().clone());
     theirs
 }
 
@@ -100,7 +114,10 @@ fn a_pipeline_to_an_endpoint() {
     });
     let (text, left_out, loaded) = import(&example(&sink, &json!({})));
     assert_eq!(left_out, ["sink.headers_env"]);
-    assert!(text.contains("url = \"https://example.com/hook\""), "{text}");
+    assert!(
+        text.contains("url = \"https://example.com/hook\""),
+        "{text}"
+    );
     assert_settings(
         &loaded,
         &json!({
@@ -217,27 +234,50 @@ fn a_pipeline_into_a_bucket() {
 fn encryption_is_named_whenever_any_subject_has_it() {
     let files = json!({ "type": "file", "directory": "/a" });
     for (encryption, is_named) in [
-        (json!({ "enabled": false, "rules": [{ "subject": "a", "enabled": true }] }), true),
-        (json!({ "rules": [{ "subject": "a", "enabled": false }, { "subject": "b" }] }), true),
+        (
+            json!({ "enabled": false, "rules": [{ "subject": "a", "enabled": true }] }),
+            true,
+        ),
+        (
+            json!({ "rules": [{ "subject": "a", "enabled": false }, { "subject": "b" }] }),
+            true,
+        ),
         (json!({ "enabled": "yes" }), true),
-        (json!({ "enabled": false, "key_id": "k", "rules": [{ "subject": "a", "enabled": false }] }), false),
+        (
+            json!({ "enabled": false, "key_id": "k", "rules": [{ "subject": "a", "enabled": false }] }),
+            false,
+        ),
         (json!({ "key_id": "k" }), false),
     ] {
         let (_, left_out, _) = import(&example(&files, &json!({ "encryption": encryption })));
-        assert_eq!(left_out, Vec::from_iter(is_named.then_some("encryption")), "{encryption}");
+        assert_eq!(
+            left_out,
+            Vec::from_iter(is_named.then_some("encryption")),
+            "{encryption}"
+        );
     }
 }
 
 #[test]
 fn a_rule_that_relied_on_their_encryption_stays_and_is_named() {
     let files = json!({ "type": "file", "directory": "/a" });
-    let policy =
-        json!({ "enabled": true, "rules": [{ "subject": "orders.>", "require_encrypted_payload": true }] });
-    let (text, left_out, _) =
-        import(&example(&files, &json!({ "pre_sink_policy": policy, "encryption": { "enabled": true } })));
-    assert_eq!(left_out, ["encryption", "pre_sink_policy.rules[0].require_encrypted_payload"]);
+    let policy = json!({ "enabled": true, "rules": [{ "subject": "orders.>", "require_encrypted_payload": true }] });
+    let (text, left_out, _) = import(&example(
+        &files,
+        &json!({ "pre_sink_policy": policy, "encryption": { "enabled": true } }),
+    ));
+    assert_eq!(
+        left_out,
+        [
+            "encryption",
+            "pre_sink_policy.rules[0].require_encrypted_payload"
+        ]
+    );
     assert!(text.contains("require_encrypted_payload = true"), "{text}");
-    assert_eq!(import(&example(&files, &json!({ "pre_sink_policy": policy }))).1, [""; 0]);
+    assert_eq!(
+        import(&example(&files, &json!({ "pre_sink_policy": policy }))).1,
+        [""; 0]
+    );
 }
 
 #[test]
@@ -245,7 +285,11 @@ fn the_protections_of_a_sink_are_named() {
     let http = json!({ "type": "http", "url": "https://example.com" });
     let s3 = json!({ "type": "s3", "bucket": "events" });
     for (sink, key, value) in [
-        (&json!({ "type": "file", "directory": "/a" }), "create_directory", json!(false)),
+        (
+            &json!({ "type": "file", "directory": "/a" }),
+            "create_directory",
+            json!(false),
+        ),
         (&http, "endpoint_allowed_hosts", json!(["example.com"])),
         (&http, "include_metadata", json!(false)),
         (&http, "include_mission_metadata", json!(false)),
@@ -257,7 +301,10 @@ fn the_protections_of_a_sink_are_named() {
         let mut sink = sink.clone();
         sink[key] = value;
         let (text, left_out, _) = import(&example(&sink, &json!({})));
-        assert!(left_out.contains(&format!("sink.{key}")), "{key}: {left_out:?}");
+        assert!(
+            left_out.contains(&format!("sink.{key}")),
+            "{key}: {left_out:?}"
+        );
         assert!(!text.contains("CANARY"), "{text}");
     }
 }
@@ -271,7 +318,10 @@ fn no_secret_is_printed() {
         },
         "sink": { "type": "file", "directory": "/a" }
     }));
-    assert_eq!(left_out, ["message_authenticity.rules[0].key_b64", "nats.urls"]);
+    assert_eq!(
+        left_out,
+        ["message_authenticity.rules[0].key_b64", "nats.urls"]
+    );
     assert!(!text.contains("CANARY"), "{text}");
     let expected = json!({
         "nats.servers": ["nats://h", "nats://i"], "nats.user": "u", "nats.password_file": "/run/secrets/nats-password"
@@ -293,6 +343,9 @@ fn each_key_leads_to_a_setting() {
             continue;
         };
         let pointer = format!("/properties/{}", own.replace('.', "/properties/"));
-        assert!(schema.pointer(&pointer).is_some(), "{theirs} leads to {own}");
+        assert!(
+            schema.pointer(&pointer).is_some(),
+            "{theirs} leads to {own}"
+        );
     }
 }

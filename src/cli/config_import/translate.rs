@@ -47,9 +47,14 @@ pub(super) struct Translation {
 }
 
 pub(super) fn translate(theirs: &Table) -> Translation {
-    let sink = theirs.get("sink").and_then(|sink| sink.get("type")).and_then(Value::as_str);
-    let mut translator =
-        Translator { sink: sink.unwrap_or_default().trim().to_lowercase(), left_out: Vec::new() };
+    let sink = theirs
+        .get("sink")
+        .and_then(|sink| sink.get("type"))
+        .and_then(Value::as_str);
+    let mut translator = Translator {
+        sink: sink.unwrap_or_default().trim().to_lowercase(),
+        left_out: Vec::new(),
+    };
     let mut settings = Table::new();
     let mut effective = without_overruled(theirs.clone());
     if !encrypts(theirs) {
@@ -59,19 +64,33 @@ pub(super) fn translate(theirs: &Table) -> Translation {
         combine_keys(sink);
     }
     translator.table("", &effective, &mut settings);
-    translator.left_out.extend(rules_that_relied_on_encryption(theirs));
-    Translation { settings, left_out: translator.left_out }
+    translator
+        .left_out
+        .extend(rules_that_relied_on_encryption(theirs));
+    Translation {
+        settings,
+        left_out: translator.left_out,
+    }
 }
 
 /// Resolves the keys of a sink that depend on each other.
 fn combine_keys(sink: &mut Table) {
     if let Some(Value::String(bucket)) = sink.get("bucket").cloned() {
         let prefix = sink.remove("prefix");
-        let folder = prefix.as_ref().and_then(Value::as_str).map(|prefix| format!("/{prefix}"));
-        sink.insert("bucket".into(), format!("s3://{bucket}{}", folder.unwrap_or_default()).into());
+        let folder = prefix
+            .as_ref()
+            .and_then(Value::as_str)
+            .map(|prefix| format!("/{prefix}"));
+        sink.insert(
+            "bucket".into(),
+            format!("s3://{bucket}{}", folder.unwrap_or_default()).into(),
+        );
     }
     // A bare payload has none of the fields that these keys include.
-    if sink.get("body_format").is_some_and(|format| format == "payload") {
+    if sink
+        .get("body_format")
+        .is_some_and(|format| format == "payload")
+    {
         sink.retain(|key, _| !key.starts_with("include_"));
     }
 }
@@ -79,13 +98,21 @@ fn combine_keys(sink: &mut Table) {
 /// Two keys have an older twin that counts only where they are empty.
 fn without_overruled(mut theirs: Table) -> Table {
     for (newer, older) in [
-        (("consumer_management", "filter_subjects"), ("nats", "subject")),
+        (
+            ("consumer_management", "filter_subjects"),
+            ("nats", "subject"),
+        ),
         (("nats", "urls"), ("nats", "url")),
     ] {
         let value = theirs.get(newer.0).and_then(|table| table.get(newer.1));
-        let counts = value.and_then(Value::as_array).is_some_and(|list| !list.is_empty());
+        let counts = value
+            .and_then(Value::as_array)
+            .is_some_and(|list| !list.is_empty());
         let (table, key) = if counts { older } else { newer };
-        theirs.get_mut(table).and_then(Value::as_object_mut).and_then(|table| table.remove(key));
+        theirs
+            .get_mut(table)
+            .and_then(Value::as_object_mut)
+            .and_then(|table| table.remove(key));
     }
     theirs
 }
@@ -98,7 +125,13 @@ struct Translator {
 
 impl Translator {
     fn table(&mut self, at: &str, theirs: &Table, ours: &mut Table) {
-        let join = |name: &str| if at.is_empty() { name.to_owned() } else { format!("{at}.{name}") };
+        let join = |name: &str| {
+            if at.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{at}.{name}")
+            }
+        };
         // A rule that is off only exempts its subject.
         let is_off = theirs.get("enabled") == Some(&Value::Bool(false));
         let path = self.path(at);
@@ -119,7 +152,9 @@ impl Translator {
         let is_section = value.is_object() || value.is_null();
         let is_off = is_section && matches!(value.get("enabled"), None | Some(Value::Bool(false)));
         if let Some((_, instead)) = OFF.iter().find(|(section, _)| is_off && *section == path) {
-            instead.iter().for_each(|(key, value)| insert(ours, key, json(value)));
+            instead
+                .iter()
+                .for_each(|(key, value)| insert(ours, key, json(value)));
             return;
         }
         if [NO_EFFECT, OF_SINGLE_OBJECTS]
@@ -132,7 +167,11 @@ impl Translator {
         let mut known = KEYS.iter().filter(|(known, _)| *known == path).peekable();
         if known.peek().is_some() {
             known.for_each(|(_, here)| self.translate(here, key, value, ours));
-        } else if key == "sink" && !KEYS.iter().any(|(known, _)| *known == format!("{path}.type")) {
+        } else if key == "sink"
+            && !KEYS
+                .iter()
+                .any(|(known, _)| *known == format!("{path}.type"))
+        {
             self.leave_out(
                 key,
                 "its type is not a sink of nats-sinks 0.4.3; for a plug-in see docs/guides/writing-a-sink.md",
@@ -153,8 +192,14 @@ impl Translator {
     /// The key as the table of keys has it: `rules[0].key` is `rules[].key` there, and `sink.path` is `sink.file.path`.
     fn path(&self, key: &str) -> String {
         let is_digit = |sign: char| sign.is_ascii_digit();
-        let path = key.split_inclusive('[').map(|part| part.trim_start_matches(is_digit)).collect::<String>();
-        match path.strip_prefix("sink").filter(|rest| rest.is_empty() || rest.starts_with('.')) {
+        let path = key
+            .split_inclusive('[')
+            .map(|part| part.trim_start_matches(is_digit))
+            .collect::<String>();
+        match path
+            .strip_prefix("sink")
+            .filter(|rest| rest.is_empty() || rest.starts_with('.'))
+        {
             Some(rest) => format!("sink.{}{rest}", self.sink),
             None => path,
         }
@@ -171,8 +216,12 @@ impl Translator {
                 insert(ours, own, in_our_form(key, value))
             }
             (Here::Named(own, names), _) => {
-                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                let name = names.iter().find(|(theirs, _)| theirs.eq_ignore_ascii_case(&text));
+                let text = value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned);
+                let name = names
+                    .iter()
+                    .find(|(theirs, _)| theirs.eq_ignore_ascii_case(&text));
                 let name = name.map_or_else(|| text.to_lowercase(), |(_, name)| (*name).to_owned());
                 insert(ours, own, name.into());
             }
@@ -180,7 +229,9 @@ impl Translator {
             (Here::Templates(own), _) => {
                 let escaped = value.to_string().replace('{', "{{").replace('}', "}}");
                 // The braces of the table itself are no text.
-                let table = escaped.strip_prefix('{').and_then(|text| text.strip_suffix('}'));
+                let table = escaped
+                    .strip_prefix('{')
+                    .and_then(|text| text.strip_suffix('}'));
                 insert(ours, own, json(table.unwrap_or_default()));
             }
             (Here::Url(_, in_file), Value::String(url)) if url.contains(['@', '?']) => {
@@ -188,7 +239,11 @@ impl Translator {
             }
             (Here::Url(own, _), Value::String(url)) => {
                 // Here braces would be a template.
-                insert(ours, own, url.replace('{', "%7B").replace('}', "%7D").into());
+                insert(
+                    ours,
+                    own,
+                    url.replace('{', "%7B").replace('}', "%7D").into(),
+                );
             }
             (Here::Url(own, _), _) => insert(ours, own, value.clone()),
             (Here::Servers, _) => self.servers(key, value, ours),
@@ -204,7 +259,10 @@ impl Translator {
     /// Adds tables to a list, which can have tables of another key already.
     fn tables(&mut self, own: &str, key: &str, theirs: &Value, ours: &mut Table) {
         let pointer = format!("/{}", own.replace('.', "/"));
-        let list = Value::Object(ours.clone()).pointer(&pointer).and_then(Value::as_array).cloned();
+        let list = Value::Object(ours.clone())
+            .pointer(&pointer)
+            .and_then(Value::as_array)
+            .cloned();
         let mut list = list.unwrap_or_default();
         for (index, theirs) in theirs.as_array().into_iter().flatten().enumerate() {
             let mut table = Table::new();
@@ -217,16 +275,22 @@ impl Translator {
     }
 
     fn servers(&mut self, key: &str, value: &Value, ours: &mut Table) {
-        let urls = value.as_array().map_or_else(|| vec![value], |urls| urls.iter().collect());
+        let urls = value
+            .as_array()
+            .map_or_else(|| vec![value], |urls| urls.iter().collect());
         let mut servers = Vec::new();
         for url in urls {
             match server_url::parse(url.as_str().unwrap_or_default()) {
-                Err(error) => self.leave_out(key, &format!("{error}: add the server to nats.servers")),
+                Err(error) => {
+                    self.leave_out(key, &format!("{error}: add the server to nats.servers"))
+                }
                 Ok(server) => {
                     servers.push(Value::String(server.address));
                     match server.user_info {
                         None => {}
-                        Some(UserInfo::Token(_)) => self.secret("nats.token_file", "nats-token", key, ours),
+                        Some(UserInfo::Token(_)) => {
+                            self.secret("nats.token_file", "nats-token", key, ours)
+                        }
                         Some(UserInfo::UserPassword(user, _)) => {
                             insert(ours, "nats.user", user.into());
                             self.secret("nats.password_file", "nats-password", key, ours);
@@ -241,7 +305,10 @@ impl Translator {
     /// The secret itself appears nowhere.
     fn secret(&mut self, own: &str, file: &str, key: &str, ours: &mut Table) {
         // Each rule has a secret of its own.
-        let rule = key.split(['[', ']']).nth(1).map(|index| format!("-{index}"));
+        let rule = key
+            .split(['[', ']'])
+            .nth(1)
+            .map(|index| format!("-{index}"));
         let file = format!("/run/secrets/{file}{}", rule.unwrap_or_default());
         self.leave_out(key, &format!("write the secret into the file {file}"));
         insert(ours, own, file.into());
@@ -259,14 +326,21 @@ impl Translator {
 fn in_our_form(key: &str, value: &Value) -> Value {
     let per_second = if key.ends_with("_ms") { 1000.0 } else { 1.0 };
     match value {
-        Value::Array(members) => members.iter().map(|member| in_our_form(key, member)).collect(),
+        Value::Array(members) => members
+            .iter()
+            .map(|member| in_our_form(key, member))
+            .collect(),
         Value::Object(_) => value.to_string().into(),
-        Value::Number(number) if key.ends_with("_bytes") => {
-            number.as_u64().map_or_else(|| value.clone(), |bytes| size::format(bytes).into())
-        }
+        Value::Number(number) if key.ends_with("_bytes") => number
+            .as_u64()
+            .map_or_else(|| value.clone(), |bytes| size::format(bytes).into()),
         Value::Number(number) if key.ends_with("_seconds") || key.ends_with("_ms") => {
-            let seconds = number.as_f64().map(|number| Duration::try_from_secs_f64(number / per_second));
-            seconds.and_then(Result::ok).map_or_else(|| value.clone(), |span| duration::format(span).into())
+            let seconds = number
+                .as_f64()
+                .map(|number| Duration::try_from_secs_f64(number / per_second));
+            seconds
+                .and_then(Result::ok)
+                .map_or_else(|| value.clone(), |span| duration::format(span).into())
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.clone(),
     }

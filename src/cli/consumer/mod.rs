@@ -54,7 +54,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(command: &Command) -> Done {
-    let (Command::Show(arguments) | Command::Plan(arguments) | Command::Apply { arguments, .. }) = command;
+    let (Command::Show(arguments) | Command::Plan(arguments) | Command::Apply { arguments, .. }) =
+        command;
     let settings = arguments.file.load()?.settings;
     super::block_on(connected(command, settings, arguments.format))?.map_err(|error| report(&error))
 }
@@ -64,10 +65,12 @@ fn report(error: &NatsError) -> ExitCode {
     match error {
         NatsError::Changed(_)
         | NatsError::Malformed { .. }
-        | NatsError::Api(ApiError::Refused { .. } | ApiError::NoJetStream { .. } | ApiError::Server { .. }) => {
-            ExitCode::FAILURE
+        | NatsError::Api(
+            ApiError::Refused { .. } | ApiError::NoJetStream { .. } | ApiError::Server { .. },
+        ) => ExitCode::FAILURE,
+        NatsError::Connect(_) | NatsError::Api(_) | NatsError::Missing(_) => {
+            ExitCode::from(EXIT_UNAVAILABLE)
         }
-        NatsError::Connect(_) | NatsError::Api(_) | NatsError::Missing(_) => ExitCode::from(EXIT_UNAVAILABLE),
         NatsError::Settings(_)
         | NatsError::Secret(_)
         | NatsError::Drift { .. }
@@ -75,9 +78,17 @@ fn report(error: &NatsError) -> ExitCode {
     }
 }
 
-async fn connected(command: &Command, mut settings: Settings, format: Format) -> Result<ExitCode, NatsError> {
+async fn connected(
+    command: &Command,
+    mut settings: Settings,
+    format: Format,
+) -> Result<ExitCode, NatsError> {
     let connection = super::connect(&mut settings, "consumer", Arc::new(())).await?;
-    let reconciler = Reconciler::new(&connection, &settings.consumer, wanted_ack_pending(&settings.delivery));
+    let reconciler = Reconciler::new(
+        &connection,
+        &settings.consumer,
+        wanted_ack_pending(&settings.delivery),
+    );
     let done = match command {
         Command::Show(_) => reconciler.read().await.and_then(|info| match info {
             Some(info) => Ok(print_standing(&settings.consumer, info, format)),
@@ -105,7 +116,10 @@ async fn plan_and_apply(
         let configured = app::plan(settings);
         let mut refusals = reader.refusals(&configured, &plan).await;
         // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
-        if matches!(command, Command::Plan(_)) && refusals.is_empty() && plan.refusals().next().is_none() {
+        if matches!(command, Command::Plan(_))
+            && refusals.is_empty()
+            && plan.refusals().next().is_none()
+        {
             let why = reader.dry_run(&configured, &plan).await;
             refusals.extend(why.map(|why| refused_dry_run(&consumer.durable, &why)));
         }
@@ -134,5 +148,9 @@ async fn plan_and_apply(
     }
     let outcome = matches!(command, Command::Apply { .. }).then_some(&outcome);
     let written = print_plan(consumer, &plan, format, outcome);
-    Ok(if written == ExitCode::SUCCESS { code } else { written })
+    Ok(if written == ExitCode::SUCCESS {
+        code
+    } else {
+        written
+    })
 }

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 use crate::cli::output::{self, Format};
-use crate::nats::{Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields};
+use crate::nats::{
+    Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
+};
 use crate::text::counted;
 
 /// Shows the plan or, once it is carried out, the result. JSON has both.
@@ -17,22 +19,33 @@ pub(super) fn print_plan(
 ) -> ExitCode {
     match (format, outcome.map(|outcome| outcome.applied)) {
         (Format::Json, _) => output::json_to_stdout(&plan_value(settings, plan, outcome)),
-        (Format::Text, None | Some(Applied::Nothing)) => output::to_stdout(&plan_text(settings, plan)),
-        (Format::Text, Some(applied)) => {
-            output::to_stdout(&format!("the durable was {applied}, and is what the file says\n"))
+        (Format::Text, None | Some(Applied::Nothing)) => {
+            output::to_stdout(&plan_text(settings, plan))
         }
+        (Format::Text, Some(applied)) => output::to_stdout(&format!(
+            "the durable was {applied}, and is what the file says\n"
+        )),
     }
 }
 
-fn plan_value(settings: &ConsumerSettings, plan: &ConsumerPlan, outcome: Option<&Outcome>) -> Value {
+fn plan_value(
+    settings: &ConsumerSettings,
+    plan: &ConsumerPlan,
+    outcome: Option<&Outcome>,
+) -> Value {
     let fields = plan.fields.iter().map(|field| {
         json!({ "field": field.field, "verdict": field.verdict.as_str(), "server": field.server, "file": field.file,
                 "why": field.why })
     });
     // A creation is planned in the server's names. Programs find each field under its key in the file too.
-    let named = if plan.creates() { named_fields(settings) } else { Vec::new() };
-    let aliases =
-        named.into_iter().filter(|(key, _)| plan.fields.iter().all(|planned| planned.field != *key));
+    let named = if plan.creates() {
+        named_fields(settings)
+    } else {
+        Vec::new()
+    };
+    let aliases = named
+        .into_iter()
+        .filter(|(key, _)| plan.fields.iter().all(|planned| planned.field != *key));
     let aliases = aliases.map(|(key, value)| {
         json!({ "field": key, "verdict": Verdict::Change.as_str(), "server": null, "file": value, "why": null })
     });
@@ -58,7 +71,10 @@ fn plan_text(settings: &ConsumerSettings, plan: &ConsumerPlan) -> String {
         (true, _) => " does not exist",
         (false, _) => "",
     };
-    let mut text = format!("durable {} of stream {}{state}\n", settings.durable, settings.stream);
+    let mut text = format!(
+        "durable {} of stream {}{state}\n",
+        settings.durable, settings.stream
+    );
     for field in &plan.fields {
         let word = if field.verdict.is_refusal() {
             "refused"
@@ -67,20 +83,30 @@ fn plan_text(settings: &ConsumerSettings, plan: &ConsumerPlan) -> String {
         } else {
             field.verdict.as_str()
         };
-        text.push_str(&format!("  {word:<8} {}\n", output::on_one_line(&field.text())));
+        text.push_str(&format!(
+            "  {word:<8} {}\n",
+            output::on_one_line(&field.text())
+        ));
     }
     text.push_str(&match (changes, refusals) {
         (0, 0) => "nothing to do\n".to_owned(),
         (changes, 0) => format!("{}\n", counted(changes, "change")),
         (changes, refusals) => {
-            format!("{}, {refusals} refused: nothing will be changed\n", counted(changes, "change"))
+            format!(
+                "{}, {refusals} refused: nothing will be changed\n",
+                counted(changes, "change")
+            )
         }
     });
     text
 }
 
 /// Shows the answer of the server to `CONSUMER.INFO`.
-pub(super) fn print_standing(settings: &ConsumerSettings, mut info: Value, format: Format) -> ExitCode {
+pub(super) fn print_standing(
+    settings: &ConsumerSettings,
+    mut info: Value,
+    format: Format,
+) -> ExitCode {
     if format == Format::Json {
         if let Some(object) = info.as_object_mut() {
             object.insert("stream".into(), json!(settings.stream));
@@ -92,9 +118,15 @@ pub(super) fn print_standing(settings: &ConsumerSettings, mut info: Value, forma
     }
     let get = |pointer| info.pointer(pointer).unwrap_or(&Value::Null);
     let created = get("/created").as_str().unwrap_or_default();
-    let mut text = format!("durable {} of stream {}, created {created}\n", settings.durable, settings.stream);
+    let mut text = format!(
+        "durable {} of stream {}, created {created}\n",
+        settings.durable, settings.stream
+    );
     for (key, value) in get("/config").as_object().into_iter().flatten() {
-        text.push_str(&format!("  {key}: {}\n", output::on_one_line(&in_words(key, value))));
+        text.push_str(&format!(
+            "  {key}: {}\n",
+            output::on_one_line(&in_words(key, value))
+        ));
     }
     text.push_str(&format!(
         "delivered up to sequence {}, ack floor {}; {} pending, {} not settled, {} redelivered; {} pulls wait{}\n",

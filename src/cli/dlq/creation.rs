@@ -40,23 +40,34 @@ pub(super) async fn create(
         plan.max_bytes = plan.max_bytes.map(|bytes| bytes.min(largest));
     }
     loop {
-        let Err(error) = create_stream(connection, &plan.name, &plan.config()).await else { return Ok(plan) };
+        let Err(error) = create_stream(connection, &plan.name, &plan.config()).await else {
+            return Ok(plan);
+        };
         let NatsError::Api(ApiError::Refused(refusal) | ApiError::Server(refusal)) = &error else {
             return Err(error.into());
         };
         if !give_way(&mut plan, refusal.err_code, largest) {
-            let remedy =
-                remedy(&plan, refusal.err_code).map(|remedy| format!("; {remedy}")).unwrap_or_default();
-            return Err(Failure::NotCreated { stream: plan.name, cause: chain(&error), remedy });
+            let remedy = remedy(&plan, refusal.err_code)
+                .map(|remedy| format!("; {remedy}"))
+                .unwrap_or_default();
+            return Err(Failure::NotCreated {
+                stream: plan.name,
+                cause: chain(&error),
+                remedy,
+            });
         }
     }
 }
 
 fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
-    let stream =
-        StreamConfig { num_replicas: usize::try_from(replicas).unwrap_or(1), ..StreamConfig::default() };
+    let stream = StreamConfig {
+        num_replicas: usize::try_from(replicas).unwrap_or(1),
+        ..StreamConfig::default()
+    };
     let (_, storage, _) = account.fill_for(&stream);
-    storage.map_or(u64::MAX, |storage| (storage / u64::from(replicas) / SHARE).max(SMALLEST))
+    storage.map_or(u64::MAX, |storage| {
+        (storage / u64::from(replicas) / SHARE).max(SMALLEST)
+    })
 }
 
 /// Changes the default that the server has refused. Returns false if there is none, or if it cannot give way any further.
@@ -68,7 +79,9 @@ fn give_way(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
         {
             plan.max_bytes = Some(bytes / 2);
         }
-        (INVALID_CONFIGURATION, _) if !plan.has_chosen_window && !plan.duplicate_window.is_zero() => {
+        (INVALID_CONFIGURATION, _)
+            if !plan.has_chosen_window && !plan.duplicate_window.is_zero() =>
+        {
             plan.duplicate_window = Duration::ZERO;
         }
         _ => return false,
@@ -80,14 +93,20 @@ fn give_way(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
 fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
     Some(match error {
         NOT_CLUSTERED | NO_SUCH_TIER => "give another number by --replicas",
-        NO_SUITABLE_PEERS if plan.has_chosen_size => "give a smaller --max-bytes, or fewer --replicas",
+        NO_SUITABLE_PEERS if plan.has_chosen_size => {
+            "give a smaller --max-bytes, or fewer --replicas"
+        }
         NO_SUITABLE_PEERS => "free some storage, or give fewer --replicas",
-        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE if plan.has_chosen_size => "give a smaller --max-bytes",
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE if plan.has_chosen_size => {
+            "give a smaller --max-bytes"
+        }
         MAX_BYTES_REQUIRED => "give a size above 0 by --max-bytes",
         INVALID_CONFIGURATION if plan.has_chosen_window => {
             "if the window is too long, give a shorter --duplicate-window, or none"
         }
-        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | TOO_MANY_STREAMS | SUBJECTS_OVERLAP => plan.instead,
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | TOO_MANY_STREAMS | SUBJECTS_OVERLAP => {
+            plan.instead
+        }
         _ => return None,
     })
 }

@@ -35,7 +35,10 @@ pub(super) async fn delete<'a>(
     for letter in letters {
         let mut tickets = Vec::new();
         for sequence in letter.own_sequences() {
-            tickets.push((sequence, requests.delete(session.pages.stream(), sequence).await));
+            tickets.push((
+                sequence,
+                requests.delete(session.pages.stream(), sequence).await,
+            ));
         }
         sent.push(tickets);
     }
@@ -59,9 +62,9 @@ pub(super) async fn delete<'a>(
                     }
                 }
                 Ok(Some(Answer::Deleted(Err(refused)))) => Deletion::Failed(refused.to_string()),
-                Ok(Some(Answer::Published(_)) | None) => {
-                    Deletion::Failed("the server did not answer, so it may be gone all the same".into())
-                }
+                Ok(Some(Answer::Published(_)) | None) => Deletion::Failed(
+                    "the server did not answer, so it may be gone all the same".into(),
+                ),
                 Err(error) => Deletion::Failed(error.to_string()),
             };
             of_letter = of_letter.and(of_part);

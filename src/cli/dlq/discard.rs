@@ -40,7 +40,9 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.change.chosen.is_said() {
-        return Err(Failure::refused("name sequences, select by flags, or use --all"));
+        return Err(Failure::refused(
+            "name sequences, select by flags, or use --all",
+        ));
     }
     let mut session = arguments.target.open().await?;
     session.can_delete()?;
@@ -63,7 +65,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     ended?;
     session.close().await?;
-    if outcome.kept + outcome.newer > 0 { Err(Failure::Partly) } else { Ok(()) }
+    if outcome.kept + outcome.newer > 0 {
+        Err(Failure::Partly)
+    } else {
+        Ok(())
+    }
 }
 
 /// Counts of what was done.
@@ -83,7 +89,11 @@ impl Outcome {
         } else {
             String::new()
         };
-        format!("discarded {}, kept {}{gone}\n", self.discarded.letters(), self.kept)
+        format!(
+            "discarded {}, kept {}{gone}\n",
+            self.discarded.letters(),
+            self.kept
+        )
     }
 }
 
@@ -91,7 +101,10 @@ impl Arguments {
     /// Discards every dead letter. The counts are also correct when this ends early.
     async fn discard(&self, session: &mut Session, outcome: &mut Outcome) -> Result<(), Failure> {
         let open = |path: &PathBuf| {
-            let file = OpenOptions::new().create(true).append(true).open(expand_home(path));
+            let file = OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(expand_home(path));
             file.map_err(|error| Failure::file(path, &error))
         };
         let mut file = self.audit_file.as_ref().map(open).transpose()?;
@@ -110,7 +123,9 @@ impl Arguments {
                 group = some(&mut letters, session, left) => group?,
             };
             if group.is_empty() {
-                session.console.say(&letters.tally().remarks(session.pages.stream()));
+                session
+                    .console
+                    .say(&letters.tally().remarks(session.pages.stream()));
                 outcome.newer = letters.tally().newer;
                 return Ok(());
             }
@@ -130,7 +145,9 @@ impl Arguments {
                     }
                     Deletion::Failed(why) => {
                         outcome.kept += 1;
-                        session.console.note(&format!("{}: not deleted: {why}", letter.sequence));
+                        session
+                            .console
+                            .note(&format!("{}: not deleted: {why}", letter.sequence));
                         line.insert("error".into(), why.into());
                         corrections.push((line, "discard_failed"));
                     }
@@ -161,7 +178,9 @@ impl Arguments {
             return Ok(());
         };
         let length = file.metadata().map(|before| before.len());
-        let written = file.write_all(lines.as_bytes()).and_then(|()| file.sync_data());
+        let written = file
+            .write_all(lines.as_bytes())
+            .and_then(|()| file.sync_data());
         if written.is_err() {
             // None of these dead letters is deleted, so the file must not say that they are.
             drop(length.and_then(|length| file.set_len(length)));
@@ -171,10 +190,16 @@ impl Arguments {
 }
 
 /// The next dead letters to delete together.
-async fn some(letters: &mut Letters<'_>, session: &mut Session, most: u64) -> Result<Vec<Letter>, Failure> {
+async fn some(
+    letters: &mut Letters<'_>,
+    session: &mut Session,
+    most: u64,
+) -> Result<Vec<Letter>, Failure> {
     let (mut group, mut messages) = (Vec::new(), 0);
     for _ in 0..most {
-        let Some((letter, _)) = letters.next(session).await? else { break };
+        let Some((letter, _)) = letters.next(session).await? else {
+            break;
+        };
         messages += letter.own_sequences().count();
         group.push(letter);
         if messages >= TOGETHER {

@@ -37,11 +37,14 @@ impl Durables {
     pub(super) fn report(&self, session: &mut Session) {
         let configured = session.settings.as_ref().map(|settings| &settings.consumer);
         let is_foreign = |(durable, stream): &(String, String)| {
-            configured
-                .is_some_and(|configured| configured.durable != *durable || configured.stream != *stream)
+            configured.is_some_and(|configured| {
+                configured.durable != *durable || configured.stream != *stream
+            })
         };
         if self.named.len() > 1 || self.named.keys().any(is_foreign) {
-            session.console.say(&format!("dead letters by durable: {self}\n"));
+            session
+                .console
+                .say(&format!("dead letters by durable: {self}\n"));
         }
     }
 }
@@ -49,10 +52,14 @@ impl Durables {
 /// `archive on ORDERS (3), billing on ORDERS (1)`
 impl fmt::Display for Durables {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let named =
-            self.named.iter().map(|((durable, stream), count)| format!("{durable} on {stream} ({count})"));
+        let named = self
+            .named
+            .iter()
+            .map(|((durable, stream), count)| format!("{durable} on {stream} ({count})"));
         let others = (self.others > 0).then(|| format!("others ({})", self.others));
-        formatter.write_str(&visible(&named.chain(others).collect::<Vec<_>>().join(", ")))
+        formatter.write_str(&visible(
+            &named.chain(others).collect::<Vec<_>>().join(", "),
+        ))
     }
 }
 
@@ -65,11 +72,16 @@ mod tests {
         let mut durables = Durables::default();
         for number in (0..12).chain([0]) {
             let (stream, consumer) = (Some("S".into()), Some(format!("d{number}")));
-            durables.add(&Summary { stream, consumer, ..Summary::default() });
+            durables.add(&Summary {
+                stream,
+                consumer,
+                ..Summary::default()
+            });
         }
         let text = durables.to_string();
         assert!(
-            text.starts_with("d0 on S (2), d1 on S (1), ") && text.ends_with("d9 on S (1), others (2)"),
+            text.starts_with("d0 on S (2), d1 on S (1), ")
+                && text.ends_with("d9 on S (1), others (2)"),
             "{text}"
         );
         assert_eq!(durables.letters(), 13);

@@ -63,8 +63,9 @@ impl Line {
         struct Versioned {
             schema: String,
         }
-        serde_json::from_str(text)
-            .is_ok_and(|line: Versioned| line.schema.starts_with(ANY_SCHEMA) && line.schema != SCHEMA)
+        serde_json::from_str(text).is_ok_and(|line: Versioned| {
+            line.schema.starts_with(ANY_SCHEMA) && line.schema != SCHEMA
+        })
     }
 
     fn of(stream: &str, message: &StreamMessage) -> Self {
@@ -90,25 +91,42 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     {
         // Otherwise somebody could use an incomplete file as if it were complete.
         let is_gone = remove_file(path).is_ok();
-        let what = if is_gone { "was deleted, since it did" } else { "does" };
-        session.console.say(&format!("{} {what} not have all dead letters\n", path.display()));
+        let what = if is_gone {
+            "was deleted, since it did"
+        } else {
+            "does"
+        };
+        session.console.say(&format!(
+            "{} {what} not have all dead letters\n",
+            path.display()
+        ));
     }
     let tally = exported?;
     session.close().await?;
-    if tally.newer > 0 { Err(Failure::Partly) } else { Ok(()) }
+    if tally.newer > 0 {
+        Err(Failure::Partly)
+    } else {
+        Ok(())
+    }
 }
 
 fn create(path: &Path) -> Result<File, Failure> {
     File::create_new(path).map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
             let path = path.display();
-            return Failure::refused(format!("{path} exists and is left as it is: name another file by -o"));
+            return Failure::refused(format!(
+                "{path} exists and is left as it is: name another file by -o"
+            ));
         }
         Failure::file(path, &error)
     })
 }
 
-async fn export(chosen: &Chosen, session: &mut Session, file: Option<File>) -> Result<Tally, Failure> {
+async fn export(
+    chosen: &Chosen,
+    session: &mut Session,
+    file: Option<File>,
+) -> Result<Tally, Failure> {
     if let Some(file) = &file {
         session.console.answer_to(file.try_clone()?);
     }
@@ -117,7 +135,8 @@ async fn export(chosen: &Chosen, session: &mut Session, file: Option<File>) -> R
     let mut exported = Durables::default();
     while let Some((letter, message)) = letters.next(session).await? {
         for message in letter.messages(session, message).await? {
-            let line = serde_json::to_string(&Line::of(&stream, &message)).map_err(std::io::Error::from)?;
+            let line = serde_json::to_string(&Line::of(&stream, &message))
+                .map_err(std::io::Error::from)?;
             session.console.answer(&format!("{line}\n"))?;
         }
         exported.add(&letter.summary);
@@ -126,7 +145,10 @@ async fn export(chosen: &Chosen, session: &mut Session, file: Option<File>) -> R
     if let Some(file) = file {
         file.sync_all()?;
     }
-    session.console.say(&format!("exported {} of {stream}\n", counted(exported.letters(), "dead letter")));
+    session.console.say(&format!(
+        "exported {} of {stream}\n",
+        counted(exported.letters(), "dead letter")
+    ));
     exported.report(session);
     session.console.say(&letters.tally().remarks(&stream));
     Ok(letters.tally())

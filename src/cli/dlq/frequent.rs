@@ -38,7 +38,13 @@ impl Counts {
             self.forget_rare_values();
         }
         self.bytes += value.len() + OVERHEAD;
-        self.values.insert(value.to_owned(), Count { at_least: 1, at_most: self.forgotten + 1 });
+        self.values.insert(
+            value.to_owned(),
+            Count {
+                at_least: 1,
+                at_most: self.forgotten + 1,
+            },
+        );
     }
 
     fn forget_rare_values(&mut self) {
@@ -52,7 +58,11 @@ impl Counts {
 
     /// The most frequent values, and how much of the total their counts leave.
     pub(super) fn top(&self, limit: usize) -> (Vec<(&str, Count)>, u64) {
-        let mut all: Vec<_> = self.values.iter().map(|(value, count)| (value.as_str(), *count)).collect();
+        let mut all: Vec<_> = self
+            .values
+            .iter()
+            .map(|(value, count)| (value.as_str(), *count))
+            .collect();
         all.sort_by_key(|(value, count)| (Reverse(count.at_least), *value));
         all.truncate(limit);
         let listed: u64 = all.iter().map(|(_, count)| count.at_least).sum();
@@ -65,7 +75,10 @@ mod tests {
     use super::*;
 
     const fn exactly(count: u64) -> Count {
-        Count { at_least: count, at_most: count }
+        Count {
+            at_least: count,
+            at_most: count,
+        }
     }
 
     #[test]
@@ -74,7 +87,10 @@ mod tests {
         for value in ["a", "b", "c", "b"] {
             counts.add(value);
         }
-        assert_eq!(counts.top(2), (vec![("b", exactly(2)), ("a", exactly(1))], 1));
+        assert_eq!(
+            counts.top(2),
+            (vec![("b", exactly(2)), ("a", exactly(1))], 1)
+        );
     }
 
     #[test]
@@ -91,7 +107,16 @@ mod tests {
             counts.add("late");
         }
         assert!(counts.bytes < MOST_BYTES);
-        let expected = vec![("late", Count { at_least: 5, at_most: 6 }), ("early", exactly(2))];
+        let expected = vec![
+            (
+                "late",
+                Count {
+                    at_least: 5,
+                    at_most: 6,
+                },
+            ),
+            ("early", exactly(2)),
+        ];
         assert_eq!(counts.top(2), (expected, u64::try_from(rare).unwrap() + 1));
     }
 }

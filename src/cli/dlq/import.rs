@@ -51,19 +51,44 @@ struct Import<'a> {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let input = arguments.file.as_deref().map_or(Input::Stdin, Input::argument);
+    let input = arguments
+        .file
+        .as_deref()
+        .map_or(Input::Stdin, Input::argument);
     if input == Input::Stdin && !arguments.yes {
-        return Err(Failure::refused("lines from standard input need --yes: there is nobody to ask"));
+        return Err(Failure::refused(
+            "lines from standard input need --yes: there is nobody to ask",
+        ));
     }
     let mut session = arguments.target.open().await?;
-    let lines = input.lines(LONGEST_LINE).map_err(|error| unreadable(input, &error))?;
-    let question = format!("publish the dead letters of {input} to stream {}", session.pages.stream());
+    let lines = input
+        .lines(LONGEST_LINE)
+        .map_err(|error| unreadable(input, &error))?;
+    let question = format!(
+        "publish the dead letters of {input} to stream {}",
+        session.pages.stream()
+    );
     output::confirm(&question, arguments.yes).map_err(Failure::refused)?;
-    let (requests, durables) = (Requests::open(&session.connection).await?, Durables::default());
-    let mut import =
-        Import { session: &mut session, requests, imported: 0, already_there: 0, refused: 0, durables };
+    let (requests, durables) = (
+        Requests::open(&session.connection).await?,
+        Durables::default(),
+    );
+    let mut import = Import {
+        session: &mut session,
+        requests,
+        imported: 0,
+        already_there: 0,
+        refused: 0,
+        durables,
+    };
     let ended = import.all(input, lines, arguments.to.as_deref()).await;
-    let Import { imported, already_there, refused, durables, .. } = import;
+    let Import {
+        imported,
+        already_there,
+        refused,
+        durables,
+        ..
+    } = import;
     session.console.answer(&format!(
         "imported {} ({already_there} of them were there already), refused {refused}\n",
         counted(imported, "message")
@@ -72,7 +97,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     durables.report(&mut session);
     session.close().await?;
     ended?;
-    if refused > 0 { Err(Failure::Partly) } else { Ok(()) }
+    if refused > 0 {
+        Err(Failure::Partly)
+    } else {
+        Ok(())
+    }
 }
 
 fn unreadable(input: Input<'_>, error: &InputError) -> Failure {
@@ -97,11 +126,18 @@ fn parse(text: &str, number: u64) -> Result<Line, Failure> {
 }
 
 impl Import<'_> {
-    async fn all(&mut self, input: Input<'_>, mut lines: Lines, to: Option<&str>) -> Result<(), Failure> {
+    async fn all(
+        &mut self,
+        input: Input<'_>,
+        mut lines: Lines,
+        to: Option<&str>,
+    ) -> Result<(), Failure> {
         for number in 1u64.. {
             let Some(text) = lines.next() else { break };
             let text = text.map_err(|error| unreadable(input, &error))?;
-            self.session.console.so_far(lines.bytes_read(), lines.size().unwrap_or(0))?;
+            self.session
+                .console
+                .so_far(lines.bytes_read(), lines.size().unwrap_or(0))?;
             // Files that were joined keep their byte order marks.
             let text = text.trim_start_matches('\u{feff}');
             if text.trim().is_empty() {
@@ -110,7 +146,9 @@ impl Import<'_> {
             match self.line(text, number, to).await {
                 Err(Failure::Kept(why)) => {
                     self.refused += 1;
-                    self.session.console.note(&format!("line {number}: refused: {why}"));
+                    self.session
+                        .console
+                        .note(&format!("line {number}: refused: {why}"));
                 }
                 ended => ended?,
             }
@@ -120,31 +158,46 @@ impl Import<'_> {
 
     async fn line(&mut self, text: &str, number: u64, to: Option<&str>) -> Result<(), Failure> {
         let line = parse(text, number)?;
-        let (subject, headers, body) = message(&line, to).map_err(|why| Failure::Kept(why.into()))?;
+        let (subject, headers, body) =
+            message(&line, to).map_err(|why| Failure::Kept(why.into()))?;
         if is_newer(&headers, &body) {
             return Err(Failure::Kept(ParseError::Newer.to_string()));
         }
-        let is_there =
-            self.is_exported_from_here(&line).await? || self.publish(&subject, &headers, &body).await?;
+        let is_there = self.is_exported_from_here(&line).await?
+            || self.publish(&subject, &headers, &body).await?;
         self.imported += 1;
         self.already_there += u64::from(is_there);
-        if let Some(summary) = summarise(&headers, &body).filter(|summary| summary.form != Form::LaterPart) {
+        if let Some(summary) =
+            summarise(&headers, &body).filter(|summary| summary.form != Form::LaterPart)
+        {
             self.durables.add(&summary);
         }
         Ok(())
     }
 
     /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
-    async fn publish(&mut self, subject: &str, headers: &Headers, body: &Bytes) -> Result<bool, Failure> {
+    async fn publish(
+        &mut self,
+        subject: &str,
+        headers: &Headers,
+        body: &Bytes,
+    ) -> Result<bool, Failure> {
         if !self.may_capture(subject).await {
             return Err(Failure::Kept(self.not_captured()));
         }
-        let ticket = self.requests.publish(subject, headers, body.clone()).await?;
+        let ticket = self
+            .requests
+            .publish(subject, headers, body.clone())
+            .await?;
         let (mut answers, ended) = self.session.answers(&mut self.requests).await;
         ended?;
         let why = match answers.remove(&ticket) {
             Some(Answer::Published(Ok(stored))) if stored.stream != self.session.pages.stream() => {
-                format!("stream {} has stored it: {}", stored.stream, self.not_captured())
+                format!(
+                    "stream {} has stored it: {}",
+                    stored.stream,
+                    self.not_captured()
+                )
             }
             Some(Answer::Published(Ok(stored))) if stored.duplicate => {
                 // The server knows the id from its duplicate window, but the message may have been deleted since.
@@ -167,10 +220,14 @@ impl Import<'_> {
 
     /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
     async fn may_capture(&self, subject: &str) -> bool {
-        let captures =
-            |filter: &String| SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject));
+        let captures = |filter: &String| {
+            SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
+        };
         self.session.state.subjects.iter().any(captures)
-            || matches!(find_capturing_stream(&self.session.connection, subject).await, Ok(None))
+            || matches!(
+                find_capturing_stream(&self.session.connection, subject).await,
+                Ok(None)
+            )
     }
 
     fn not_captured(&self) -> String {
@@ -184,7 +241,9 @@ impl Import<'_> {
             return Ok(false);
         }
         let stored = self.session.pages.get(line.sequence).await?;
-        Ok(stored.is_some_and(|stored| Some(stored.stored_at) == Timestamp::from_rfc3339(&line.stored_at)))
+        Ok(stored.is_some_and(|stored| {
+            Some(stored.stored_at) == Timestamp::from_rfc3339(&line.stored_at)
+        }))
     }
 }
 
@@ -192,8 +251,12 @@ impl Import<'_> {
 fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
     let lines = |headers: &Headers| {
         // Earlier versions imported with this header.
-        let headers = headers.iter().filter(|(name, _)| *name != "Nats-Expected-Stream");
-        let mut lines: Vec<_> = headers.map(|(name, value)| (name.to_owned(), value.clone())).collect();
+        let headers = headers
+            .iter()
+            .filter(|(name, _)| *name != "Nats-Expected-Stream");
+        let mut lines: Vec<_> = headers
+            .map(|(name, value)| (name.to_owned(), value.clone()))
+            .collect();
         lines.sort();
         lines
     };
@@ -203,10 +266,18 @@ fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
 /// The message to publish. The only header that the server obeys is a new message id,
 /// since the duplicate window may still have the id that the daemon gave it.
 fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
-    let decode = |text: &str| STANDARD.decode(text).map_err(|_| "headers or body are not base64");
+    let decode = |text: &str| {
+        STANDARD
+            .decode(text)
+            .map_err(|_| "headers or body are not base64")
+    };
     let body = Bytes::from(decode(&line.body_base64)?);
     let block = decode(&line.headers_base64)?;
-    let exported = if block.is_empty() { Ok(Headers::new()) } else { Headers::parse_block(&block) };
+    let exported = if block.is_empty() {
+        Ok(Headers::new())
+    } else {
+        Headers::parse_block(&block)
+    };
     let mut headers = Headers::new();
     for (name, value) in exported.map_err(|_| "the headers are malformed")?.iter() {
         if !is_command(name) {
@@ -214,15 +285,22 @@ fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'
         }
     }
     // A tool may have changed the spelling of the time.
-    let stored_at =
-        Timestamp::from_rfc3339(&line.stored_at).map_or_else(|| line.stored_at.clone(), Timestamp::rfc3339);
-    let id = format!("jetsink.import.{}.{}.{stored_at}", line.stream, line.sequence);
+    let stored_at = Timestamp::from_rfc3339(&line.stored_at)
+        .map_or_else(|| line.stored_at.clone(), Timestamp::rfc3339);
+    let id = format!(
+        "jetsink.import.{}.{}.{stored_at}",
+        line.stream, line.sequence
+    );
     headers.append("Nats-Msg-Id", id);
     let subject = to.unwrap_or(&line.subject);
     if is_service(subject) {
         return Err("messages on its subject are commands to the server");
     }
-    if subject.is_empty() || subject.chars().any(|sign| sign.is_whitespace() || sign.is_control()) {
+    if subject.is_empty()
+        || subject
+            .chars()
+            .any(|sign| sign.is_whitespace() || sign.is_control())
+    {
         return Err("the subject cannot be published to");
     }
     Ok((subject.to_owned(), headers, body))
@@ -246,13 +324,22 @@ mod tests {
             body_base64: STANDARD.encode("body"),
         };
         let (subject, headers, body) = message(&line, None).unwrap();
-        let lines: Vec<_> = headers.iter().map(|(name, value)| (name, value.as_ref())).collect();
+        let lines: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (name, value.as_ref()))
+            .collect();
         let id = b"jetsink.import.DLQ.7.2026-11-30T22:36:27.322511484Z";
-        let expected: [(&str, &[u8]); 3] =
-            [("Nats-Sinks-Error-Type", b"X"), ("Jetsink-Reason", b"y"), ("Nats-Msg-Id", id)];
+        let expected: [(&str, &[u8]); 3] = [
+            ("Nats-Sinks-Error-Type", b"X"),
+            ("Jetsink-Reason", b"y"),
+            ("Nats-Msg-Id", id),
+        ];
         assert_eq!(lines, expected);
         assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
-        let broken = Line { body_base64: "?".into(), ..line };
+        let broken = Line {
+            body_base64: "?".into(),
+            ..line
+        };
         assert!(message(&broken, None).is_err());
     }
 
@@ -272,9 +359,16 @@ mod tests {
                 r#"{"sequence":"CANARY"}"#,
                 "line 3, column 20: it is not an exported dead letter: unexpected type or value;",
             ),
-            (r#"{"schema":"jetsink.dlq_export.v2"}"#, "it was made by a newer jetsink"),
+            (
+                r#"{"schema":"jetsink.dlq_export.v2"}"#,
+                "it was made by a newer jetsink",
+            ),
         ] {
-            assert!(error(text).starts_with(start) && !error(text).contains("CANARY"), "{}", error(text));
+            assert!(
+                error(text).starts_with(start) && !error(text).contains("CANARY"),
+                "{}",
+                error(text)
+            );
         }
     }
 }

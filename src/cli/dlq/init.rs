@@ -80,16 +80,25 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         (None, None) => 1,
     };
     let existing = match &settings {
-        Some(settings) if arguments.name(Some(settings)).is_none() => existing(&connection, settings).await?,
+        Some(settings) if arguments.name(Some(settings)).is_none() => {
+            existing(&connection, settings).await?
+        }
         Some(_) | None => None,
     };
     let plan = arguments.dead_letters(settings.as_ref(), existing, replicas)?;
-    let account = FactsReader::new(&connection, timeout).account().await.found().cloned().unwrap_or_default();
+    let account = FactsReader::new(&connection, timeout)
+        .account()
+        .await
+        .found()
+        .cloned()
+        .unwrap_or_default();
     let dead_letters = make(&connection, &plan, &account, "is suitable", "--stream").await;
     // The advisory stream is useful even if the dead-letter stream was created by hand with other settings.
     let advisories = match arguments.advisories(settings.as_ref(), replicas) {
         Some((source, durable, plan)) => {
-            let letters = settings.as_ref().and_then(|settings| settings.dead_letter.as_ref());
+            let letters = settings
+                .as_ref()
+                .and_then(|settings| settings.dead_letter.as_ref());
             let is_named = letters.is_some_and(|letters| letters.advisories.stream.is_some());
             make_advisories(&connection, (source, durable), plan, is_named, &account).await
         }
@@ -117,7 +126,14 @@ async fn make_advisories(
     {
         plan.name = stream;
     }
-    make(connection, &plan, account, "captures the advisories", "dead_letter.advisory_stream").await?;
+    make(
+        connection,
+        &plan,
+        account,
+        "captures the advisories",
+        "dead_letter.advisory_stream",
+    )
+    .await?;
     let is_new = create_advisory_durable(connection, &plan.name, source, durable).await?;
     let (durable, stream) = (advisory_durable(source, durable), &plan.name);
     if is_new {
@@ -132,8 +148,13 @@ fn say(line: &str) -> Result<(), Failure> {
 }
 
 /// The stream that already captures the dead letters of the configuration. The daemon also finds it by their subject.
-async fn existing(connection: &Connection, settings: &Settings) -> Result<Option<String>, NatsError> {
-    let Some(subject) = settings.dead_letter.as_ref().map(captured) else { return Ok(None) };
+async fn existing(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<Option<String>, NatsError> {
+    let Some(subject) = settings.dead_letter.as_ref().map(captured) else {
+        return Ok(None);
+    };
     let found = find_capturing_stream(connection, &subject).await?;
     Ok(found.filter(|stream| *stream != settings.consumer.stream))
 }
@@ -144,7 +165,10 @@ async fn replicas_of(connection: &Connection, stream: &str) -> u32 {
     let why = match stream_configuration(connection, stream).await {
         Ok(Some(config)) => {
             let replicas = config.get("num_replicas").and_then(Value::as_u64);
-            return replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(1).max(1);
+            return replicas
+                .and_then(|replicas| u32::try_from(replicas).ok())
+                .unwrap_or(1)
+                .max(1);
         }
         Ok(None) => "it does not exist".to_owned(),
         Err(error) => chain(&error),
@@ -167,8 +191,14 @@ async fn make(
     let name = &plan.name;
     let Some(config) = stream_configuration(connection, name).await? else {
         let created = create(connection, plan, account).await?;
-        say(&format!("created stream {name} for {}", plan.subjects.join(", ")))?;
-        if let Some(bytes) = created.max_bytes.filter(|_| created.max_bytes != plan.max_bytes) {
+        say(&format!(
+            "created stream {name} for {}",
+            plan.subjects.join(", ")
+        ))?;
+        if let Some(bytes) = created
+            .max_bytes
+            .filter(|_| created.max_bytes != plan.max_bytes)
+        {
             output::to_stderr(&format!(
                 "stream {name} has max_bytes {bytes}, to fit the limits of server and account\n"
             ));
@@ -206,8 +236,15 @@ impl Arguments {
     ) -> Option<(&'a str, &'a str, StreamPlan)> {
         let settings = settings.filter(|_| !self.without_advisories)?;
         let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
-        let (source, durable) = (settings.consumer.stream.as_str(), settings.consumer.durable.as_str());
-        Some((source, durable, StreamPlan::advisories(name, source, durable, replicas)))
+        let (source, durable) = (
+            settings.consumer.stream.as_str(),
+            settings.consumer.durable.as_str(),
+        );
+        Some((
+            source,
+            durable,
+            StreamPlan::advisories(name, source, durable, replicas),
+        ))
     }
 
     /// The name of the dead-letter stream in the flags or in the configuration.
@@ -225,25 +262,43 @@ impl Arguments {
         replicas: u32,
     ) -> Result<StreamPlan, Failure> {
         let usual = || settings.map(|settings| format!("{}_DLQ", settings.consumer.stream));
-        let name = self.name(settings).or(existing).or_else(usual).ok_or_else(|| {
-            Failure::refused("which stream? Name it by --stream, or give the configuration by -c")
-        })?;
+        let name = self
+            .name(settings)
+            .or(existing)
+            .or_else(usual)
+            .ok_or_else(|| {
+                Failure::refused(
+                    "which stream? Name it by --stream, or give the configuration by -c",
+                )
+            })?;
         let mut subjects: Vec<_> = self.subject.iter().map(ToString::to_string).collect();
         if subjects.is_empty() {
-            subjects.extend(settings.and_then(|settings| settings.dead_letter.as_ref()).map(captured));
+            subjects.extend(
+                settings
+                    .and_then(|settings| settings.dead_letter.as_ref())
+                    .map(captured),
+            );
         }
         if subjects.is_empty() {
             return Err(Failure::refused(
                 "which subject? Name it by --subject, or give the configuration by -c",
             ));
         }
-        let ack_wait = settings.and_then(|settings| settings.consumer.ack_wait).unwrap_or(USUAL_ACK_WAIT);
+        let ack_wait = settings
+            .and_then(|settings| settings.consumer.ack_wait)
+            .unwrap_or(USUAL_ACK_WAIT);
         let max_age = self.max_age.unwrap_or_default();
-        let longest = if max_age.is_zero() { Duration::MAX } else { max_age };
+        let longest = if max_age.is_zero() {
+            Duration::MAX
+        } else {
+            max_age
+        };
         let usual_window = (2 * ack_wait + RESTART).max(LEAST_WINDOW).min(longest);
         let window = self.duplicate_window.unwrap_or(usual_window);
         if window > longest {
-            return Err(Failure::refused("--duplicate-window must not be longer than --max-age"));
+            return Err(Failure::refused(
+                "--duplicate-window must not be longer than --max-age",
+            ));
         }
         Ok(StreamPlan {
             name,

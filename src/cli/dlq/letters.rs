@@ -91,7 +91,11 @@ impl Letter {
 
     /// The reason code, or the error type where the dead letter has no reason.
     pub(super) fn reason(&self) -> &str {
-        self.summary.reason.as_deref().or(self.summary.error_type.as_deref()).unwrap_or("-")
+        self.summary
+            .reason
+            .as_deref()
+            .or(self.summary.error_type.as_deref())
+            .unwrap_or("-")
     }
 
     /// Every stored message of the dead letter. A letter without parts has only `message`, which is read already.
@@ -104,16 +108,21 @@ impl Letter {
             return Ok(vec![message]);
         }
         if self.is_incomplete() {
-            return Err(Failure::Kept("not all of its parts are near it in the stream".into()));
+            return Err(Failure::Kept(
+                "not all of its parts are near it in the stream".into(),
+            ));
         }
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for sequence in std::iter::once(&self.sequence).chain(&self.others) {
             let message = session.pages.get(*sequence).await?;
-            let gone = || Failure::Kept(format!("message {sequence} is not in the stream any more"));
+            let gone =
+                || Failure::Kept(format!("message {sequence} is not in the stream any more"));
             let message = message.ok_or_else(gone)?;
             bytes += message.body.len();
             if bytes > LARGEST {
-                return Err(Failure::Kept(format!("its parts have more than {LARGEST} bytes")));
+                return Err(Failure::Kept(format!(
+                    "its parts have more than {LARGEST} bytes"
+                )));
             }
             messages.push(message);
         }
@@ -127,7 +136,10 @@ impl Letter {
         message: Option<StreamMessage>,
     ) -> Result<Recovered, Failure> {
         let messages = self.messages(session, message).await?;
-        let parts: Vec<_> = messages.iter().map(|message| part(&message.headers, &message.body)).collect();
+        let parts: Vec<_> = messages
+            .iter()
+            .map(|message| part(&message.headers, &message.body))
+            .collect();
         parse(&parts).map_err(|error| Failure::Kept(error.to_string()))
     }
 }
@@ -165,7 +177,12 @@ impl Tally {
                 "message {first} is not a dead letter and was skipped; to delete it: nats stream rmm {stream} {first}\n"
             ));
         } else if self.strangers > 1 {
-            let named: Vec<_> = self.named.iter().filter(|own| **own > 0).map(u64::to_string).collect();
+            let named: Vec<_> = self
+                .named
+                .iter()
+                .filter(|own| **own > 0)
+                .map(u64::to_string)
+                .collect();
             text.push_str(&format!(
                 "{} messages are not dead letters and were skipped, such as {}; to delete one: nats stream rmm {stream} {first}\n",
                 self.strangers,
@@ -173,7 +190,10 @@ impl Tally {
             ));
         }
         if self.unfinished > 0 {
-            text.push_str(&format!("parts of {} are missing\n", counted(self.unfinished, "dead letter")));
+            text.push_str(&format!(
+                "parts of {} are missing\n",
+                counted(self.unfinished, "dead letter")
+            ));
         }
         if self.orphans > 0 {
             text.push_str(&format!(
@@ -237,11 +257,18 @@ impl<'a> Letters<'a> {
             return Self::selected(&chosen.selection, session).await;
         }
         let total = u64::try_from(named.len()).unwrap_or(u64::MAX);
-        Ok(Self { named, total, ..Self::following(&chosen.selection, 0) })
+        Ok(Self {
+            named,
+            total,
+            ..Self::following(&chosen.selection, 0)
+        })
     }
 
     /// All selected dead letters.
-    pub(super) async fn selected(selection: &'a Selection, session: &mut Session) -> Result<Self, Failure> {
+    pub(super) async fn selected(
+        selection: &'a Selection,
+        session: &mut Session,
+    ) -> Result<Self, Failure> {
         let range = selection.range(session).await?;
         Ok(Self::between(selection, range, session))
     }
@@ -251,7 +278,10 @@ impl<'a> Letters<'a> {
         Self {
             next: (first <= last).then_some(first),
             parts_up_to: session.state.last,
-            total: last.saturating_add(1).saturating_sub(first).min(session.state.messages),
+            total: last
+                .saturating_add(1)
+                .saturating_sub(first)
+                .min(session.state.messages),
             ..Self::following(selection, last)
         }
     }
@@ -271,7 +301,14 @@ impl<'a> Letters<'a> {
             unfinished: Vec::new(),
             whole: VecDeque::new(),
             is_midway: false,
-            tally: Tally { messages: 0, strangers: 0, named: [0; 3], newer: 0, unfinished: 0, orphans: 0 },
+            tally: Tally {
+                messages: 0,
+                strangers: 0,
+                named: [0; 3],
+                newer: 0,
+                unfinished: 0,
+                orphans: 0,
+            },
         }
     }
 
@@ -286,7 +323,9 @@ impl<'a> Letters<'a> {
     /// Reads ahead only as many messages as the command handles in about a second. A slow command would otherwise work on dead
     /// letters that were deleted long ago.
     pub(super) fn at_rate(mut self, rate: Option<u32>) -> Self {
-        self.ahead = rate.map_or(self.ahead, |rate| usize::try_from(rate).unwrap_or(usize::MAX));
+        self.ahead = rate.map_or(self.ahead, |rate| {
+            usize::try_from(rate).unwrap_or(usize::MAX)
+        });
         self
     }
 
@@ -307,7 +346,9 @@ impl<'a> Letters<'a> {
                 (letter, None)
             } else if let Some(message) = self.read.pop_front() {
                 session.console.so_far(self.tally.messages, self.total)?;
-                let Some(found) = self.take(message) else { continue };
+                let Some(found) = self.take(message) else {
+                    continue;
+                };
                 found
             } else if let Some(from) = self.next_page() {
                 let page = session.pages.read(from, self.up_to, self.ahead).await?;
@@ -341,8 +382,9 @@ impl<'a> Letters<'a> {
             self.up_to = self.parts_up_to;
         }
         let next = self.next?;
-        let is_waiting =
-            |letter: &Letter| letter.sequence <= self.last && next <= letter.last_found().saturating_add(GAP);
+        let is_waiting = |letter: &Letter| {
+            letter.sequence <= self.last && next <= letter.last_found().saturating_add(GAP)
+        };
         (next <= self.last || self.unfinished.iter().any(is_waiting)).then_some(next)
     }
 
@@ -363,7 +405,8 @@ impl<'a> Letters<'a> {
                 // Dead letters after the range wait too, since they may claim the same parts.
                 self.unfinished.push(letter);
                 let oldest = (self.unfinished.len() > WAITING).then(|| self.unfinished.remove(0));
-                self.tally.unfinished += u64::from(oldest.is_some_and(|oldest| oldest.sequence <= self.last));
+                self.tally.unfinished +=
+                    u64::from(oldest.is_some_and(|oldest| oldest.sequence <= self.last));
                 None
             }
             Form::LaterPart => {
@@ -375,14 +418,18 @@ impl<'a> Letters<'a> {
                 };
                 None
             }
-            Form::Json | Form::Original | Form::NatsSinks => is_asked_for.then_some((letter, Some(message))),
+            Form::Json | Form::Original | Form::NatsSinks => {
+                is_asked_for.then_some((letter, Some(message)))
+            }
         }
     }
 
     /// Gives the part to every dead letter that expects exactly this part, so a forged letter cannot take it away from the
     /// genuine one. Returns whether a letter of the range expected it.
     fn join(&mut self, message: &StreamMessage, next: Option<&PartId>) -> bool {
-        let Some(id) = PartId::of(&message.headers, &message.body) else { return false };
+        let Some(id) = PartId::of(&message.headers, &message.body) else {
+            return false;
+        };
         let (mut expecting, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.unfinished)
             .into_iter()
             .partition(|letter| letter.next.as_ref() == Some(&id));
@@ -394,10 +441,15 @@ impl<'a> Letters<'a> {
             letter.next = next.cloned();
             letter.shares_parts |= count > 1;
         }
-        let (whole, unfinished): (Vec<_>, Vec<_>) =
-            expecting.into_iter().partition(|letter| letter.next.is_none());
+        let (whole, unfinished): (Vec<_>, Vec<_>) = expecting
+            .into_iter()
+            .partition(|letter| letter.next.is_none());
         self.unfinished.extend(unfinished);
-        self.whole.extend(whole.into_iter().filter(|letter| letter.sequence <= self.last));
+        self.whole.extend(
+            whole
+                .into_iter()
+                .filter(|letter| letter.sequence <= self.last),
+        );
         has_letter
     }
 
@@ -407,7 +459,11 @@ impl<'a> Letters<'a> {
         let unfinished = self.unfinished.iter().filter(lacks_parts).count();
         Tally {
             unfinished: self.tally.unfinished + u64::try_from(unfinished).unwrap_or(0),
-            orphans: if self.selection.sees_all() { self.tally.orphans } else { 0 },
+            orphans: if self.selection.sees_all() {
+                self.tally.orphans
+            } else {
+                0
+            },
             ..self.tally
         }
     }
@@ -421,11 +477,18 @@ pub(super) async fn newest_first(
     mut tell: impl FnMut(&mut Console, Letter) -> io::Result<()>,
 ) -> Result<Tally, Failure> {
     let (first, mut high) = selection.range(session).await?;
-    let total = high.saturating_add(1).saturating_sub(first).min(session.state.messages);
+    let total = high
+        .saturating_add(1)
+        .saturating_sub(first)
+        .min(session.state.messages);
     let (mut tally, mut left, mut width) = (Tally::default(), limit, WINDOW);
     while high >= first && high > 0 && left > 0 {
         let low = first.max((high + 1).saturating_sub(width));
-        let mut letters = Letters { tally, total, ..Letters::between(selection, (low, high), session) };
+        let mut letters = Letters {
+            tally,
+            total,
+            ..Letters::between(selection, (low, high), session)
+        };
         let (mut window, mut bytes) = (Vec::new(), 0);
         while let Some((letter, message)) = letters.next(session).await? {
             window.push(letter);
@@ -438,19 +501,34 @@ pub(super) async fn newest_first(
             width = (width / 2).max(1);
             continue;
         }
-        let is_sparse = letters.tally.messages - tally.messages < WINDOW / 4 && bytes < WINDOW_BYTES / 8;
-        width = if is_sparse { width.saturating_mul(4) } else { width };
+        let is_sparse =
+            letters.tally.messages - tally.messages < WINDOW / 4 && bytes < WINDOW_BYTES / 8;
+        width = if is_sparse {
+            width.saturating_mul(4)
+        } else {
+            width
+        };
         tally = letters.tally();
         high = low - 1;
         window.sort_by_key(|letter| Reverse(letter.sequence));
-        for letter in window.into_iter().take(usize::try_from(left).unwrap_or(usize::MAX)) {
+        for letter in window
+            .into_iter()
+            .take(usize::try_from(left).unwrap_or(usize::MAX))
+        {
             tell(&mut session.console, letter)?;
             left -= 1;
         }
     }
     // The dead letters of these parts may be among the messages that were not read.
     let is_whole = high < first || high == 0;
-    Ok(if is_whole { tally } else { Tally { orphans: 0, ..tally } })
+    Ok(if is_whole {
+        tally
+    } else {
+        Tally {
+            orphans: 0,
+            ..tally
+        }
+    })
 }
 
 /// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any part.
@@ -464,7 +542,10 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
     };
     let Some(summary) = summarise(&message.headers, &message.body) else {
         if is_newer(&message.headers, &message.body) {
-            return Err(Failure::refused(format!("dead letter {sequence}: {}", ParseError::Newer)));
+            return Err(Failure::refused(format!(
+                "dead letter {sequence}: {}",
+                ParseError::Newer
+            )));
         }
         return Err(Failure::refused(format!(
             "message {sequence} is not a dead letter; to see it: nats stream get {} {sequence}",
@@ -476,14 +557,24 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
         return Ok((alone, Some(message)));
     }
     // The parts of other dead letters can be in between, so the first part is further away from a part with a high number.
-    let number = part_number(&message.headers).and_then(|number| u64::try_from(number).ok()).unwrap_or(1);
+    let number = part_number(&message.headers)
+        .and_then(|number| u64::try_from(number).ok())
+        .unwrap_or(1);
     let widest = GAP * (number - 1).max(1);
     drop(message);
     let everything = Selection::default();
-    for reach in successors(Some(AROUND), |reach| (*reach < widest).then(|| widest.min(reach * AROUND))) {
-        let (first, last) = (sequence.saturating_sub(reach).max(1), sequence.saturating_add(reach));
+    for reach in successors(Some(AROUND), |reach| {
+        (*reach < widest).then(|| widest.min(reach * AROUND))
+    }) {
+        let (first, last) = (
+            sequence.saturating_sub(reach).max(1),
+            sequence.saturating_add(reach),
+        );
         let around = Letters::between(&everything, (first, last), session);
-        let mut letters = Letters { ahead: FEW, ..around };
+        let mut letters = Letters {
+            ahead: FEW,
+            ..around
+        };
         while let Some((letter, _)) = letters.next(session).await? {
             if letter.sequence == sequence || letter.others.contains(&sequence) {
                 return Ok((letter, None));
@@ -503,10 +594,20 @@ mod tests {
     /// The parts of one dead letter, stored one after the other.
     fn parts(first: u64) -> Vec<StreamMessage> {
         let envelope = envelope(1).payload(vec![b'x'; 65_500]).build();
-        let letter =
-            Record { envelope: &envelope, rejection: &too_large(), failed_at: Timestamp(1), sink: None };
-        let budget = SizeBudget { max_payload: 65_536, source_keeps_body: false };
-        let parts = chain(&render(&letter, &RecordSettings::default(), budget).unwrap(), 3);
+        let letter = Record {
+            envelope: &envelope,
+            rejection: &too_large(),
+            failed_at: Timestamp(1),
+            sink: None,
+        };
+        let budget = SizeBudget {
+            max_payload: 65_536,
+            source_keeps_body: false,
+        };
+        let parts = chain(
+            &render(&letter, &RecordSettings::default(), budget).unwrap(),
+            3,
+        );
         let stored = |(sequence, part): (u64, Part)| {
             let mut headers = Headers::new();
             for (name, value) in part.headers {
@@ -525,7 +626,10 @@ mod tests {
         (first..).zip(parts).map(stored).collect()
     }
 
-    fn read(selection: &Selection, messages: impl IntoIterator<Item = StreamMessage>) -> Letters<'_> {
+    fn read(
+        selection: &Selection,
+        messages: impl IntoIterator<Item = StreamMessage>,
+    ) -> Letters<'_> {
         let mut letters = Letters::following(selection, u64::MAX);
         for message in messages {
             assert!(letters.take(message).is_none(), "a part alone is no letter");
@@ -537,7 +641,10 @@ mod tests {
     fn parts_are_joined_and_what_is_missing_is_counted() {
         let everything = Selection::default();
         let letters = read(&everything, parts(1));
-        assert_eq!((letters.whole[0].sequence, &letters.whole[0].others), (1, &vec![2, 3]));
+        assert_eq!(
+            (letters.whole[0].sequence, &letters.whole[0].others),
+            (1, &vec![2, 3])
+        );
         assert_eq!(letters.tally().incomplete(), 0);
         let letters = read(&everything, parts(1).into_iter().skip(1));
         assert_eq!((letters.whole.len(), letters.tally().incomplete()), (0, 2));
@@ -550,18 +657,42 @@ mod tests {
     fn parts_that_two_letters_wait_for_go_with_neither() {
         let everything = Selection::default();
         let mut messages = parts(2);
-        messages.insert(0, StreamMessage { sequence: 1, ..messages[0].clone() });
+        messages.insert(
+            0,
+            StreamMessage {
+                sequence: 1,
+                ..messages[0].clone()
+            },
+        );
         let letters = read(&everything, messages);
-        assert_eq!(letters.whole.iter().map(|letter| letter.sequence).collect::<Vec<_>>(), [1, 2]);
-        assert!(letters.whole.iter().all(|letter| letter.shares_parts && letter.others == [3, 4]));
+        assert_eq!(
+            letters
+                .whole
+                .iter()
+                .map(|letter| letter.sequence)
+                .collect::<Vec<_>>(),
+            [1, 2]
+        );
+        assert!(
+            letters
+                .whole
+                .iter()
+                .all(|letter| letter.shares_parts && letter.others == [3, 4])
+        );
     }
 
     #[test]
     fn letters_that_wait_for_parts_are_bounded() {
         let everything = Selection::default();
         let first = parts(1).remove(0);
-        let many = (1..=1000).map(|sequence| StreamMessage { sequence, ..first.clone() });
+        let many = (1..=1000).map(|sequence| StreamMessage {
+            sequence,
+            ..first.clone()
+        });
         let letters = read(&everything, many);
-        assert_eq!((letters.unfinished.len(), letters.tally().incomplete()), (WAITING, 1000));
+        assert_eq!(
+            (letters.unfinished.len(), letters.tally().incomplete()),
+            (WAITING, 1000)
+        );
     }
 }

@@ -34,13 +34,23 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut session = arguments.target.open().await?;
     let layout = Layout::new(arguments.format);
     session.console.answer(layout.head())?;
-    let is_cut = layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
-    let limit = if is_cut { ON_A_TERMINAL } else { arguments.limit.unwrap_or(u64::MAX) };
+    let is_cut =
+        layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
+    let limit = if is_cut {
+        ON_A_TERMINAL
+    } else {
+        arguments.limit.unwrap_or(u64::MAX)
+    };
     let mut durables = Durables::default();
-    let tally = newest_first(&mut session, &arguments.selection, limit, |console, letter| {
-        durables.add(&letter.summary);
-        console.answer(&layout.line(&letter))
-    })
+    let tally = newest_first(
+        &mut session,
+        &arguments.selection,
+        limit,
+        |console, letter| {
+            durables.add(&letter.summary);
+            console.answer(&layout.line(&letter))
+        },
+    )
     .await?;
     session.console.flush()?;
     // The table has no column for the durable.
@@ -49,7 +59,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let listed = durables.letters();
     if is_cut && listed == limit {
-        session.console.say("these are the newest ones; --limit N shows more of them\n");
+        session
+            .console
+            .say("these are the newest ones; --limit N shows more of them\n");
     }
     if listed == 0 && limit > 0 && layout != Layout::Json {
         session.console.say("no dead letter matches\n");

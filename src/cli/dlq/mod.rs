@@ -80,7 +80,11 @@ pub(super) enum Failure {
     Nats(#[from] NatsError),
     /// The server does not create a stream.
     #[error("cannot create stream {stream}: {cause}{remedy}")]
-    NotCreated { stream: String, cause: String, remedy: String },
+    NotCreated {
+        stream: String,
+        cause: String,
+        remedy: String,
+    },
     /// The answer cannot be written.
     #[error("cannot write the answer: {0}")]
     Answer(#[from] io::Error),
@@ -119,7 +123,9 @@ impl Failure {
             Self::Configuration => return ExitCode::from(EXIT_CONFIG),
             Self::Partly => return ExitCode::FAILURE,
             // The program that reads the answer has ended (`| head`). That is not an error.
-            Self::Answer(error) if error.kind() == io::ErrorKind::BrokenPipe => return ExitCode::SUCCESS,
+            Self::Answer(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                return ExitCode::SUCCESS;
+            }
             Self::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
             Self::Nats(_) | Self::NotCreated { .. } => EXIT_UNAVAILABLE,
             Self::Answer(_) | Self::Kept(_) | Self::Refused(_) => 1,
@@ -130,7 +136,8 @@ impl Failure {
 
 pub(super) fn run(command: &Command) -> Done {
     let done = super::block_on(dispatch(command))?;
-    done.map(|()| ExitCode::SUCCESS).map_err(|failure| failure.report())
+    done.map(|()| ExitCode::SUCCESS)
+        .map_err(|failure| failure.report())
 }
 
 async fn dispatch(command: &Command) -> Result<(), Failure> {

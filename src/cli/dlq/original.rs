@@ -18,14 +18,18 @@ pub(in crate::cli) async fn original(
     let mut session = Session::new(connection.clone(), stream).await?;
     let first = sequences.first().copied().unwrap_or_default();
     let (letter, message) = at(&mut session, first).await?;
-    let is_part = |sequence: &&u64| **sequence == letter.sequence || letter.others.contains(sequence);
+    let is_part =
+        |sequence: &&u64| **sequence == letter.sequence || letter.others.contains(sequence);
     if let Some(other) = sequences.iter().find(|sequence| !is_part(sequence)) {
         return Err(Failure::refused(format!(
             "messages {first} and {other} are not parts of one dead letter"
         )));
     }
     let recovered = letter.original(&mut session, message).await?;
-    Originals::new(connection).whole(&recovered, false).await.map_err(Failure::Kept)
+    Originals::new(connection)
+        .whole(&recovered, false)
+        .await
+        .map_err(Failure::Kept)
 }
 
 /// Why the source stream does not give the original.
@@ -46,12 +50,19 @@ pub(super) struct Originals {
 
 impl Originals {
     pub(super) fn new(connection: &Connection) -> Self {
-        Self { connection: connection.clone(), unreadable: None }
+        Self {
+            connection: connection.clone(),
+            unreadable: None,
+        }
     }
 
     /// The original from the dead letter, or else from the source stream; or why there is none. Where only the body is wanted,
     /// its headers may be incomplete.
-    pub(super) async fn whole(&mut self, letter: &Recovered, body_only: bool) -> Result<Message, String> {
+    pub(super) async fn whole(
+        &mut self,
+        letter: &Recovered,
+        body_only: bool,
+    ) -> Result<Message, String> {
         let lack = match carried(letter, body_only) {
             Ok(message) => return Ok(message),
             // The header block is malformed, so no client can send it, even if the source stream has it.
@@ -61,7 +72,11 @@ impl Originals {
         match self.stored(letter).await {
             Ok(message) => Ok(message),
             Err(Absence::Gone(why) | Absence::Unproven(why)) => {
-                let advice = if letter.redacted.is_empty() { "" } else { REDACTED };
+                let advice = if letter.redacted.is_empty() {
+                    ""
+                } else {
+                    REDACTED
+                };
                 Err(format!("{lack}, and {why}{advice}"))
             }
         }
@@ -85,15 +100,26 @@ impl Originals {
             ));
         };
         let Some(stored_at) = summary.stored_at else {
-            return Err(Absence::Unproven("the message was lost before the dead letter was written".into()));
+            return Err(Absence::Unproven(
+                "the message was lost before the dead letter was written".into(),
+            ));
         };
-        if let Some((_, why)) = self.unreadable.as_ref().filter(|(unreadable, _)| unreadable == stream) {
+        if let Some((_, why)) = self
+            .unreadable
+            .as_ref()
+            .filter(|(unreadable, _)| unreadable == stream)
+        {
             return Err(Absence::Unproven(why.clone()));
         }
-        let found = match StreamReader::new(&self.connection, stream).get(sequence).await {
+        let found = match StreamReader::new(&self.connection, stream)
+            .get(sequence)
+            .await
+        {
             Ok(found) => found,
             Err(ApiError::MessageNotFound) => {
-                return Err(Absence::Gone(format!("stream {stream} no longer has message {sequence}")));
+                return Err(Absence::Gone(format!(
+                    "stream {stream} no longer has message {sequence}"
+                )));
             }
             Err(ApiError::StreamNotFound) => {
                 return Err(Absence::Gone(format!("there is no stream {stream}")));
@@ -113,7 +139,8 @@ impl Originals {
         if found.subject != summary.subject {
             return Err(Absence::Unproven(another));
         }
-        Message::stored(found).map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
+        Message::stored(found)
+            .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
     }
 }
 
@@ -144,7 +171,10 @@ pub(in crate::cli) fn carried(letter: &Recovered, body_only: bool) -> Result<Mes
         subject: letter.summary.subject.clone(),
         headers,
         payload,
-        stored_at: letter.summary.stored_at.unwrap_or_else(|| SystemClock.now()),
+        stored_at: letter
+            .summary
+            .stored_at
+            .unwrap_or_else(|| SystemClock.now()),
         stream_sequence: letter.summary.stream_sequence.unwrap_or_default(),
     })
 }
@@ -158,9 +188,16 @@ mod tests {
     fn letter(change: impl FnOnce(&mut Recovered)) -> Recovered {
         let mut headers = Headers::new();
         headers.append("Cookie", "x");
-        let summary = Summary { subject: "orders.new".into(), ..Summary::default() };
-        let mut letter =
-            Recovered { summary, headers: Some(headers), redacted: Vec::new(), body: Some("{}".into()) };
+        let summary = Summary {
+            subject: "orders.new".into(),
+            ..Summary::default()
+        };
+        let mut letter = Recovered {
+            summary,
+            headers: Some(headers),
+            redacted: Vec::new(),
+            body: Some("{}".into()),
+        };
         change(&mut letter);
         letter
     }
@@ -171,8 +208,15 @@ mod tests {
         let headless = letter(|letter| letter.headers = None);
         let redacted = letter(|letter| letter.redacted = vec!["Cookie".into()]);
         let unread = letter(|letter| letter.headers = Some(Headers::unread("x".into())));
-        for (lacking, word) in [(headless, "headers"), (redacted, "Cookie"), (unread, "no client can send")] {
-            assert!(carried(&lacking, false).unwrap_err().contains(word), "{lacking:?}");
+        for (lacking, word) in [
+            (headless, "headers"),
+            (redacted, "Cookie"),
+            (unread, "no client can send"),
+        ] {
+            assert!(
+                carried(&lacking, false).unwrap_err().contains(word),
+                "{lacking:?}"
+            );
             assert!(carried(&lacking, true).is_ok());
         }
         assert!(carried(&letter(|letter| letter.body = None), true).is_err());

@@ -37,7 +37,8 @@ impl Console {
     pub(super) fn new() -> Self {
         let now = Instant::now();
         let stdout = fstat(io::stdout());
-        let is_pipe = stdout.is_ok_and(|own| FileType::from_raw_mode(own.st_mode) == FileType::Fifo);
+        let is_pipe =
+            stdout.is_ok_and(|own| FileType::from_raw_mode(own.st_mode) == FileType::Fifo);
         Self {
             answer: BufWriter::new(Box::new(io::stdout())),
             began: now,
@@ -75,7 +76,11 @@ impl Console {
         self.answer.flush()?;
         if self.is_watched && now.duration_since(self.began) >= SOON {
             self.shows_progress = true;
-            let total = if of > 0 { format!(" of {of}") } else { String::new() };
+            let total = if of > 0 {
+                format!(" of {of}")
+            } else {
+                String::new()
+            };
             to_stderr(&format!("\r{done}{total}\x1b[K"));
         }
         Ok(())
@@ -149,7 +154,9 @@ impl Layout {
         let mut line = match self {
             Self::Wide => {
                 let stage = visible(summary.stage.as_deref().unwrap_or("-"));
-                let bytes = summary.body_bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+                let bytes = summary
+                    .body_bytes
+                    .map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
                 let original = match (&summary.stream, summary.stream_sequence) {
                     (Some(stream), Some(sequence)) => visible(&format!("{stream}/{sequence}")),
                     _ => "-".to_owned(),
@@ -194,7 +201,10 @@ pub(super) fn object(letter: &Letter) -> Map<String, Value> {
     ];
     let summary = json!(letter.summary);
     let facts = summary.as_object().cloned().unwrap_or_default();
-    facts.into_iter().chain(own.map(|(name, value)| (name.to_owned(), value))).collect()
+    facts
+        .into_iter()
+        .chain(own.map(|(name, value)| (name.to_owned(), value)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -203,6 +213,9 @@ mod tests {
 
     #[test]
     fn times_end_at_the_second() {
-        assert_eq!(seconds(Timestamp(1_796_078_187_322_511_484)), "2026-11-30T22:36:27Z");
+        assert_eq!(
+            seconds(Timestamp(1_796_078_187_322_511_484)),
+            "2026-11-30T22:36:27Z"
+        );
     }
 }

@@ -84,9 +84,17 @@ impl Chosen {
     /// The named sequences in their order; none where flags select.
     pub(super) fn named(&self) -> Result<VecDeque<u64>, Failure> {
         if !self.sequences.is_empty() && !self.selection.is_everything() {
-            return Err(Failure::refused("give either sequences or flags that select, not both"));
+            return Err(Failure::refused(
+                "give either sequences or flags that select, not both",
+            ));
         }
-        Ok(self.sequences.iter().copied().collect::<BTreeSet<_>>().into_iter().collect())
+        Ok(self
+            .sequences
+            .iter()
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect())
     }
 }
 
@@ -109,13 +117,25 @@ impl Change {
     }
 
     /// The chosen dead letters, to look at them before asking. `None` where nobody is asked.
-    pub(super) async fn preview(&self, session: &mut Session) -> Result<Option<Letters<'_>>, Failure> {
-        if self.yes { Ok(None) } else { Letters::chosen(&self.chosen, session).await.map(Some) }
+    pub(super) async fn preview(
+        &self,
+        session: &mut Session,
+    ) -> Result<Option<Letters<'_>>, Failure> {
+        if self.yes {
+            Ok(None)
+        } else {
+            Letters::chosen(&self.chosen, session).await.map(Some)
+        }
     }
 }
 
 /// Names the durables and asks, for instance: `discard 3 dead letters of DLQ for good?`
-pub(super) fn ask(session: &mut Session, verb: &str, how: &str, durables: &Durables) -> Result<(), Failure> {
+pub(super) fn ask(
+    session: &mut Session,
+    verb: &str,
+    how: &str,
+    durables: &Durables,
+) -> Result<(), Failure> {
     session.console.flush()?;
     let (count, stream) = (durables.letters(), session.pages.stream());
     if count > 0 {
@@ -134,8 +154,13 @@ impl Selection {
     /// The first and the last sequence of the dead-letter stream to read. Messages that are stored later are not read.
     pub(super) async fn range(&self, session: &mut Session) -> Result<(u64, u64), Failure> {
         let (first, last) = self.sequence.clone().unwrap_or(0..=u64::MAX).into_inner();
-        let (first, last) = (first.max(session.state.first).max(1), last.min(session.state.last));
-        let Some(since) = self.since else { return Ok((first, last)) };
+        let (first, last) = (
+            first.max(session.state.first).max(1),
+            last.min(session.state.last),
+        );
+        let Some(since) = self.since else {
+            return Ok((first, last));
+        };
         // A dead letter is stored after its message was rejected, and an imported one long after, so `--until` does not limit
         // what is read.
         let margin = i64::try_from(CLOCKS_DIFFER.as_nanos()).unwrap_or(i64::MAX);
@@ -157,15 +182,22 @@ impl Selection {
         let at = summary.failed_at.unwrap_or(stored_at);
         let subject = &self.subject;
         one_of(&self.stage, summary.stage.as_ref())
-            && one_of(&self.reason, summary.reason.as_ref().or(summary.error_type.as_ref()))
-            && (subject.is_empty() || subject.iter().any(|pattern| pattern.matches(&summary.subject)))
+            && one_of(
+                &self.reason,
+                summary.reason.as_ref().or(summary.error_type.as_ref()),
+            )
+            && (subject.is_empty()
+                || subject
+                    .iter()
+                    .any(|pattern| pattern.matches(&summary.subject)))
             && one_of(&self.from_stream, summary.stream.as_ref())
             && one_of(&self.consumer, summary.consumer.as_ref())
             && one_of(&self.key, summary.idempotency_key.as_ref())
-            && self
-                .original_sequence
-                .as_ref()
-                .is_none_or(|range| summary.stream_sequence.is_some_and(|sequence| range.contains(&sequence)))
+            && self.original_sequence.as_ref().is_none_or(|range| {
+                summary
+                    .stream_sequence
+                    .is_some_and(|sequence| range.contains(&sequence))
+            })
             && self.since.is_none_or(|since| at >= since)
             && self.until.is_none_or(|until| at < until)
     }
@@ -178,10 +210,17 @@ impl Selection {
     /// Whether the original's headers match: for each name, one of the values.
     pub(super) fn fits_headers(&self, headers: Option<&Headers>) -> bool {
         self.header.iter().all(|(name, _)| {
-            let wanted = self.header.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name));
+            let wanted = self
+                .header
+                .iter()
+                .filter(|(other, _)| other.eq_ignore_ascii_case(name));
             headers.is_some_and(|headers| {
                 let mut wanted = wanted.clone();
-                wanted.any(|(name, value)| headers.all_ignoring_case(name).any(|own| own == value.as_bytes()))
+                wanted.any(|(name, value)| {
+                    headers
+                        .all_ignoring_case(name)
+                        .any(|own| own == value.as_bytes())
+                })
             })
         })
     }
@@ -204,7 +243,10 @@ fn reason(text: &str) -> Result<String, String> {
 }
 
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let number = |text: &str| text.parse::<u64>().map_err(|_| "a range is 7, 7.., ..9 or 7..9".to_owned());
+    let number = |text: &str| {
+        text.parse::<u64>()
+            .map_err(|_| "a range is 7, 7.., ..9 or 7..9".to_owned())
+    };
     let range = match text.split_once("..") {
         None => {
             let only = number(text)?;
@@ -213,10 +255,18 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
         Some((first, last)) => {
             let first = if first.is_empty() { 0 } else { number(first)? };
             let last = last.strip_prefix('=').unwrap_or(last);
-            first..=if last.is_empty() { u64::MAX } else { number(last)? }
+            first..=if last.is_empty() {
+                u64::MAX
+            } else {
+                number(last)?
+            }
         }
     };
-    if range.is_empty() { Err("the range is empty".into()) } else { Ok(range) }
+    if range.is_empty() {
+        Err("the range is empty".into())
+    } else {
+        Ok(range)
+    }
 }
 
 /// RFC 3339, or an age.
@@ -268,13 +318,20 @@ mod tests {
     #[test]
     fn a_reason_that_does_not_exist_is_a_mistake() {
         assert!(reason("payload_too_large").is_ok() && reason("PolicyViolationError").is_ok());
-        assert!(reason("payload_to_large").unwrap_err().ends_with("did you mean payload_too_large?"));
+        assert!(
+            reason("payload_to_large")
+                .unwrap_err()
+                .ends_with("did you mean payload_too_large?")
+        );
         assert!(reason("zzz").unwrap_err().contains("reason-codes.md"));
     }
 
     #[test]
     fn times_are_dates_or_ages() {
-        assert_eq!(time("1970-01-01T00:00:01Z").unwrap(), Timestamp(1_000_000_000));
+        assert_eq!(
+            time("1970-01-01T00:00:01Z").unwrap(),
+            Timestamp(1_000_000_000)
+        );
         assert!(time("2h").unwrap() < SystemClock.now());
         assert!(time("yesterday").is_err());
     }
@@ -299,17 +356,47 @@ mod tests {
         };
         assert!(fitting.fits(&summary(), Timestamp(0)));
         for other in [
-            Selection { stage: text("sink"), ..fitting.clone() },
-            Selection { reason: text("sink_refused"), ..fitting.clone() },
-            Selection { subject: vec![SubjectPattern::parse("orders").unwrap()], ..fitting.clone() },
-            Selection { from_stream: text("orders"), ..fitting.clone() },
-            Selection { consumer: text("other"), ..fitting.clone() },
-            Selection { original_sequence: Some(43..=50), ..fitting.clone() },
-            Selection { since: Some(Timestamp(101)), ..fitting.clone() },
-            Selection { until: Some(Timestamp(100)), ..fitting.clone() },
-            Selection { key: text("x"), ..fitting.clone() },
+            Selection {
+                stage: text("sink"),
+                ..fitting.clone()
+            },
+            Selection {
+                reason: text("sink_refused"),
+                ..fitting.clone()
+            },
+            Selection {
+                subject: vec![SubjectPattern::parse("orders").unwrap()],
+                ..fitting.clone()
+            },
+            Selection {
+                from_stream: text("orders"),
+                ..fitting.clone()
+            },
+            Selection {
+                consumer: text("other"),
+                ..fitting.clone()
+            },
+            Selection {
+                original_sequence: Some(43..=50),
+                ..fitting.clone()
+            },
+            Selection {
+                since: Some(Timestamp(101)),
+                ..fitting.clone()
+            },
+            Selection {
+                until: Some(Timestamp(100)),
+                ..fitting.clone()
+            },
+            Selection {
+                key: text("x"),
+                ..fitting.clone()
+            },
         ] {
-            assert!(!other.fits(&summary(), Timestamp(100)) && !other.is_everything(), "{other:?}");
+            assert!(
+                !other.fits(&summary(), Timestamp(100)) && !other.is_everything(),
+                "{other:?}"
+            );
         }
     }
 

@@ -13,9 +13,9 @@ use super::print::Console;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
 use crate::config::Settings;
 use crate::nats::{
-    Answer, Connection, ConnectionSettings, JetStreamApi, NatsError, Observer, PublisherSettings, Refused,
-    Requests, SignIn, StreamPages, StreamState, Ticket, TlsSettings, apply_context, apply_urls,
-    find_capturing_stream,
+    Answer, Connection, ConnectionSettings, JetStreamApi, NatsError, Observer, PublisherSettings,
+    Refused, Requests, SignIn, StreamPages, StreamState, Ticket, TlsSettings, apply_context,
+    apply_urls, find_capturing_stream,
 };
 use crate::secret::SecretSource;
 use crate::subject::SubjectPattern;
@@ -69,7 +69,11 @@ pub(super) struct Target {
 /// A subject, or some tokens of one.
 pub(super) fn without_wildcard(text: &str) -> Result<String, String> {
     let pattern = SubjectPattern::parse(text).map_err(|error| error.to_string())?;
-    if pattern.is_literal() { Ok(text.to_owned()) } else { Err("it has a wildcard".into()) }
+    if pattern.is_literal() {
+        Ok(text.to_owned())
+    } else {
+        Err("it has a wildcard".into())
+    }
 }
 
 /// The open connection, what is known about the stream, and the terminal.
@@ -92,11 +96,17 @@ impl Target {
         }
         let (connection, settings, request_timeout) = self.connect().await?;
         let stream = self.stream(&connection, settings.as_ref()).await?;
-        Ok(Session { settings, request_timeout, ..Session::new(connection, &stream).await? })
+        Ok(Session {
+            settings,
+            request_timeout,
+            ..Session::new(connection, &stream).await?
+        })
     }
 
     /// Connects, and does not look at a stream. Also returns the deadline of a request.
-    pub(super) async fn connect(&self) -> Result<(Connection, Option<Settings>, Duration), Failure> {
+    pub(super) async fn connect(
+        &self,
+    ) -> Result<(Connection, Option<Settings>, Duration), Failure> {
         let mut settings = self.settings()?;
         let observer = Arc::new(Denials::default());
         let (connection, timeout) = match &mut settings {
@@ -121,19 +131,29 @@ impl Target {
 
     /// The file that -c names, or the usual one if no flag names a server or a stream.
     fn config(&self) -> Option<PathBuf> {
-        let usual =
-            || Some(PathBuf::from(DEFAULT_CONFIG)).filter(|path| *self == Self::default() && path.exists());
+        let usual = || {
+            Some(PathBuf::from(DEFAULT_CONFIG))
+                .filter(|path| *self == Self::default() && path.exists())
+        };
         self.config.clone().or_else(usual)
     }
 
     /// The settings of the configuration, if one is given.
     pub(super) fn settings(&self) -> Result<Option<Settings>, Failure> {
-        let Some(config) = self.config() else { return Ok(None) };
-        let loaded = ConfigFile { config }.load().map_err(|_| Failure::Configuration)?;
+        let Some(config) = self.config() else {
+            return Ok(None);
+        };
+        let loaded = ConfigFile { config }
+            .load()
+            .map_err(|_| Failure::Configuration)?;
         Ok(Some(loaded.settings))
     }
 
-    async fn stream(&self, connection: &Connection, settings: Option<&Settings>) -> Result<String, Failure> {
+    async fn stream(
+        &self,
+        connection: &Connection,
+        settings: Option<&Settings>,
+    ) -> Result<String, Failure> {
         if let Some(stream) = &self.stream {
             return Ok(stream.clone());
         }
@@ -146,12 +166,14 @@ impl Target {
             return Ok(stream.clone());
         }
         let subject = captured(dead_letter);
-        find_capturing_stream(connection, &subject).await?.ok_or_else(|| {
-            NatsError::Missing(format!(
-                "no stream captures {subject}; make one with jetsink dlq init -c FILE"
-            ))
-            .into()
-        })
+        find_capturing_stream(connection, &subject)
+            .await?
+            .ok_or_else(|| {
+                NatsError::Missing(format!(
+                    "no stream captures {subject}; make one with jetsink dlq init -c FILE"
+                ))
+                .into()
+            })
     }
 
     fn by_flags(&self) -> Result<ConnectionSettings, Failure> {
@@ -160,16 +182,33 @@ impl Target {
             name: "jetsink dlq".into(),
             sign_in: SignIn::Anonymous,
             context: None,
-            tls: TlsSettings { ca_file: self.tls_ca.clone(), ..TlsSettings::default() },
+            tls: TlsSettings {
+                ca_file: self.tls_ca.clone(),
+                ..TlsSettings::default()
+            },
             inbox_prefix: self.inbox_prefix.clone(),
-            api: self.domain.clone().map(JetStreamApi::Domain).unwrap_or_default(),
+            api: self
+                .domain
+                .clone()
+                .map(JetStreamApi::Domain)
+                .unwrap_or_default(),
             connect_timeout: PATIENCE,
             request_timeout: PATIENCE,
             ping_interval: Duration::from_secs(10),
         };
-        let of = |variable: &str| std::env::var(variable).ok().filter(|value| !value.is_empty());
-        let server = self.server.clone().or_else(|| self.context.is_none().then(|| of("NATS_URL")).flatten());
-        let context = self.context.clone().or_else(|| server.is_none().then(|| of("NATS_CONTEXT")).flatten());
+        let of = |variable: &str| {
+            std::env::var(variable)
+                .ok()
+                .filter(|value| !value.is_empty())
+        };
+        let server = self
+            .server
+            .clone()
+            .or_else(|| self.context.is_none().then(|| of("NATS_URL")).flatten());
+        let context = self
+            .context
+            .clone()
+            .or_else(|| server.is_none().then(|| of("NATS_CONTEXT")).flatten());
         match context {
             Some(context) => apply_context(&context, &mut settings)?,
             None => apply_urls(&server.unwrap_or_default(), &mut settings)?,
@@ -181,9 +220,12 @@ impl Target {
             settings.sign_in = SignIn::Nkey(SecretSource::File(file.clone()));
         } else if let Some(user) = self.user.clone() {
             let file = self.password_file.clone().map(SecretSource::File);
-            let password = file.or_else(|| of(PASSWORD).map(|_| SecretSource::Environment(PASSWORD.into())));
+            let password =
+                file.or_else(|| of(PASSWORD).map(|_| SecretSource::Environment(PASSWORD.into())));
             let password = password.ok_or_else(|| {
-                Failure::refused(format!("--user needs a password: by --password-file, or in {PASSWORD}"))
+                Failure::refused(format!(
+                    "--user needs a password: by --password-file, or in {PASSWORD}"
+                ))
             })?;
             settings.sign_in = SignIn::UserPassword { user, password };
         }
@@ -194,7 +236,11 @@ impl Target {
 /// The subjects of the dead letters of a configuration.
 pub(super) fn captured(dead_letter: &PublisherSettings) -> String {
     let subject = &dead_letter.subject;
-    if dead_letter.subject_tokens.is_empty() { subject.clone() } else { format!("{subject}.>") }
+    if dead_letter.subject_tokens.is_empty() {
+        subject.clone()
+    } else {
+        format!("{subject}.>")
+    }
 }
 
 impl Session {
@@ -202,7 +248,14 @@ impl Session {
     pub(super) async fn new(connection: Connection, stream: &str) -> Result<Self, NatsError> {
         let (pages, state) = StreamPages::open(&connection, stream).await?;
         let console = Console::new();
-        Ok(Self { connection, pages, state, settings: None, request_timeout: PATIENCE, console })
+        Ok(Self {
+            connection,
+            pages,
+            state,
+            settings: None,
+            request_timeout: PATIENCE,
+            console,
+        })
     }
 
     /// Refuses streams that do not allow deletions.
@@ -233,7 +286,8 @@ impl Session {
                 ))) => refused = Some(denied),
                 Ok(Some((ticket, answer))) => drop(answers.insert(ticket, answer)),
                 Ok(None) => {
-                    break refused.map_or(Ok(()), |denied| Err(NatsError::Missing(denied.to_string())));
+                    break refused
+                        .map_or(Ok(()), |denied| Err(NatsError::Missing(denied.to_string())));
                 }
                 Err(error) => break Err(error),
             }

@@ -52,8 +52,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         Err(Failure::Kept(why)) => Err(why),
         original => Ok(original?),
     };
-    let output =
-        if arguments.raw { raw(&letter, original)? } else { pretty(&letter, &original).into_bytes() };
+    let output = if arguments.raw {
+        raw(&letter, original)?
+    } else {
+        pretty(&letter, &original).into_bytes()
+    };
     let mut out = std::io::stdout();
     out.write_all(&output)?;
     out.flush()?;
@@ -63,7 +66,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn raw(letter: &Letter, original: Result<Recovered, String>) -> Result<Vec<u8>, Failure> {
     let original = original.map_err(Failure::Refused)?;
     let body = original.body.ok_or_else(|| {
-        let why = letter.summary.body_unavailable.as_deref().unwrap_or("it was not included");
+        let why = letter
+            .summary
+            .body_unavailable
+            .as_deref()
+            .unwrap_or("it was not included");
         Failure::refused(format!("the dead letter does not have the body: {why}"))
     })?;
     Ok(body.to_vec())
@@ -72,7 +79,12 @@ fn raw(letter: &Letter, original: Result<Recovered, String>) -> Result<Vec<u8>, 
 fn pretty(letter: &Letter, original: &Result<Recovered, String>) -> String {
     let mut text = String::new();
     let mut facts: Vec<_> = object(letter).into_iter().collect();
-    facts.sort_by_key(|(name, _)| ORDER.iter().position(|first| first == name).unwrap_or(ORDER.len()));
+    facts.sort_by_key(|(name, _)| {
+        ORDER
+            .iter()
+            .position(|first| first == name)
+            .unwrap_or(ORDER.len())
+    });
     for (name, value) in facts {
         let value = match value {
             Value::Null | Value::Bool(false) => continue,
@@ -104,16 +116,24 @@ fn pretty(letter: &Letter, original: &Result<Recovered, String>) -> String {
 fn headers_text(headers: &Headers) -> String {
     if let Some(block) = headers.raw_block() {
         let lines = block.split_inclusive(|byte| *byte == b'\n');
-        let lines = lines.map(|line| format!("  {}\n", line.escape_ascii())).collect::<String>();
+        let lines = lines
+            .map(|line| format!("  {}\n", line.escape_ascii()))
+            .collect::<String>();
         return format!("\nheaders of the original, which no client reads, byte for byte\n{lines}");
     }
-    let lines = headers.iter().map(|(name, value)| format!("  {}: {}\n", visible(name), value_text(value)));
+    let lines = headers
+        .iter()
+        .map(|(name, value)| format!("  {}: {}\n", visible(name), value_text(value)));
     let lines = lines.collect::<String>();
-    format!("\nheaders of the original{}\n{lines}", if headers.is_empty() { ": none" } else { "" })
+    format!(
+        "\nheaders of the original{}\n{lines}",
+        if headers.is_empty() { ": none" } else { "" }
+    )
 }
 
 fn value_text(value: &[u8]) -> String {
-    std::str::from_utf8(value).map_or_else(|_| format!("(no text) {}", value.escape_ascii()), visible)
+    std::str::from_utf8(value)
+        .map_or_else(|_| format!("(no text) {}", value.escape_ascii()), visible)
 }
 
 /// The first bytes of a body as they are stored, or only its size if it is not text. JSON is never parsed and written again: that
@@ -124,14 +144,23 @@ fn body_text(body: &[u8]) -> String {
     }
     let title = |kind: &str| format!("\nbody: {kind}, {}\n", counted(body.len(), "byte"));
     match std::str::from_utf8(body) {
-        Ok(text) => title(if strict(body).is_some() { "JSON" } else { "text" }) + &beginning(text),
+        Ok(text) => {
+            title(if strict(body).is_some() {
+                "JSON"
+            } else {
+                "text"
+            }) + &beginning(text)
+        }
         Err(_) => title("binary") + "--raw writes it\n",
     }
 }
 
 /// The first bytes of a text, and how many follow.
 fn beginning(text: &str) -> String {
-    let end = (0..=SHOWN.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    let end = (0..=SHOWN.min(text.len()))
+        .rev()
+        .find(|end| text.is_char_boundary(*end))
+        .unwrap_or(0);
     let (text, rest) = text.split_at(end);
     let lines: Vec<_> = text
         .split_terminator('\n')
@@ -139,7 +168,10 @@ fn beginning(text: &str) -> String {
         .collect();
     let mut text = lines.join("\n") + "\n";
     if !rest.is_empty() {
-        text.push_str(&format!("… {} more; --raw writes them all\n", counted(rest.len(), "byte")));
+        text.push_str(&format!(
+            "… {} more; --raw writes them all\n",
+            counted(rest.len(), "byte")
+        ));
     }
     text
 }
@@ -150,14 +182,26 @@ mod tests {
 
     #[test]
     fn bodies_are_shown_by_what_they_are() {
-        assert_eq!(body_text(br#"{"b":1.50, "a":[2]}"#), "\nbody: JSON, 19 bytes\n{\"b\":1.50, \"a\":[2]}\n");
-        assert_eq!(body_text(br#"{"a":1,"a":2}"#), "\nbody: text, 13 bytes\n{\"a\":1,\"a\":2}\n");
-        assert_eq!(body_text("\u{feff}{}\r\n".as_bytes()), "\nbody: text, 7 bytes\n\\u{feff}{}\\r\n");
+        assert_eq!(
+            body_text(br#"{"b":1.50, "a":[2]}"#),
+            "\nbody: JSON, 19 bytes\n{\"b\":1.50, \"a\":[2]}\n"
+        );
+        assert_eq!(
+            body_text(br#"{"a":1,"a":2}"#),
+            "\nbody: text, 13 bytes\n{\"a\":1,\"a\":2}\n"
+        );
+        assert_eq!(
+            body_text("\u{feff}{}\r\n".as_bytes()),
+            "\nbody: text, 7 bytes\n\\u{feff}{}\\r\n"
+        );
         assert_eq!(
             body_text("größe\tx\u{1b}[2J\n".as_bytes()),
             "\nbody: text, 14 bytes\ngröße\tx\\u{1b}[2J\n"
         );
-        assert_eq!(body_text(b"\xff"), "\nbody: binary, 1 byte\n--raw writes it\n");
+        assert_eq!(
+            body_text(b"\xff"),
+            "\nbody: binary, 1 byte\n--raw writes it\n"
+        );
         assert_eq!(body_text(b""), "\nthe body is empty\n");
     }
 

@@ -28,8 +28,12 @@ pub(in crate::cli) struct Arguments {
 }
 
 /// The names of the tables in JSON and for people.
-const TABLES: [(&str, &str); 4] =
-    [("reasons", "reason"), ("stages", "stage"), ("origins", "stream > durable"), ("subjects", "subject")];
+const TABLES: [(&str, &str); 4] = [
+    ("reasons", "reason"),
+    ("stages", "stage"),
+    ("origins", "stream > durable"),
+    ("subjects", "subject"),
+];
 
 #[derive(Debug, Default)]
 struct Stats {
@@ -46,12 +50,19 @@ impl Stats {
         let summary = &letter.summary;
         let at = summary.failed_at.unwrap_or(letter.stored_at);
         self.letters += 1;
-        self.body_bytes = self.body_bytes.saturating_add(summary.body_bytes.unwrap_or(0));
+        self.body_bytes = self
+            .body_bytes
+            .saturating_add(summary.body_bytes.unwrap_or(0));
         self.oldest = Some(self.oldest.map_or(at, |oldest| oldest.min(at)));
         self.newest = self.newest.max(Some(at));
         let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let origin = format!("{} > {}", text(&summary.stream), text(&summary.consumer));
-        let values = [letter.reason(), &text(&summary.stage), &origin, &summary.subject];
+        let values = [
+            letter.reason(),
+            &text(&summary.stage),
+            &origin,
+            &summary.subject,
+        ];
         for (counts, value) in self.tables.iter_mut().zip(values) {
             counts.add(value);
         }
@@ -72,7 +83,11 @@ impl Stats {
             text.push_str(&format!("\n{:>10}  {name}\n", "LETTERS"));
             let (frequent, others) = counts.top(top);
             for (value, Count { at_least, at_most }) in frequent {
-                let count = if at_least == at_most { at_least.to_string() } else { format!("≥{at_least}") };
+                let count = if at_least == at_most {
+                    at_least.to_string()
+                } else {
+                    format!("≥{at_least}")
+                };
                 text.push_str(&format!("{count:>10}  {}\n", visible(value)));
             }
             if others > 0 {
@@ -93,11 +108,14 @@ impl Stats {
             ("newer_format", json!(tally.newer)),
             ("incomplete", json!(tally.incomplete())),
         ];
-        let tables = TABLES
-            .iter()
-            .zip(&self.tables)
-            .map(|((name, _), counts)| (*name, counts.top(top).0.into_iter().map(json_of).collect()));
-        facts.into_iter().chain(tables).map(|(name, value)| (name.to_owned(), value)).collect()
+        let tables = TABLES.iter().zip(&self.tables).map(|((name, _), counts)| {
+            (*name, counts.top(top).0.into_iter().map(json_of).collect())
+        });
+        facts
+            .into_iter()
+            .chain(tables)
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect()
     }
 }
 
@@ -133,7 +151,16 @@ mod tests {
 
     #[test]
     fn a_count_that_is_not_exact_has_both_bounds() {
-        let line = json_of(("a", Count { at_least: 5, at_most: 6 }));
-        assert_eq!(line, json!({ "value": "a", "letters": 5, "letters_at_most": 6 }));
+        let line = json_of((
+            "a",
+            Count {
+                at_least: 5,
+                at_most: 6,
+            },
+        ));
+        assert_eq!(
+            line,
+            json!({ "value": "a", "letters": 5, "letters_at_most": 6 })
+        );
     }
 }

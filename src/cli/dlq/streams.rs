@@ -53,7 +53,12 @@ pub(super) struct StreamPlan {
 impl StreamPlan {
     /// The stream for the advisories about messages that exceeded `max_deliver`. Each pipeline has one of its own, even where
     /// several share a dead-letter stream.
-    pub(super) fn advisories(name: Option<String>, source: &str, durable: &str, replicas: u32) -> Self {
+    pub(super) fn advisories(
+        name: Option<String>,
+        source: &str,
+        durable: &str,
+        replicas: u32,
+    ) -> Self {
         Self {
             name: name.unwrap_or_else(|| advisory_stream(source, durable)),
             description: "Advisories about messages that exceeded max_deliver, for jetsink",
@@ -117,7 +122,10 @@ impl StreamPlan {
         for field in self.needed {
             // The server leaves out flags that are not set.
             let unset = Value::Bool(false);
-            let (has, needs) = (existing.get(field).unwrap_or(&unset), wanted.get(field).unwrap_or(&unset));
+            let (has, needs) = (
+                existing.get(field).unwrap_or(&unset),
+                wanted.get(field).unwrap_or(&unset),
+            );
             let is_enough = match *field {
                 // The server may allow no longer one.
                 "duplicate_window" if !self.has_chosen_window => true,
@@ -129,11 +137,16 @@ impl StreamPlan {
                 found.push(format!("{field}: it has {has}, and needs {needs}"));
             }
         }
-        let own = existing.get("subjects").and_then(Value::as_array).into_iter().flatten();
+        let own = existing
+            .get("subjects")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
         let own: Vec<_> = own.filter_map(Value::as_str).collect();
         let is_captured = |subject: &str| {
             own.iter().any(|own| {
-                *own == subject || SubjectPattern::parse(own).is_ok_and(|pattern| pattern.matches(subject))
+                *own == subject
+                    || SubjectPattern::parse(own).is_ok_and(|pattern| pattern.matches(subject))
             })
         };
         let lost = self.subjects.iter().filter(|subject| !is_captured(subject));
@@ -145,13 +158,18 @@ impl StreamPlan {
 /// The `nats` command that creates a stream or a durable with this configuration. `what` is `stream` or `consumer`.
 pub(super) fn command(what: &str, stream: &str, config: &Value) -> String {
     let config = quoted(&config.to_string());
-    format!("printf %s {config} | nats {what} add {} --config /dev/stdin\n", quoted(stream))
+    format!(
+        "printf %s {config} | nats {what} add {} --config /dev/stdin\n",
+        quoted(stream)
+    )
 }
 
 fn in_words(field: &str, value: &Value) -> String {
     match (field, value.as_u64(), value.as_str()) {
         ("max_age", Some(0), _) => "none".to_owned(),
-        ("max_age" | "duplicate_window", Some(time), _) => format!("{:?}", Duration::from_nanos(time)),
+        ("max_age" | "duplicate_window", Some(time), _) => {
+            format!("{:?}", Duration::from_nanos(time))
+        }
         (_, _, Some(text)) => text.to_owned(),
         _ => value.to_string(),
     }
@@ -207,7 +225,10 @@ mod tests {
         assert_eq!(found.len(), 12, "{found:#?}");
         let wider = json!({ "subjects": ["orders.>"] });
         assert!(
-            !dead_letters().differences(&wider).iter().any(|difference| difference.starts_with("subjects"))
+            !dead_letters()
+                .differences(&wider)
+                .iter()
+                .any(|difference| difference.starts_with("subjects"))
         );
         let other = json!({ "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>"], "retention": "workqueue",
             "sealed": true });

@@ -66,7 +66,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Shows each new dead letter until the command is ended or the stream is gone.
-async fn follow(selection: &Selection, session: &mut Session, layout: Layout) -> Result<(), Failure> {
+async fn follow(
+    selection: &Selection,
+    session: &mut Session,
+    layout: Layout,
+) -> Result<(), Failure> {
     let mut letters = Letters::following(selection, session.state.last);
     let mut tick = interval(EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -83,7 +87,11 @@ async fn follow(selection: &Selection, session: &mut Session, layout: Layout) ->
 
 /// How long `tail` goes on without a successful read.
 const fn patience(error: &NatsError) -> Duration {
-    if matches!(error, NatsError::Missing(_)) { WITHOUT_STREAM } else { WITHOUT_SERVER }
+    if matches!(error, NatsError::Missing(_)) {
+        WITHOUT_STREAM
+    } else {
+        WITHOUT_SERVER
+    }
 }
 
 async fn show_new<'a>(
@@ -126,6 +134,14 @@ fn show(console: &mut Console, layout: Layout, letter: &Letter) -> io::Result<()
         return Ok(());
     }
     let durable = letter.summary.consumer.as_deref().unwrap_or("-");
-    let error = letter.summary.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    console.answer(&format!("          {}\n", visible(&format!("durable {durable}{error}"))))
+    let error = letter
+        .summary
+        .error
+        .as_ref()
+        .map(|error| format!(": {error}"))
+        .unwrap_or_default();
+    console.answer(&format!(
+        "          {}\n",
+        visible(&format!("durable {durable}{error}"))
+    ))
 }

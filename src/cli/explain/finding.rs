@@ -57,7 +57,10 @@ impl FindingReport {
 
     /// The message cannot be judged here, since a key or a schema is missing for instance.
     pub(super) fn cannot_judge(error: &dyn std::error::Error) -> Self {
-        Self { detail: Some(chain(error)), ..Self::new(Outcome::CannotJudge, None) }
+        Self {
+            detail: Some(chain(error)),
+            ..Self::new(Outcome::CannotJudge, None)
+        }
     }
 
     /// The outcome, and where it has one the reason.

@@ -62,8 +62,14 @@ struct Rule {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let Loaded { settings, effective } = arguments.file.load()?;
-    let message = arguments.message.read(WithoutPayload::Empty).map_err(refuse_input)?;
+    let Loaded {
+        settings,
+        effective,
+    } = arguments.file.load()?;
+    let message = arguments
+        .message
+        .read(WithoutPayload::Empty)
+        .map_err(refuse_input)?;
     let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
     let envelope = message.envelope(source);
     let explanation = explain(&settings.gate, &envelope);
@@ -72,16 +78,26 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ("authenticity", authenticity(&effective, &explanation)),
         ("size", {
             let asked = Some("the limits of size_policy".to_owned());
-            Check { asked, rules: Vec::new(), finding: (&explanation.size).into() }
+            Check {
+                asked,
+                rules: Vec::new(),
+                finding: (&explanation.size).into(),
+            }
         }),
         ("policy", policy(&settings, &effective, &explanation)),
     ];
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
         Ok(verdict) => {
-            let checked = Envelope { metadata: explanation.metadata.clone(), ..envelope.clone() };
+            let checked = Envelope {
+                metadata: explanation.metadata.clone(),
+                ..envelope.clone()
+            };
             let refusal = settings.sink.chosen().refuses(&checked);
-            refusal.map_or_else(|| verdict.into(), |refusal| (&Verdict::Rejected(refusal.into())).into())
+            refusal.map_or_else(
+                || verdict.into(),
+                |refusal| (&Verdict::Rejected(refusal.into())).into(),
+            )
         }
         Err(error) => FindingReport::cannot_judge(error),
     };
@@ -90,7 +106,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Format::Text => output::to_stdout(&text(&envelope, &metadata, &checks, &verdict, &then)),
         Format::Json => {
             let [(_, authenticity), (_, size), (_, policy)] = &checks;
-            let mqtt = envelope.mqtt().map(|mqtt| json!({ "qos": mqtt.qos.number(), "topic": mqtt.topic() }));
+            let mqtt = envelope
+                .mqtt()
+                .map(|mqtt| json!({ "qos": mqtt.qos.number(), "topic": mqtt.topic() }));
             output::json_to_stdout(&json!({
                 "message": {
                     "subject": envelope.subject,
@@ -125,8 +143,13 @@ fn text(
         envelope.stored_at.rfc3339()
     );
     if let Some(mqtt) = envelope.mqtt() {
-        let topic = mqtt.topic().map_or_else(|| "no topic".into(), |topic| on_one_line(&topic));
-        text.push_str(&format!("mqtt            {topic}, QoS {}\n", mqtt.qos.number()));
+        let topic = mqtt
+            .topic()
+            .map_or_else(|| "no topic".into(), |topic| on_one_line(&topic));
+        text.push_str(&format!(
+            "mqtt            {topic}, QoS {}\n",
+            mqtt.qos.number()
+        ));
     }
     text.push_str("\nmetadata\n");
     for Field { name, value, from } in metadata {
@@ -135,7 +158,9 @@ fn text(
             Some(Value::String(text)) => text.clone(),
             Some(other) => other.to_string(),
         };
-        let from = from.as_ref().map_or_else(String::new, |from| format!("  [{from}]"));
+        let from = from
+            .as_ref()
+            .map_or_else(String::new, |from| format!("  [{from}]"));
         text.push_str(&format!("  {name:<18}{}{from}\n", on_one_line(&value)));
     }
     for (name, check) in checks {
@@ -143,9 +168,17 @@ fn text(
         if let Some(asked) = &check.asked {
             text.push_str(&format!("  asked         {}\n", on_one_line(asked)));
         }
-        for Rule { rule, subject, asked, finding } in &check.rules {
+        for Rule {
+            rule,
+            subject,
+            asked,
+            finding,
+        } in &check.rules
+        {
             let (subject, asked) = (on_one_line(subject), on_one_line(asked));
-            text.push_str(&format!("  {rule} \"{subject}\"\n    asked       {asked}\n"));
+            text.push_str(&format!(
+                "  {rule} \"{subject}\"\n    asked       {asked}\n"
+            ));
             if let Some(alone) = finding {
                 text.push_str(&format!("    alone       {}\n", alone.on_one_line()));
             }
@@ -157,26 +190,48 @@ fn text(
         Outcome::Fails => format!("rejected{}", verdict.because()),
         Outcome::NotReached | Outcome::CannotJudge => verdict.on_one_line(),
     };
-    format!("{text}\nverdict         {verdict}\nthen            {}\n", on_one_line(then))
+    format!(
+        "{text}\nverdict         {verdict}\nthen            {}\n",
+        on_one_line(then)
+    )
 }
 
 fn metadata(envelope: &Envelope, explanation: &Explanation) -> Vec<Field> {
     let (metadata, origins) = (&explanation.metadata, explanation.origins);
     let text = |text: &Option<String>| text.clone().map(Value::String);
-    let document = |text: &Option<String>| text.as_deref().and_then(|text| serde_json::from_str(text).ok());
+    let document = |text: &Option<String>| {
+        text.as_deref()
+            .and_then(|text| serde_json::from_str(text).ok())
+    };
     let labels = (!metadata.labels.is_empty()).then(|| metadata.labels.clone().into());
     let id = envelope.message_id();
     let id_from = id.map_or(Origin::Nowhere, |_| Origin::Header);
     let fields = [
         ("message_id", id.map(Into::into), id_from),
         ("priority", text(&metadata.priority), origins.priority),
-        ("classification", text(&metadata.classification), origins.classification),
+        (
+            "classification",
+            text(&metadata.classification),
+            origins.classification,
+        ),
         ("labels", labels, origins.labels),
-        ("mission_metadata", document(&metadata.mission_metadata), origins.mission_metadata),
-        ("security_labels", document(&metadata.security_labels), origins.security_labels),
+        (
+            "mission_metadata",
+            document(&metadata.mission_metadata),
+            origins.mission_metadata,
+        ),
+        (
+            "security_labels",
+            document(&metadata.security_labels),
+            origins.security_labels,
+        ),
     ];
     let fields = fields.into_iter().map(|(name, value, from)| {
-        let rules = if name == "security_labels" { name } else { "message_metadata" };
+        let rules = if name == "security_labels" {
+            name
+        } else {
+            "message_metadata"
+        };
         let from = match from {
             Origin::Header => Some("header".to_owned()),
             Origin::Rule(index) => Some(format!("{rules}.rules[{index}]")),
@@ -196,10 +251,16 @@ fn authenticity(effective: &Effective, explanation: &Explanation) -> Check {
         SignatureRuleFound::Rule(_) => None,
     };
     let rules = match found {
-        SignatureRuleFound::Rule(index) => asked::rule(effective, "message_authenticity.rules", index, None),
+        SignatureRuleFound::Rule(index) => {
+            asked::rule(effective, "message_authenticity.rules", index, None)
+        }
         SignatureRuleFound::NotRequired | SignatureRuleFound::None { .. } => None,
     };
-    Check { asked, rules: rules.into_iter().collect(), finding: (&explanation.authenticity).into() }
+    Check {
+        asked,
+        rules: rules.into_iter().collect(),
+        finding: (&explanation.authenticity).into(),
+    }
 }
 
 fn policy(settings: &Settings, effective: &Effective, explanation: &Explanation) -> Check {
@@ -207,18 +268,31 @@ fn policy(settings: &Settings, effective: &Effective, explanation: &Explanation)
         .policy_rules
         .iter()
         .filter_map(|(index, finding)| {
-            asked::rule(effective, "pre_sink_policy.rules", *index, Some(finding.into()))
+            asked::rule(
+                effective,
+                "pre_sink_policy.rules",
+                *index,
+                Some(finding.into()),
+            )
         })
         .collect();
     let asked = asked::policy(&settings.gate.policy, rules.is_empty());
-    Check { asked, rules, finding: (&explanation.policy).into() }
+    Check {
+        asked,
+        rules,
+        finding: (&explanation.policy).into(),
+    }
 }
 
 /// What happens to the message after the gate.
 fn then(settings: &Settings, result: Outcome) -> String {
     match (result, &settings.dead_letter) {
         (Outcome::Passes | Outcome::Warns, _) => {
-            format!("the {} sink writes it {}", settings.sink.name(), settings.sink.chosen().destination())
+            format!(
+                "the {} sink writes it {}",
+                settings.sink.name(),
+                settings.sink.chosen().destination()
+            )
         }
         (Outcome::Fails, None) => {
             "it stays on the stream and readiness says so: dead_letter.subject is not set".into()
@@ -228,10 +302,15 @@ fn then(settings: &Settings, result: Outcome) -> String {
                 LetterFormat::Json => "json",
                 LetterFormat::Original => "original",
             };
-            let stream =
-                letters.stream.as_ref().map_or_else(String::new, |stream| format!(" (stream {stream})"));
-            let settled =
-                if settings.delivery.ack_term_after_publish { "terminated" } else { "acknowledged" };
+            let stream = letters
+                .stream
+                .as_ref()
+                .map_or_else(String::new, |stream| format!(" (stream {stream})"));
+            let settled = if settings.delivery.ack_term_after_publish {
+                "terminated"
+            } else {
+                "acknowledged"
+            };
             format!(
                 "its dead letter is published to {}{stream} in format {format}; then it is {settled}",
                 letters.subject

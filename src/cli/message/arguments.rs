@@ -40,7 +40,10 @@ pub(in crate::cli) enum WithoutPayload {
 
 impl MessageArguments {
     /// The message.
-    pub(in crate::cli) fn read(&self, without_payload: WithoutPayload) -> Result<Message, MessageError> {
+    pub(in crate::cli) fn read(
+        &self,
+        without_payload: WithoutPayload,
+    ) -> Result<Message, MessageError> {
         let mut message = match (&self.message, &self.subject) {
             (Some(path), _) => Document::read(path)?,
             (None, Some(subject)) => self.by_parts(subject, without_payload)?,
@@ -53,7 +56,11 @@ impl MessageArguments {
         Ok(message)
     }
 
-    fn by_parts(&self, subject: &str, without_payload: WithoutPayload) -> Result<Message, MessageError> {
+    fn by_parts(
+        &self,
+        subject: &str,
+        without_payload: WithoutPayload,
+    ) -> Result<Message, MessageError> {
         check_subject(subject)?;
         let mut headers = Headers::new();
         for (name, value) in self.headers.iter().flat_map(|line| line.0.iter()) {

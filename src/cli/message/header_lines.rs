@@ -12,7 +12,9 @@ use crate::envelope::Headers;
 
 /// Appends `Name: value`. As in NATS, white space around the value is not part of it.
 fn append_whole(headers: &mut Headers, line: &str) -> Result<(), MessageError> {
-    let (name, value) = line.split_once(':').ok_or(MessageError::Header("has no colon"))?;
+    let (name, value) = line
+        .split_once(':')
+        .ok_or(MessageError::Header("has no colon"))?;
     append_line(headers, name, value)
 }
 
@@ -31,7 +33,9 @@ fn check_name(name: &str) -> Result<(), MessageError> {
     if !name.is_empty() && name.bytes().all(plain) {
         Ok(())
     } else {
-        Err(MessageError::Header("has a name that is not printable ASCII without blanks"))
+        Err(MessageError::Header(
+            "has a name that is not printable ASCII without blanks",
+        ))
     }
 }
 
@@ -51,7 +55,10 @@ impl HeaderLines {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "headers are a table of names, or a list of lines `Name: value`")]
+#[serde(
+    untagged,
+    expecting = "headers are a table of names, or a list of lines `Name: value`"
+)]
 enum Written {
     Table(BTreeMap<String, Values>),
     Lines(Vec<String>),
@@ -73,9 +80,13 @@ impl TryFrom<Written> for HeaderLines {
         let mut headers = Headers::new();
         match written {
             Written::Table(table) => {
-                table.iter().try_for_each(|(name, values)| append(&mut headers, name, values))?;
+                table
+                    .iter()
+                    .try_for_each(|(name, values)| append(&mut headers, name, values))?;
             }
-            Written::Lines(lines) => lines.iter().try_for_each(|line| append_whole(&mut headers, line))?,
+            Written::Lines(lines) => lines
+                .iter()
+                .try_for_each(|line| append_whole(&mut headers, line))?,
         }
         Ok(Self(headers))
     }
@@ -84,7 +95,9 @@ impl TryFrom<Written> for HeaderLines {
 fn append(headers: &mut Headers, name: &str, values: &Values) -> Result<(), MessageError> {
     match values {
         Values::One(value) => append_line(headers, name, value),
-        Values::Several(values) => values.iter().try_for_each(|value| append(headers, name, value)),
+        Values::Several(values) => values
+            .iter()
+            .try_for_each(|value| append(headers, name, value)),
         Values::Bytes { base64 } => {
             check_name(name)?;
             let bytes = STANDARD
@@ -102,7 +115,11 @@ mod tests {
 
     fn read(json: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
         let lines: HeaderLines = serde_json::from_str(json).map_err(|error| error.to_string())?;
-        Ok(lines.0.iter().map(|(name, value)| (name.to_owned(), value.to_vec())).collect())
+        Ok(lines
+            .0
+            .iter()
+            .map(|(name, value)| (name.to_owned(), value.to_vec()))
+            .collect())
     }
 
     #[test]
@@ -112,8 +129,14 @@ mod tests {
             read(r#"{"A": " 1 ", "B": ["2", "3"]}"#).unwrap(),
             [line("A", "1"), line("B", "2"), line("B", "3")]
         );
-        assert_eq!(read(r#"["A: x: y", "a:1"]"#).unwrap(), [line("A", "x: y"), line("a", "1")]);
-        assert_eq!(read(r#"{"A": {"base64": "/w=="}}"#).unwrap(), [("A".to_owned(), vec![0xff])]);
+        assert_eq!(
+            read(r#"["A: x: y", "a:1"]"#).unwrap(),
+            [line("A", "x: y"), line("a", "1")]
+        );
+        assert_eq!(
+            read(r#"{"A": {"base64": "/w=="}}"#).unwrap(),
+            [("A".to_owned(), vec![0xff])]
+        );
     }
 
     #[test]

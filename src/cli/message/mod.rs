@@ -98,13 +98,23 @@ impl Document {
     /// Reads a JSON file, `-` for standard input.
     fn read(path: &Path) -> Result<Message, MessageError> {
         let without_values = |error: serde_json::Error| {
-            let what = if error.is_data() { "not a message" } else { "not valid JSON" };
+            let what = if error.is_data() {
+                "not a message"
+            } else {
+                "not valid JSON"
+            };
             let cause = json::describe(&error);
-            format!("{what}: {cause}; it takes subject, headers, payload or payload_base64, stored_at")
+            format!(
+                "{what}: {cause}; it takes subject, headers, payload or payload_base64, stored_at"
+            )
         };
-        let document =
-            serde_json::from_str(&read_text(path)?).map_err(without_values).and_then(Self::message);
-        document.map_err(|what| MessageError::Malformed { path: path.to_path_buf(), what })
+        let document = serde_json::from_str(&read_text(path)?)
+            .map_err(without_values)
+            .and_then(Self::message);
+        document.map_err(|what| MessageError::Malformed {
+            path: path.to_path_buf(),
+            what,
+        })
     }
 
     /// The message, or what is wrong.
@@ -112,16 +122,27 @@ impl Document {
         check_subject(&self.subject).map_err(|error| error.to_string())?;
         let payload = match (self.payload, self.payload_base64) {
             (Some(text), None) => text.into(),
-            (None, Some(text)) => STANDARD.decode(text).map_err(|_| "payload_base64 is not base64")?.into(),
+            (None, Some(text)) => STANDARD
+                .decode(text)
+                .map_err(|_| "payload_base64 is not base64")?
+                .into(),
             (None, None) => Bytes::new(),
             (Some(_), Some(_)) => return Err("payload and payload_base64 are both there".into()),
         };
         let stored_at = match self.stored_at {
             None => SystemClock.now(),
-            Some(text) => Timestamp::from_rfc3339(&text).ok_or("stored_at is not an RFC 3339 time")?,
+            Some(text) => {
+                Timestamp::from_rfc3339(&text).ok_or("stored_at is not an RFC 3339 time")?
+            }
         };
         let (subject, headers) = (self.subject, self.headers.0);
-        Ok(Message { subject, headers, payload, stored_at, stream_sequence: 0 })
+        Ok(Message {
+            subject,
+            headers,
+            payload,
+            stored_at,
+            stream_sequence: 0,
+        })
     }
 }
 
@@ -139,17 +160,29 @@ impl fmt::Debug for Message {
 /// A subject that a message can be published to.
 fn check_subject(subject: &str) -> Result<(), MessageError> {
     let pattern = SubjectPattern::parse(subject).map_err(MessageError::Subject)?;
-    if pattern.is_literal() { Ok(()) } else { Err(MessageError::Wildcard) }
+    if pattern.is_literal() {
+        Ok(())
+    } else {
+        Err(MessageError::Wildcard)
+    }
 }
 
 /// The exact bytes of a payload in a file, or on standard input for the name `-`.
 pub(super) fn read_bytes(path: &Path) -> Result<Bytes, MessageError> {
     let bytes = Input::argument(path).bytes(LARGEST);
-    bytes.map(Bytes::from).map_err(|source| MessageError::Unreadable { path: path.to_path_buf(), source })
+    bytes
+        .map(Bytes::from)
+        .map_err(|source| MessageError::Unreadable {
+            path: path.to_path_buf(),
+            source,
+        })
 }
 
 /// The text of a document in a file, or on standard input for the name `-`.
 pub(super) fn read_text(path: &Path) -> Result<String, MessageError> {
     let text = Input::argument(path).text(LARGEST);
-    text.map_err(|source| MessageError::Unreadable { path: path.to_path_buf(), source })
+    text.map_err(|source| MessageError::Unreadable {
+        path: path.to_path_buf(),
+        source,
+    })
 }

@@ -29,8 +29,14 @@ pub(super) struct Case {
 }
 
 /// The metadata fields that a test case can name.
-const FIELDS: [&str; 6] =
-    ["message_id", "priority", "classification", "labels", "mission_metadata", "security_labels"];
+const FIELDS: [&str; 6] = [
+    "message_id",
+    "priority",
+    "classification",
+    "labels",
+    "mission_metadata",
+    "security_labels",
+];
 
 /// Why the cases cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +46,11 @@ pub(super) enum CasesError {
     #[error("{}: there is no [[case]]", path.display())]
     Empty { path: PathBuf },
     #[error("{}:{line}: {what}", path.display())]
-    Wrong { path: PathBuf, line: usize, what: String },
+    Wrong {
+        path: PathBuf,
+        line: usize,
+        what: String,
+    },
 }
 
 #[derive(Deserialize)]
@@ -75,10 +85,16 @@ struct RawCase {
 pub(super) fn read(path: &Path) -> Result<Vec<Case>, CasesError> {
     let text = &read_text(path).map_err(CasesError::Unreadable)?;
     let file = CaseFile { path, text };
-    let document: Cases = toml::from_str(text)
-        .map_err(|error| file.wrong(error.span().map_or(0, |span| span.start), error.message().to_owned()))?;
+    let document: Cases = toml::from_str(text).map_err(|error| {
+        file.wrong(
+            error.span().map_or(0, |span| span.start),
+            error.message().to_owned(),
+        )
+    })?;
     if document.case.is_empty() {
-        return Err(CasesError::Empty { path: path.to_path_buf() });
+        return Err(CasesError::Empty {
+            path: path.to_path_buf(),
+        });
     }
     let mut names = HashSet::new();
     let mut cases = Vec::with_capacity(document.case.len());
@@ -100,8 +116,17 @@ struct CaseFile<'a> {
 
 impl CaseFile<'_> {
     fn wrong(&self, offset: usize, what: String) -> CasesError {
-        let line = 1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-        CasesError::Wrong { path: self.path.to_path_buf(), line, what }
+        let line = 1 + self
+            .text
+            .bytes()
+            .take(offset)
+            .filter(|byte| *byte == b'\n')
+            .count();
+        CasesError::Wrong {
+            path: self.path.to_path_buf(),
+            line,
+            what,
+        }
     }
 
     fn case(&self, raw: Spanned<RawCase>) -> Result<Case, CasesError> {
@@ -110,27 +135,38 @@ impl CaseFile<'_> {
         let wrong = |what: String| self.wrong(at, what);
         let expect_at = raw.expect.span().start;
         let (expect, stage) = (raw.expect.into_inner(), raw.stage);
-        check_expected(&expect, stage.as_deref()).map_err(|what| self.wrong(expect_at, what.to_owned()))?;
+        check_expected(&expect, stage.as_deref())
+            .map_err(|what| self.wrong(expect_at, what.to_owned()))?;
         let has_payload = raw.payload.is_some() || raw.payload_base64.is_some();
         let document = Document {
             subject: raw.subject,
             headers: raw.headers,
             payload: raw.payload,
             payload_base64: raw.payload_base64,
-            stored_at: raw
-                .stored_at
-                .map(|time| time.as_str().map_or_else(|| time.to_string(), str::to_owned)),
+            stored_at: raw.stored_at.map(|time| {
+                time.as_str()
+                    .map_or_else(|| time.to_string(), str::to_owned)
+            }),
         };
         let mut message = document.message().map_err(wrong)?;
         if let Some(file) = raw.payload_file {
             if has_payload {
-                return Err(wrong("payload, payload_base64 and payload_file: only one of them".into()));
+                return Err(wrong(
+                    "payload, payload_base64 and payload_file: only one of them".into(),
+                ));
             }
             let file = self.path.with_file_name("").join(expand_home(&file));
             message.payload = read_bytes(&file).map_err(|error| wrong(error.to_string()))?;
         }
-        if let Some(unknown) = raw.metadata.keys().find(|field| !FIELDS.contains(&field.as_str())) {
-            let what = format!("metadata has no field {unknown}; it has {}", FIELDS.join(", "));
+        if let Some(unknown) = raw
+            .metadata
+            .keys()
+            .find(|field| !FIELDS.contains(&field.as_str()))
+        {
+            let what = format!(
+                "metadata has no field {unknown}; it has {}",
+                FIELDS.join(", ")
+            );
             return Err(wrong(what));
         }
         Ok(Case {

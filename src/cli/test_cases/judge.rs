@@ -43,7 +43,11 @@ pub(super) struct CaseResult {
 
 impl<'a> Judge<'a> {
     pub(super) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
-        let gate = if without_keys { None } else { Some(Gate::open(settings.gate.clone())?) };
+        let gate = if without_keys {
+            None
+        } else {
+            Some(Gate::open(settings.gate.clone())?)
+        };
         Ok(Self { settings, gate })
     }
 
@@ -58,18 +62,25 @@ impl<'a> Judge<'a> {
         };
         let consumer = &self.settings.consumer;
         let envelope = message.envelope(SourceNames::shared(&consumer.stream, &consumer.durable));
-        let judged = signed.map_err(|error| format!("the case cannot be signed: {}", chain(&error)));
+        let judged =
+            signed.map_err(|error| format!("the case cannot be signed: {}", chain(&error)));
         let judged = judged.and_then(|()| match &self.gate {
             Some(gate) => Ok(gate.judge(&envelope)),
-            None => self.without_keys(&envelope.subject, signature_assumed).map(|gate| gate.judge(&envelope)),
+            None => self
+                .without_keys(&envelope.subject, signature_assumed)
+                .map(|gate| gate.judge(&envelope)),
         });
         let (found, error) = match judged {
             Ok(judgement) => (Some(judgement), None),
             Err(error) => (None, Some(error)),
         };
-        let differences = found.as_ref().map(|found| differences(&case.metadata, &envelope, found));
+        let differences = found
+            .as_ref()
+            .map(|found| differences(&case.metadata, &envelope, found));
         let differences = differences.unwrap_or_default();
-        let is_met = found.as_ref().is_some_and(|found| is_expected(case, &found.verdict));
+        let is_met = found
+            .as_ref()
+            .is_some_and(|found| is_expected(case, &found.verdict));
         CaseResult {
             name: case.name.clone(),
             passed: is_met && differences.is_empty(),
@@ -88,7 +99,10 @@ impl<'a> Judge<'a> {
     fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Gate, String> {
         let settings = for_subject(&self.settings.gate, subject);
         let settings = if signature_assumed {
-            GateSettings { authenticity: Authenticity::NotRequired, ..settings }
+            GateSettings {
+                authenticity: Authenticity::NotRequired,
+                ..settings
+            }
         } else if needs_keys(&settings.authenticity) {
             return Err(
                 "it needs a key; with --without-keys only cases with assume_signed = true can be judged"
@@ -105,7 +119,9 @@ impl<'a> Judge<'a> {
 fn needs_keys(authenticity: &Authenticity) -> bool {
     match authenticity {
         Authenticity::NotRequired => false,
-        Authenticity::Required(settings) => settings.rules.iter().any(|rule| rule.signature.is_some()),
+        Authenticity::Required(settings) => {
+            settings.rules.iter().any(|rule| rule.signature.is_some())
+        }
     }
 }
 
@@ -134,7 +150,10 @@ fn differences(
     judgement: &Judgement,
 ) -> Vec<Difference> {
     let metadata = &judgement.metadata;
-    let parsed = |text: &Option<String>| text.as_ref().and_then(|text| serde_json::from_str(text).ok());
+    let parsed = |text: &Option<String>| {
+        text.as_ref()
+            .and_then(|text| serde_json::from_str(text).ok())
+    };
     let found = |field: &str| match field {
         "message_id" => envelope.message_id().into(),
         "priority" => metadata.priority.clone().into(),
@@ -146,18 +165,29 @@ fn differences(
     let compared = expected.iter().map(|(field, expected)| {
         let expected = match expected.as_str().map(str::trim) {
             Some("") => Value::Null,
-            Some(text) if text.starts_with('{') => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+            Some(text) if text.starts_with('{') => {
+                serde_json::from_str(text).unwrap_or_else(|_| text.into())
+            }
             Some(text) => text.into(),
             None => expected.clone(),
         };
-        Difference { field: field.clone(), expected, found: found(field) }
+        Difference {
+            field: field.clone(),
+            expected,
+            found: found(field),
+        }
     });
-    compared.filter(|compared| compared.expected != compared.found).collect()
+    compared
+        .filter(|compared| compared.expected != compared.found)
+        .collect()
 }
 
 impl Difference {
     /// In words.
     pub(super) fn text(&self) -> String {
-        on_one_line(&format!("metadata.{}: expected {}, found {}", self.field, self.expected, self.found))
+        on_one_line(&format!(
+            "metadata.{}: expected {}, found {}",
+            self.field, self.expected, self.found
+        ))
     }
 }

@@ -40,7 +40,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         fail(EXIT_CONFIG, &format!("the checks cannot be opened: {}\n{hint}", chain(&error)))
     })?;
     let results: Vec<_> = cases.iter().map(|case| judge.judge(case)).collect();
-    let count = |is_counted: fn(&CaseResult) -> bool| results.iter().filter(|own| is_counted(own)).count();
+    let count =
+        |is_counted: fn(&CaseResult) -> bool| results.iter().filter(|own| is_counted(own)).count();
     let (passed, assumed) = (count(|own| own.passed), count(|own| own.signature_assumed));
     let failed = results.len() - passed;
     let written = match arguments.format {
@@ -57,20 +58,32 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             output::to_stdout(&format!("{text}\n"))
         }
     };
-    Ok(if failed == 0 { written } else { ExitCode::FAILURE })
+    Ok(if failed == 0 {
+        written
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// One line for a case, more for a failed one.
 fn in_words(case: &CaseResult) -> String {
     let word = if case.passed { "ok  " } else { "FAIL" };
-    let assumed = if case.signature_assumed { " (signature assumed)" } else { "" };
+    let assumed = if case.signature_assumed {
+        " (signature assumed)"
+    } else {
+        ""
+    };
     let mut text = format!("{word}  {}{assumed}\n", on_one_line(&case.name));
     if case.passed {
         return text;
     }
     let found = case.found.as_ref().map(FindingReport::on_one_line);
     let found = found.or_else(|| case.error.clone()).unwrap_or_default();
-    text.push_str(&format!("        expected {}\n        found    {}\n", case.expected, on_one_line(&found)));
+    text.push_str(&format!(
+        "        expected {}\n        found    {}\n",
+        case.expected,
+        on_one_line(&found)
+    ));
     for difference in &case.differences {
         text.push_str(&format!("        {}\n", difference.text()));
     }

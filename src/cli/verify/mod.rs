@@ -34,13 +34,23 @@ pub(super) struct Arguments {
     #[command(flatten)]
     message: MessageArguments,
     /// Read the message from this stream, on the connection of the configuration
-    #[arg(long, value_name = "STREAM", requires = "sequence", conflicts_with = "algorithm")]
+    #[arg(
+        long,
+        value_name = "STREAM",
+        requires = "sequence",
+        conflicts_with = "algorithm"
+    )]
     stream: Option<String>,
     /// Verify the original in a dead letter: a file with its JSON record, `-` for standard input
     #[arg(long, value_name = "FILE")]
     dead_letter: Option<PathBuf>,
     /// Verify the original in a dead letter of this stream; jetsink connects as the configuration says
-    #[arg(long, value_name = "STREAM", requires = "sequence", conflicts_with = "algorithm")]
+    #[arg(
+        long,
+        value_name = "STREAM",
+        requires = "sequence",
+        conflicts_with = "algorithm"
+    )]
     dead_letter_stream: Option<String>,
     /// The sequence of the message or dead letter in its stream; of a letter in parts one or more of them
     #[arg(long, value_name = "N")]
@@ -55,7 +65,10 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let key = match (arguments.key.clone().source(), &arguments.key_id) {
-        (Some(source), Some(key_id)) => Some(SignWith { source, key_id: key_id.clone() }),
+        (Some(source), Some(key_id)) => Some(SignWith {
+            source,
+            key_id: key_id.clone(),
+        }),
         (None, None) => None,
         (Some(_), None) | (None, Some(_)) => {
             return Err(fail(
@@ -73,7 +86,14 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     let message = source::read(arguments, rules.settings.as_ref()).map_err(|error| {
         let is_unavailable = matches!(error, SourceError::Server(_));
-        fail(if is_unavailable { EXIT_UNAVAILABLE } else { EXIT_DATA }, &chain(&error))
+        fail(
+            if is_unavailable {
+                EXIT_UNAVAILABLE
+            } else {
+                EXIT_DATA
+            },
+            &chain(&error),
+        )
     })?;
     Ok(answer(&message, &rules, arguments))
 }
@@ -81,22 +101,36 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 fn answer(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
     let envelope = message.envelope(SourceNames::shared("", ""));
     let explanation = explain(&rules.gate, &envelope);
-    let mut checks = vec![("authenticity", FindingReport::from(&explanation.authenticity))];
+    let mut checks = vec![(
+        "authenticity",
+        FindingReport::from(&explanation.authenticity),
+    )];
     // Without a configuration only the signature is checked.
     if rules.settings.is_some() {
-        checks.extend([("size", (&explanation.size).into()), ("policy", (&explanation.policy).into())]);
+        checks.extend([
+            ("size", (&explanation.size).into()),
+            ("policy", (&explanation.policy).into()),
+        ]);
     }
     let is_asked = is_asked(&rules.gate.authenticity, explanation.signature_rule);
-    let passes = |finding: &FindingReport| matches!(finding.result, Outcome::Passes | Outcome::Warns);
+    let passes =
+        |finding: &FindingReport| matches!(finding.result, Outcome::Passes | Outcome::Warns);
     let is_valid = is_asked && checks.iter().all(|(_, finding)| passes(finding));
-    let cannot_judge = checks.iter().any(|(_, finding)| finding.result == Outcome::CannotJudge);
-    let signed_bytes =
-        if arguments.show_signed_bytes { signing::signed_bytes(&rules.gate, &envelope) } else { None };
+    let cannot_judge = checks
+        .iter()
+        .any(|(_, finding)| finding.result == Outcome::CannotJudge);
+    let signed_bytes = if arguments.show_signed_bytes {
+        signing::signed_bytes(&rules.gate, &envelope)
+    } else {
+        None
+    };
     let signed_bytes = signed_bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let written = match arguments.format {
         Format::Json => {
-            let mut answer =
-                BTreeMap::from([("valid", json!(is_valid)), ("signature_asked", json!(is_asked))]);
+            let mut answer = BTreeMap::from([
+                ("valid", json!(is_valid)),
+                ("signature_asked", json!(is_asked)),
+            ]);
             answer.extend(checks.iter().map(|(name, finding)| (*name, json!(finding))));
             answer.extend(signed_bytes.map(|bytes| ("signed_bytes", json!(bytes))));
             output::json_to_stdout(&answer)
@@ -112,10 +146,16 @@ fn answer(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
                 text.push_str(&format!("  {name:<14}{}\n", finding.on_one_line()));
             }
             if !is_asked {
-                text.push_str("  no rule asks for a signature of this subject, so there is none to verify\n");
+                text.push_str(
+                    "  no rule asks for a signature of this subject, so there is none to verify\n",
+                );
             }
             if let Some(bytes) = signed_bytes {
-                text.push_str(&format!("signed bytes ({})\n{}\n", bytes.len(), output::on_one_line(&bytes)));
+                text.push_str(&format!(
+                    "signed bytes ({})\n{}\n",
+                    bytes.len(),
+                    output::on_one_line(&bytes)
+                ));
             }
             output::to_stdout(&text)
         }
@@ -129,18 +169,23 @@ fn answer(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
 
 /// Whether the message has one of the headers of a signature.
 fn is_signed(authenticity: &Authenticity, headers: &Headers) -> bool {
-    let Authenticity::Required(settings) = authenticity else { return false };
+    let Authenticity::Required(settings) = authenticity else {
+        return false;
+    };
     let names = &settings.headers;
     let names = [&names.algorithm, &names.key_id, &names.signature];
-    names.iter().any(|name| headers.all_ignoring_case(name).next().is_some())
+    names
+        .iter()
+        .any(|name| headers.all_ignoring_case(name).next().is_some())
 }
 
 /// Whether a rule asks for a signature.
 fn is_asked(authenticity: &Authenticity, found: SignatureRuleFound) -> bool {
     match (authenticity, found) {
-        (Authenticity::Required(settings), SignatureRuleFound::Rule(index)) => {
-            settings.rules.get(index).is_some_and(|rule| rule.signature.is_some())
-        }
+        (Authenticity::Required(settings), SignatureRuleFound::Rule(index)) => settings
+            .rules
+            .get(index)
+            .is_some_and(|rule| rule.signature.is_some()),
         (Authenticity::Required(_) | Authenticity::NotRequired, _) => false,
     }
 }

@@ -25,7 +25,10 @@ pub(super) enum SourceError {
     #[error(transparent)]
     Message(#[from] MessageError),
     #[error("{input} is not a dead letter, since it is not JSON")]
-    NotJson { input: String, source: serde_json::Error },
+    NotJson {
+        input: String,
+        source: serde_json::Error,
+    },
     #[error("it is not a dead letter")]
     DeadLetter(#[source] ParseError),
     #[error("cannot read the dead letter: {}", ParseError::Newer)]
@@ -44,18 +47,30 @@ pub(super) enum SourceError {
 
 impl From<ParseError> for SourceError {
     fn from(error: ParseError) -> Self {
-        if error == ParseError::Newer { Self::Newer } else { Self::DeadLetter(error) }
+        if error == ParseError::Newer {
+            Self::Newer
+        } else {
+            Self::DeadLetter(error)
+        }
     }
 }
 
 /// The message that the arguments name.
-pub(super) fn read(arguments: &Arguments, settings: Option<&Settings>) -> Result<Message, SourceError> {
+pub(super) fn read(
+    arguments: &Arguments,
+    settings: Option<&Settings>,
+) -> Result<Message, SourceError> {
     if let Some(path) = &arguments.dead_letter {
         let text = read_text(path)?;
-        serde_json::from_str::<IgnoredAny>(&text)
-            .map_err(|source| SourceError::NotJson { input: Input::argument(path).to_string(), source })?;
+        serde_json::from_str::<IgnoredAny>(&text).map_err(|source| SourceError::NotJson {
+            input: Input::argument(path).to_string(),
+            source,
+        })?;
         let body = Bytes::copy_from_slice(text.trim_start().as_bytes());
-        let letter = dead_letter::parse(&[Part { headers: Vec::new(), body }])?;
+        let letter = dead_letter::parse(&[Part {
+            headers: Vec::new(),
+            body,
+        }])?;
         let whole = carried(&letter, false);
         return whole.map_err(|lack| {
             SourceError::LeftOut(format!(
@@ -63,7 +78,10 @@ pub(super) fn read(arguments: &Arguments, settings: Option<&Settings>) -> Result
             ))
         });
     }
-    let from_stream = arguments.stream.as_ref().or(arguments.dead_letter_stream.as_ref());
+    let from_stream = arguments
+        .stream
+        .as_ref()
+        .or(arguments.dead_letter_stream.as_ref());
     let (Some(stream), Some(settings)) = (from_stream, settings) else {
         return Ok(arguments.message.read(WithoutPayload::StandardInput)?);
     };
@@ -82,15 +100,22 @@ async fn from_server(
     arguments: &Arguments,
 ) -> Result<Message, SourceError> {
     if arguments.dead_letter_stream.is_some() {
-        return dlq::original(connection, stream, &arguments.sequence).await.map_err(|failure| {
-            if let Failure::Nats(error) = failure {
-                SourceError::Server(error)
-            } else {
-                SourceError::LeftOut(failure.to_string())
-            }
-        });
+        return dlq::original(connection, stream, &arguments.sequence)
+            .await
+            .map_err(|failure| {
+                if let Failure::Nats(error) = failure {
+                    SourceError::Server(error)
+                } else {
+                    SourceError::LeftOut(failure.to_string())
+                }
+            });
     }
-    let [sequence] = *arguments.sequence else { return Err(SourceError::Sequences) };
-    let stored = StreamReader::new(connection, stream).get(sequence).await.map_err(NatsError::from)?;
+    let [sequence] = *arguments.sequence else {
+        return Err(SourceError::Sequences);
+    };
+    let stored = StreamReader::new(connection, stream)
+        .get(sequence)
+        .await
+        .map_err(NatsError::from)?;
     Ok(Message::stored(stored)?)
 }

@@ -21,8 +21,16 @@ impl Language {
             // JSON is a subset of YAML.
             (Some(Self::Yaml), Some(Self::Json)) => Ok(Self::Yaml),
             (Some(named), Some(found)) if named != found => Err(Wrong::new(
-                format!("the text begins as {}, but the file name says {}", found.name(), named.name()),
-                format!("name the file .{}, or write {}", found.name().to_lowercase(), named.name()),
+                format!(
+                    "the text begins as {}, but the file name says {}",
+                    found.name(),
+                    named.name()
+                ),
+                format!(
+                    "name the file .{}, or write {}",
+                    found.name().to_lowercase(),
+                    named.name()
+                ),
             )),
             (named, found) => Ok(named.or(found).unwrap_or(Self::Toml)),
         }
@@ -39,7 +47,10 @@ impl Language {
 
     /// The first line that is not a comment tells the languages apart.
     fn of_text(text: &str) -> Option<Self> {
-        let line = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
+        let line = text
+            .lines()
+            .map(str::trim)
+            .find(|line| !line.is_empty() && !line.starts_with('#'))?;
         if line.starts_with("---") || line.starts_with("%YAML") {
             return Some(Self::Yaml);
         }

@@ -29,17 +29,32 @@ pub(super) fn read(input: Input<'_>) -> Result<String, ConfigError> {
 
 /// The values of a text. If it cannot be parsed, the reason goes to `findings` and the result is empty.
 pub(super) fn parse(text: &str, path: &Path, findings: &mut Findings) -> Written {
-    let mut document = Document { path, text, lines: Lines::of(text), written: Written::default(), findings };
+    let mut document = Document {
+        path,
+        text,
+        lines: Lines::of(text),
+        written: Written::default(),
+        findings,
+    };
     let tree = match Language::choose(path, text) {
         Ok(Language::Toml) => document.toml(),
         Ok(Language::Yaml) => document.yaml(),
         Ok(Language::Json) => document.json(),
         Err(Wrong { what, remedy }) => {
-            document.findings.problems.push(Problem { place: document.place(None), key: None, what, remedy });
+            document.findings.problems.push(Problem {
+                place: document.place(None),
+                key: None,
+                what,
+                remedy,
+            });
             None
         }
     };
-    tree.map(|tree| Written { tree, ..document.written }).unwrap_or_default()
+    tree.map(|tree| Written {
+        tree,
+        ..document.written
+    })
+    .unwrap_or_default()
 }
 
 /// A text while it is read.
@@ -53,19 +68,27 @@ struct Document<'run> {
 
 impl Document<'_> {
     fn place(&self, line: Option<usize>) -> Place {
-        Place::File { path: self.path.to_path_buf(), line }
+        Place::File {
+            path: self.path.to_path_buf(),
+            line,
+        }
     }
 
     fn note_line(&mut self, path: &str, line: Option<usize>) {
-        self.written.places.insert(path.to_owned(), self.place(line));
+        self.written
+            .places
+            .insert(path.to_owned(), self.place(line));
     }
 
     fn refuse(&mut self, path: &str, line: Option<usize>, wrong: Wrong) {
-        self.findings.refuse(self.place(line), &printable(path), wrong);
+        self.findings
+            .refuse(self.place(line), &printable(path), wrong);
     }
 
     fn syntax(&mut self, line: Option<usize>, what: String) {
-        let rest = line.and_then(|line| self.text.get(self.lines.start(line)?..)).unwrap_or_default();
+        let rest = line
+            .and_then(|line| self.text.get(self.lines.start(line)?..))
+            .unwrap_or_default();
         let text = rest.lines().next().unwrap_or_default();
         // Editors do not show these, and the parsers do not name them.
         let remedy = if text.contains(['\u{a0}', '\u{202f}', '\u{200b}']) {
@@ -76,13 +99,22 @@ impl Document<'_> {
             "correct the text"
         };
         let remedy = format!("{remedy}; jetsink has not checked the keys yet");
-        self.findings.problems.push(Problem { place: self.place(line), key: None, what, remedy });
+        self.findings.problems.push(Problem {
+            place: self.place(line),
+            key: None,
+            what,
+            remedy,
+        });
     }
 
     /// The value of a float. `None`: no key takes it.
     fn float(&mut self, number: f64, path: &str, line: Option<usize>) -> Option<serde_json::Value> {
         if !number.is_finite() {
-            self.refuse(path, line, Wrong::new("is not a finite number", "write a number such as 1.5"));
+            self.refuse(
+                path,
+                line,
+                Wrong::new("is not a finite number", "write a number such as 1.5"),
+            );
         }
         serde_json::Number::from_f64(number).map(Into::into)
     }
@@ -93,7 +125,11 @@ struct Lines(Vec<usize>);
 
 impl Lines {
     fn of(text: &str) -> Self {
-        Self(std::iter::once(0).chain(text.match_indices('\n').map(|(offset, _)| offset + 1)).collect())
+        Self(
+            std::iter::once(0)
+                .chain(text.match_indices('\n').map(|(offset, _)| offset + 1))
+                .collect(),
+        )
     }
 
     /// The offset of a line, from 1.

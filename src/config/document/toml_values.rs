@@ -36,7 +36,11 @@ impl Document<'_> {
             DeValue::Integer(number) => Some(integer(number)),
             DeValue::Float(number) => {
                 let line = self.lines.at(spanned.span().start);
-                self.float(number.as_str().parse().unwrap_or(f64::NAN), path, Some(line))
+                self.float(
+                    number.as_str().parse().unwrap_or(f64::NAN),
+                    path,
+                    Some(line),
+                )
             }
             DeValue::Boolean(value) => Some(Value::Bool(*value)),
             DeValue::Datetime(time) => Some(Value::String(time.to_string())),

@@ -21,10 +21,16 @@ const EXPANDED_BYTES: usize = 4 << 20;
 impl Document<'_> {
     pub(super) fn json(&mut self) -> Option<Map<String, Value>> {
         let mut parser = serde_json::Deserializer::from_str(self.text);
-        match self.root(&mut parser).and_then(|root| parser.end().map(|()| root)) {
+        match self
+            .root(&mut parser)
+            .and_then(|root| parser.end().map(|()| root))
+        {
             Ok(root) => self.sections(root),
             Err(error) => {
-                self.syntax(Some(error.line()), format!("not valid JSON: {}", json::describe(&error)));
+                self.syntax(
+                    Some(error.line()),
+                    format!("not valid JSON: {}", json::describe(&error)),
+                );
                 None
             }
         }
@@ -41,17 +47,27 @@ impl Document<'_> {
                 let cause = syntax.to_string();
                 (syntax, cause)
             }
-            Ok(IgnoredAny) => {
-                (error, "it has a tag, a key that is not text, or too many aliases or levels".to_owned())
-            }
+            Ok(IgnoredAny) => (
+                error,
+                "it has a tag, a key that is not text, or too many aliases or levels".to_owned(),
+            ),
         };
-        self.syntax(error.location().map(|location| location.line()), format!("not valid YAML: {cause}"));
+        self.syntax(
+            error.location().map(|location| location.line()),
+            format!("not valid YAML: {cause}"),
+        );
         None
     }
 
     fn root<'de, D: Deserializer<'de>>(&mut self, parser: D) -> Result<Option<Value>, D::Error> {
         let mut bytes_left = EXPANDED_BYTES;
-        Node { document: self, bytes_left: &mut bytes_left, path: "", line: None }.deserialize(parser)
+        Node {
+            document: self,
+            bytes_left: &mut bytes_left,
+            path: "",
+            line: None,
+        }
+        .deserialize(parser)
     }
 
     fn sections(&mut self, root: Option<Value>) -> Option<Map<String, Value>> {
@@ -67,7 +83,10 @@ impl Document<'_> {
 
     /// The line of a slice of the text. `None` for a copy, which the parsers make of a string with escapes.
     fn line_of(&self, slice: &str) -> Option<usize> {
-        let offset = slice.as_ptr().addr().checked_sub(self.text.as_ptr().addr())?;
+        let offset = slice
+            .as_ptr()
+            .addr()
+            .checked_sub(self.text.as_ptr().addr())?;
         (offset < self.text.len()).then(|| self.lines.at(offset))
     }
 }
@@ -85,18 +104,34 @@ struct Node<'node, 'run> {
 }
 
 impl<'run> Node<'_, 'run> {
-    fn child<'child>(&'child mut self, path: &'child str, line: Option<usize>) -> Node<'child, 'run> {
-        Node { document: self.document, bytes_left: self.bytes_left, path, line }
+    fn child<'child>(
+        &'child mut self,
+        path: &'child str,
+        line: Option<usize>,
+    ) -> Node<'child, 'run> {
+        Node {
+            document: self.document,
+            bytes_left: self.bytes_left,
+            path,
+            line,
+        }
     }
 
     fn spend<E: de::Error>(&mut self, bytes: usize) -> Result<(), E> {
-        *self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| E::custom("too many values"))?;
+        *self.bytes_left = self
+            .bytes_left
+            .checked_sub(bytes)
+            .ok_or_else(|| E::custom("too many values"))?;
         Ok(())
     }
 
     /// A member of a list has no key, so its line is that of its first string.
     fn note_member(&mut self, first: &str) {
-        if let Some(line) = self.document.line_of(first).filter(|_| self.path.ends_with(']')) {
+        if let Some(line) = self
+            .document
+            .line_of(first)
+            .filter(|_| self.path.ends_with(']'))
+        {
             self.document.note_line(self.path, Some(line));
         }
     }
@@ -164,7 +199,9 @@ impl<'de> Visitor<'de> for Node<'_, '_> {
         let mut values = Vec::new();
         for index in 0usize.. {
             let path = format!("{}[{index}]", self.path);
-            let Some(value) = members.next_element_seed(self.child(&path, self.line))? else { break };
+            let Some(value) = members.next_element_seed(self.child(&path, self.line))? else {
+                break;
+            };
             values.extend(value);
         }
         Ok(Some(values.into()))
@@ -176,11 +213,20 @@ impl<'de> Visitor<'de> for Node<'_, '_> {
             if values.is_empty() {
                 self.note_member(&name);
             }
-            let (path, line) = (join(self.path, &name), self.document.line_of(&name).or(self.line));
+            let (path, line) = (
+                join(self.path, &name),
+                self.document.line_of(&name).or(self.line),
+            );
             self.document.note_line(&path, line);
-            let Some(value) = entries.next_value_seed(self.child(&path, line))? else { continue };
+            let Some(value) = entries.next_value_seed(self.child(&path, line))? else {
+                continue;
+            };
             if values.insert(name.into_owned(), value).is_some() {
-                self.document.refuse(&path, line, Wrong::new("is written twice", "keep one of them"));
+                self.document.refuse(
+                    &path,
+                    line,
+                    Wrong::new("is written twice", "keep one of them"),
+                );
             }
         }
         Ok(Some(values.into()))

@@ -33,8 +33,17 @@ fn assert_silent(text: &str, environment: &Environment, valid: bool) {
 #[test]
 fn secrets_that_are_in_their_place() {
     let nothing = Environment::default();
-    for server in ["nats://u:CANARY@h", "u:CANARY@h:1", "tls://CANARY@h", "nats://u:%43ANARY%40@h:4222/"] {
-        assert_silent(&MINIMAL.replace("nats://127.0.0.1:4222", server), &nothing, true);
+    for server in [
+        "nats://u:CANARY@h",
+        "u:CANARY@h:1",
+        "tls://CANARY@h",
+        "nats://u:%43ANARY%40@h:4222/",
+    ] {
+        assert_silent(
+            &MINIMAL.replace("nats://127.0.0.1:4222", server),
+            &nothing,
+            true,
+        );
         let variable = Environment::with([("JETSINK_NATS__SERVERS", server)]);
         assert_silent(MINIMAL, &variable, true);
     }
@@ -43,7 +52,10 @@ fn secrets_that_are_in_their_place() {
     std::fs::write(&secret, "CANARY").unwrap();
     let file = format!("token_file = \"{}\"\n[consumer]", secret.display());
     assert_silent(&MINIMAL.replace("[consumer]", &file), &nothing, true);
-    let variable = Environment::with([("THE_TOKEN", "CANARY"), ("JETSINK_NATS__TOKEN_ENV", "THE_TOKEN")]);
+    let variable = Environment::with([
+        ("THE_TOKEN", "CANARY"),
+        ("JETSINK_NATS__TOKEN_ENV", "THE_TOKEN"),
+    ]);
     assert_silent(MINIMAL, &variable, true);
 }
 
@@ -88,7 +100,11 @@ fn keys_of_signatures_in_the_wrong_place() {
     let rule = "[message_authenticity]\nenabled = true\n[[message_authenticity.rules]]\nsubject = \"a\"\n\
                 algorithm = \"ed25519\"\n";
     let place = "key_id = \"k\"\nkey_file = \"f\"\n";
-    assert_silent(&format!("{MINIMAL}{rule}{place}"), &Environment::default(), true);
+    assert_silent(
+        &format!("{MINIMAL}{rule}{place}"),
+        &Environment::default(),
+        true,
+    );
     for line in [
         "key = \"CANARY\"",
         "secret = [\"CANARY\"]",
@@ -107,9 +123,12 @@ fn keys_of_signatures_in_the_wrong_place() {
         let text = format!("{MINIMAL}{rule}{place}{line}\n");
         assert_silent(&text, &Environment::default(), false);
     }
-    for rules in
-        [r#"[{key = "CANARY"}]"#, r#"["CANARY"]"#, r#"[{keys = [{secret = "CANARY"}]}]"#, r#""CANARY""#]
-    {
+    for rules in [
+        r#"[{key = "CANARY"}]"#,
+        r#"["CANARY"]"#,
+        r#"[{keys = [{secret = "CANARY"}]}]"#,
+        r#""CANARY""#,
+    ] {
         let text = format!("{MINIMAL}[message_authenticity]\nenabled = true\nrules = {rules}\n");
         assert_silent(&text, &Environment::default(), false);
     }
@@ -140,28 +159,64 @@ fn secrets_in_server_urls_that_are_refused() {
 /// Sink, key, and a valid URL with a secret.
 const URLS: [(&str, &str, &str); 17] = [
     ("http", "url", "https://hooks.example/services/T0/B0/CANARY"),
-    ("http", "url", "https://hooks.example/a@CANARY/{payload.id}?key=CANARY#CANARY"),
+    (
+        "http",
+        "url",
+        "https://hooks.example/a@CANARY/{payload.id}?key=CANARY#CANARY",
+    ),
     ("http", "url", "https://CANARY:CANARY@h"),
     ("http", "url", "https://CANARY:12/CANARY@h"),
     ("http", "proxy", "http://u:CANARY@proxy:3128"),
     ("http", "proxy", "u:CANARY@proxy:3128"),
-    ("clickhouse", "url", "http://h:8123/?user=me@shop&password=CANARY"),
-    ("clickhouse", "url", "http://h:8123/?password=x@CANARY&database=sales"),
+    (
+        "clickhouse",
+        "url",
+        "http://h:8123/?user=me@shop&password=CANARY",
+    ),
+    (
+        "clickhouse",
+        "url",
+        "http://h:8123/?password=x@CANARY&database=sales",
+    ),
     ("postgres", "url", "postgres://CANARY:CANARY@a:1,b:2/app"),
-    ("postgres", "url", "postgres://me:CANARY/CANARY?CANARY#CANARY@db/app"),
+    (
+        "postgres",
+        "url",
+        "postgres://me:CANARY/CANARY?CANARY#CANARY@db/app",
+    ),
     ("postgres", "url", "postgres://me:CANARY@CANARY@db/app"),
-    ("postgres", "url", "postgres://me@db/app?application_name=me@shop&password=CANARY"),
-    ("postgres", "url", "postgres://db/app?user=me@shop&password=CANARY"),
-    ("postgres", "url", "postgres://me:CANARY@/app?host=/run/postgresql"),
+    (
+        "postgres",
+        "url",
+        "postgres://me@db/app?application_name=me@shop&password=CANARY",
+    ),
+    (
+        "postgres",
+        "url",
+        "postgres://db/app?user=me@shop&password=CANARY",
+    ),
+    (
+        "postgres",
+        "url",
+        "postgres://me:CANARY@/app?host=/run/postgresql",
+    ),
     ("mqtt", "url", "wss://broker/CANARY?token=a@CANARY"),
-    ("object_store", "endpoint", "https://u:CANARY@s3.example/CANARY"),
+    (
+        "object_store",
+        "endpoint",
+        "https://u:CANARY@s3.example/CANARY",
+    ),
     ("object_store", "proxy", "http://u:CANARY@proxy"),
 ];
 
 /// A configuration with this sink. It has these lines, and a table if the sink needs one.
 fn with_sink(sink: &str, lines: &str) -> String {
     let (others, _) = MINIMAL.split_once("[sink").unwrap();
-    let table = if ["clickhouse", "postgres"].contains(&sink) { "table = \"t\"" } else { "" };
+    let table = if ["clickhouse", "postgres"].contains(&sink) {
+        "table = \"t\""
+    } else {
+        ""
+    };
     format!("{others}[sink]\ntype = \"{sink}\"\n[sink.{sink}]\n{table}\n{lines}\n")
 }
 
@@ -176,27 +231,44 @@ fn secrets_in_the_urls_of_sinks() {
             ("http", _) => "url = \"https://h\"",
             _ => "url = \"s3://events\"",
         };
-        assert_silent(&with_sink(sink, &format!("{key} = {url:?}\n{other}")), &environment, true);
+        assert_silent(
+            &with_sink(sink, &format!("{key} = {url:?}\n{other}")),
+            &environment,
+            true,
+        );
         if key != "url" {
             continue;
         }
-        for (content, is_valid) in
-            [(url.into(), true), (format!("x{url}"), false), (format!("{url}\n{url}"), false)]
-        {
+        for (content, is_valid) in [
+            (url.into(), true),
+            (format!("x{url}"), false),
+            (format!("{url}\n{url}"), false),
+        ] {
             std::fs::write(&file, content).unwrap();
             assert_silent(&with_sink(sink, &in_file), &environment, is_valid);
         }
-        assert_silent(&with_sink(sink, &format!("url = {url:?}\n{in_file}")), &environment, false);
+        assert_silent(
+            &with_sink(sink, &format!("url = {url:?}\n{in_file}")),
+            &environment,
+            false,
+        );
         // The URL itself, written where its file belongs.
-        let shown = shown(&load_text(&with_sink(sink, &format!("url_file = {url:?}")), &environment));
+        let shown = shown(&load_text(
+            &with_sink(sink, &format!("url_file = {url:?}")),
+            &environment,
+        ));
         assert!(!shown.contains(CANARY), "{shown}");
     }
 }
 
 #[test]
 fn show_config_hides_credentials_among_the_headers() {
-    let lines = "url = \"https://h\"\nheaders = { Authorization = \"Bearer CANARY\", X-Tenant = \"shop\" }";
-    let shown = load_text(&with_sink("http", lines), &Environment::default()).unwrap().effective.to_toml();
+    let lines =
+        "url = \"https://h\"\nheaders = { Authorization = \"Bearer CANARY\", X-Tenant = \"shop\" }";
+    let shown = load_text(&with_sink("http", lines), &Environment::default())
+        .unwrap()
+        .effective
+        .to_toml();
     assert!(shown.contains("shop") && !shown.contains(CANARY), "{shown}");
 }
 
@@ -205,7 +277,10 @@ fn secrets_anywhere_else() {
     for (key, value) in [
         ("message_metadata.default_priority", "CANARY\nCANARY"),
         ("message_metadata.default_mission_metadata", "CANARY"),
-        ("message_metadata.default_mission_metadata", "{\"CANARY\": \"CANARY\", \"CANARY\": 1}"),
+        (
+            "message_metadata.default_mission_metadata",
+            "{\"CANARY\": \"CANARY\", \"CANARY\": 1}",
+        ),
         ("security_labels.default", "{\"CANARY\": \"CANARY\"}"),
         ("security_labels.header", "CANARY CANARY"),
         ("message_authenticity.key_id_header", "Nats-CANARY"),
@@ -232,10 +307,18 @@ fn secrets_anywhere_else() {
         ("no_such_table.no_such_key", "CANARY"),
     ] {
         let variable = variable_of(key);
-        assert_silent(MINIMAL, &Environment::with([(variable.as_str(), value)]), false);
+        assert_silent(
+            MINIMAL,
+            &Environment::with([(variable.as_str(), value)]),
+            false,
+        );
     }
     let text = MINIMAL.replace("/var/lib/jetsink", "/{instance}");
-    assert_silent(&text, &Environment::with([("JETSINK_INSTANCE", "CANARY/..")]), false);
+    assert_silent(
+        &text,
+        &Environment::with([("JETSINK_INSTANCE", "CANARY/..")]),
+        false,
+    );
 }
 
 #[test]
@@ -251,10 +334,17 @@ fn a_file_that_cannot_be_read_shows_its_path_only() {
 #[test]
 fn secrets_under_every_key() {
     let seed = format!("SU{}", "CANARY".repeat(9));
-    let forms = [&*seed, "data:;base64,CANARY==", "nats://u:CANARY@h", "-----BEGIN CANARY-----"];
+    let forms = [
+        &*seed,
+        "data:;base64,CANARY==",
+        "nats://u:CANARY@h",
+        "-----BEGIN CANARY-----",
+    ];
     let table = super::super::keys::table();
     for (key, _) in super::super::keys::leaves(table) {
-        let is_place = ["_file", "_env", "_credential"].iter().any(|end| key.ends_with(end));
+        let is_place = ["_file", "_env", "_credential"]
+            .iter()
+            .any(|end| key.ends_with(end));
         for form in forms.into_iter().chain(is_place.then_some("CANARY-token")) {
             let variable = variable_of(&key);
             let environment = Environment::with([(variable.as_str(), form)]);

@@ -13,28 +13,82 @@ type Case<'text> = (&'text [(&'text str, &'text str)], &'text str, Value);
 #[test]
 fn a_default_that_contradicts_a_written_value_gives_way() {
     let cases: [Case<'_>; _] = [
-        (&[("size_policy.max_batch_messages", "1000")], "delivery.batch_size", json!(1000)),
-        (&[("delivery.batch_size", "100001")], "size_policy.max_batch_messages", json!(100_001)),
         (
-            &[("delivery.linger", "1s"), ("consumer.max_ack_pending", "100")],
+            &[("size_policy.max_batch_messages", "1000")],
+            "delivery.batch_size",
+            json!(1000),
+        ),
+        (
+            &[("delivery.batch_size", "100001")],
+            "size_policy.max_batch_messages",
+            json!(100_001),
+        ),
+        (
+            &[
+                ("delivery.linger", "1s"),
+                ("consumer.max_ack_pending", "100"),
+            ],
             "delivery.batch_size",
             json!(100),
         ),
-        (&[("consumer.expires", "30s")], "delivery.shutdown_timeout", json!("50s")),
-        (&[("delivery.shutdown_timeout", "4s")], "consumer.expires", json!("2s")),
-        (&[("delivery.in_progress", "false")], "delivery.write_timeout", json!("15s")),
         (
-            &[("delivery.in_progress", "false"), ("consumer.ack_wait", "10s")],
+            &[("consumer.expires", "30s")],
+            "delivery.shutdown_timeout",
+            json!("50s"),
+        ),
+        (
+            &[("delivery.shutdown_timeout", "4s")],
+            "consumer.expires",
+            json!("2s"),
+        ),
+        (
+            &[("delivery.in_progress", "false")],
+            "delivery.write_timeout",
+            json!("15s"),
+        ),
+        (
+            &[
+                ("delivery.in_progress", "false"),
+                ("consumer.ack_wait", "10s"),
+            ],
             "delivery.write_timeout",
             json!("5s"),
         ),
-        (&[("delivery.in_progress_cap", "59s")], "delivery.write_timeout", json!("59s")),
-        (&[("delivery.write_timeout", "2h")], "delivery.in_progress_cap", json!("2h")),
-        (&[("delivery.retry.initial", "31s")], "delivery.retry.max", json!("31s")),
-        (&[("delivery.retry.max", "100ms")], "delivery.retry.initial", json!("100ms")),
-        (&[("delivery.temporary_failure_action", "nak")], "delivery.order", json!("any")),
-        (&[("size_policy.max_headers_bytes", "4 KiB")], "size_policy.max_header_value_bytes", json!("4 KiB")),
-        (&[("size_policy.max_labels_bytes", "127 B")], "size_policy.max_label_bytes", json!("127 B")),
+        (
+            &[("delivery.in_progress_cap", "59s")],
+            "delivery.write_timeout",
+            json!("59s"),
+        ),
+        (
+            &[("delivery.write_timeout", "2h")],
+            "delivery.in_progress_cap",
+            json!("2h"),
+        ),
+        (
+            &[("delivery.retry.initial", "31s")],
+            "delivery.retry.max",
+            json!("31s"),
+        ),
+        (
+            &[("delivery.retry.max", "100ms")],
+            "delivery.retry.initial",
+            json!("100ms"),
+        ),
+        (
+            &[("delivery.temporary_failure_action", "nak")],
+            "delivery.order",
+            json!("any"),
+        ),
+        (
+            &[("size_policy.max_headers_bytes", "4 KiB")],
+            "size_policy.max_header_value_bytes",
+            json!("4 KiB"),
+        ),
+        (
+            &[("size_policy.max_labels_bytes", "127 B")],
+            "size_policy.max_label_bytes",
+            json!("127 B"),
+        ),
         (
             &[("size_policy.max_payload_bytes", "21 MiB")],
             "size_policy.max_normalized_record_bytes",
@@ -44,14 +98,21 @@ fn a_default_that_contradicts_a_written_value_gives_way() {
     for (written, key, value) in cases {
         let mut loaded = with(&[written, &[("dead_letter.subject", "dlq")]].concat())
             .unwrap_or_else(|error| panic!("{written:?}: {error}"));
-        let entry = loaded.effective.entries().iter().find(|entry| entry.path == key).unwrap();
+        let entry = loaded
+            .effective
+            .entries()
+            .iter()
+            .find(|entry| entry.path == key)
+            .unwrap();
         assert_eq!(entry.value, Some(value), "{written:?}");
         assert!(
             matches!(entry.origin, Origin::Fitted(to) if written.iter().any(|setting| setting.0 == to)),
             "{entry:?}"
         );
         // The settings have the values that `show-config` shows.
-        let shown = load_text(&loaded.effective.to_toml(), &Environment::default()).unwrap().settings;
+        let shown = load_text(&loaded.effective.to_toml(), &Environment::default())
+            .unwrap()
+            .settings;
         loaded.settings.defaulted = shown.defaulted;
         loaded.settings.warnings.clone_from(&shown.warnings);
         assert_eq!(loaded.settings, shown, "{written:?}");
@@ -60,14 +121,32 @@ fn a_default_that_contradicts_a_written_value_gives_way() {
 
 #[test]
 fn a_default_that_contradicts_nothing_stays() {
-    let loaded = with(&[("size_policy.max_batch_messages", "1250"), ("consumer.expires", "24s")]).unwrap();
-    assert!(loaded.effective.entries().iter().all(|entry| !matches!(entry.origin, Origin::Fitted(_))));
-    assert_eq!(loaded.settings.delivery.shutdown_timeout, Duration::from_secs(25));
+    let loaded = with(&[
+        ("size_policy.max_batch_messages", "1250"),
+        ("consumer.expires", "24s"),
+    ])
+    .unwrap();
+    assert!(
+        loaded
+            .effective
+            .entries()
+            .iter()
+            .all(|entry| !matches!(entry.origin, Origin::Fitted(_)))
+    );
+    assert_eq!(
+        loaded.settings.delivery.shutdown_timeout,
+        Duration::from_secs(25)
+    );
     assert!(loaded.settings.defaulted.batch_size && !loaded.settings.defaulted.expires);
 }
 
 fn warns(written: &[(&str, &str)], words: &str) -> bool {
-    with(written).unwrap().settings.warnings.iter().any(|warning| warning.contains(words))
+    with(written)
+        .unwrap()
+        .settings
+        .warnings
+        .iter()
+        .any(|warning| warning.contains(words))
 }
 
 #[test]
@@ -80,15 +159,24 @@ fn the_order_is_not_given_up_silently() {
 #[cfg(feature = "http")]
 #[test]
 fn the_order_of_a_sink_gives_way_to_strict() {
-    let written =
-        [("sink.type", "http"), ("sink.http.url", "http://127.0.0.1:1/"), ("delivery.strict", "true")];
-    assert_eq!(with(&written).unwrap().settings.delivery.order, crate::runner::Order::Stream);
+    let written = [
+        ("sink.type", "http"),
+        ("sink.http.url", "http://127.0.0.1:1/"),
+        ("delivery.strict", "true"),
+    ];
+    assert_eq!(
+        with(&written).unwrap().settings.delivery.order,
+        crate::runner::Order::Stream
+    );
 }
 
 #[cfg(feature = "object_store")]
 #[test]
 fn a_bucket_without_in_progress_gets_a_warning() {
-    let (kind, url) = (("sink.type", "object_store"), ("sink.object_store.url", "s3://events/orders"));
+    let (kind, url) = (
+        ("sink.type", "object_store"),
+        ("sink.object_store.url", "s3://events/orders"),
+    );
     let off = ("delivery.in_progress", "false");
     assert!(warns(&[kind, url, off], "delivery.in_progress = false"));
     assert!(!warns(&[kind, url], "in_progress"));

@@ -30,7 +30,9 @@ fn load_text(text: &str, environment: &Environment) -> Result<Loaded, ConfigErro
     let path = directory.path().join("c.toml");
     std::fs::write(&path, text).unwrap();
     load(&path, environment).map_err(|error| match error {
-        ConfigError::Invalid(problems) => ConfigError::Invalid(problems.into_iter().map(bare).collect()),
+        ConfigError::Invalid(problems) => {
+            ConfigError::Invalid(problems.into_iter().map(bare).collect())
+        }
         ConfigError::Unreadable { .. }
         | ConfigError::NotText { .. }
         | ConfigError::TooLarge { .. }
@@ -40,9 +42,10 @@ fn load_text(text: &str, environment: &Environment) -> Result<Loaded, ConfigErro
 
 fn bare(problem: Problem) -> Problem {
     let place = match problem.place {
-        Place::File { line, path } => {
-            Place::File { line, path: PathBuf::from(path.file_name().unwrap_or_default()) }
-        }
+        Place::File { line, path } => Place::File {
+            line,
+            path: PathBuf::from(path.file_name().unwrap_or_default()),
+        },
         variable @ Place::Environment(_) => variable,
     };
     Problem { place, ..problem }
@@ -64,8 +67,14 @@ fn problems_if_any(result: Result<Loaded, ConfigError>) -> Vec<Problem> {
 
 /// The minimal file with these overrides.
 fn with(overrides: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
-    let variables: Vec<_> =
-        overrides.iter().map(|(key, value)| (super::environment::variable_of(key), *value)).collect();
-    let environment = Environment::with(variables.iter().map(|(name, value)| (name.as_str(), *value)));
+    let variables: Vec<_> = overrides
+        .iter()
+        .map(|(key, value)| (super::environment::variable_of(key), *value))
+        .collect();
+    let environment = Environment::with(
+        variables
+            .iter()
+            .map(|(name, value)| (name.as_str(), *value)),
+    );
     load_text(MINIMAL, &environment)
 }

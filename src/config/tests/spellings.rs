@@ -12,7 +12,10 @@ fn with_lines(lines: &str) -> Result<Loaded, ConfigError> {
     ];
     let is_replaced = |line: &str| lines.contains(line.split_inclusive('=').next().unwrap());
     let kept: Vec<_> = own.into_iter().filter(|line| !is_replaced(line)).collect();
-    load_text(&format!("{}\n{lines}", kept.join("\n")), &Environment::default())
+    load_text(
+        &format!("{}\n{lines}", kept.join("\n")),
+        &Environment::default(),
+    )
 }
 
 fn warnings(lines: &str) -> String {
@@ -27,7 +30,11 @@ fn a_value_with_one_meaning_gives_the_settings_of_its_usual_spelling() {
     for (key, typed, usual) in [
         ("nats.servers", "'nats://a:1'", "['nats://a:1']"),
         ("nats.servers", "'a:1, b:2'", "['a:1', 'b:2']"),
-        ("nats.servers", "['nats://u:p@a,nats://u:p@b']", "['nats://u:p@a', 'nats://u:p@b']"),
+        (
+            "nats.servers",
+            "['nats://u:p@a,nats://u:p@b']",
+            "['nats://u:p@a', 'nats://u:p@b']",
+        ),
         ("nats.servers", "'nats://u:12,x@a'", "['nats://u:12%2Cx@a']"),
         ("nats.token_file", "'~/x'", &in_home),
         ("sink.file.directory", "'~/x'", &in_home),
@@ -49,21 +56,29 @@ fn a_value_with_one_meaning_gives_the_settings_of_its_usual_spelling() {
         let settings = |value| with_lines(&format!("{key} = {value}")).unwrap().settings;
         assert_eq!(settings(typed), settings(usual), "{key} = {typed}");
     }
-    assert!(with(&[("delivery.strict", "True")]).unwrap().settings.delivery.strict);
+    assert!(
+        with(&[("delivery.strict", "True")])
+            .unwrap()
+            .settings
+            .delivery
+            .strict
+    );
     assert!(with(&[("logging.filter", "warning")]).is_ok());
 }
 
 #[test]
 fn a_time_without_an_offset_is_utc_with_a_warning() {
-    for (typed, utc) in
-        [("2026-01-02", "2026-01-02T00:00:00Z"), ("2026-01-02 03:04:05", "2026-01-02T03:04:05Z")]
-    {
-        let lines = format!("consumer.deliver_policy = 'start_time'\nconsumer.start_time = {typed}");
+    for (typed, utc) in [
+        ("2026-01-02", "2026-01-02T00:00:00Z"),
+        ("2026-01-02 03:04:05", "2026-01-02T03:04:05Z"),
+    ] {
+        let lines =
+            format!("consumer.deliver_policy = 'start_time'\nconsumer.start_time = {typed}");
         let start = with_lines(&lines).unwrap().settings.consumer.start_time;
         assert_eq!(start, crate::clock::Timestamp::from_rfc3339(utc));
-        assert!(
-            warnings(&lines).contains(&format!("consumer.start_time: has no offset and is read as {utc}"))
-        );
+        assert!(warnings(&lines).contains(&format!(
+            "consumer.start_time: has no offset and is read as {utc}"
+        )));
     }
 }
 
@@ -71,32 +86,60 @@ fn a_time_without_an_offset_is_utc_with_a_warning() {
 fn a_value_that_does_something_else_than_it_says_gets_a_warning() {
     for (key, value, word) in [
         ("consumer.stream", "${STREAM}", "does not replace variables"),
-        ("nats.token_file", "$HOME/token", "does not replace variables"),
+        (
+            "nats.token_file",
+            "$HOME/token",
+            "does not replace variables",
+        ),
         ("consumer.durable", "sink-{instance}", "not a template"),
         ("nats.name", "sink-{instance}", "not a template"),
         ("dead_letter.subject", "dlq.{subject}", "not a template"),
-        ("sink.object_store.url", "s3://bucket/{stream}", "not a template"),
-        ("sink.http.headers.X-Tenant", "tenant $TENANT", "does not replace variables"),
-        ("sink.file.directory", "/data/$USER", "does not replace variables"),
+        (
+            "sink.object_store.url",
+            "s3://bucket/{stream}",
+            "not a template",
+        ),
+        (
+            "sink.http.headers.X-Tenant",
+            "tenant $TENANT",
+            "does not replace variables",
+        ),
+        (
+            "sink.file.directory",
+            "/data/$USER",
+            "does not replace variables",
+        ),
         ("sink.file.directory", "s3://bucket", "is a local path"),
         ("sink.file.directory", "/data/%Y/%m", "use partition"),
         ("sink.mqtt.omit_headers", "X-Secret-*", "not a wildcard"),
         ("sink.http.response.error_field", "$.errors[0]", "only dots"),
         ("delivery.linger", "1,000ms", "decimal point"),
-        ("sink.file.partition", "${subject}", "does not replace variables"),
+        (
+            "sink.file.partition",
+            "${subject}",
+            "does not replace variables",
+        ),
         ("sink.file.partition", "{{ subject }}", "double braces"),
-        ("sink.file.partition", "{subject}/%Y/%m", "outside of braces"),
+        (
+            "sink.file.partition",
+            "{subject}/%Y/%m",
+            "outside of braces",
+        ),
         ("sink.file.partition", "{timestamp:yyyy-MM-dd}", "has no %"),
         ("sink.file.partition", "{timestamp:%Y-%M-%d}", "the minute"),
         ("logging.filter", "nats=debug", "not even their errors"),
     ] {
         let warnings = warnings(&format!("{key} = '{value}'"));
         assert!(
-            warnings.lines().any(|line| line.starts_with(key) && line.contains(word)),
+            warnings
+                .lines()
+                .any(|line| line.starts_with(key) && line.contains(word)),
             "{value}: {warnings}"
         );
     }
-    assert!(warnings("consumer.filter_subjects = ['a.b,a.c']").contains("does not separate subjects"));
+    assert!(
+        warnings("consumer.filter_subjects = ['a.b,a.c']").contains("does not separate subjects")
+    );
     let plain = "dead_letter.subject = 'dlq'\nsink.file.partition = '{timestamp:%Y-%m-%d}/{timestamp:%H}/{timestamp:%M}'\n\
                  logging.filter = 'jetsink=debug'\ndelivery.linger = '1.5s'";
     assert_eq!(warnings(plain), "");
@@ -108,7 +151,8 @@ fn settings_of_sinks_without_the_promised_effect_are_named() {
                 delete_retained = true }";
     assert_eq!(warnings(mqtt).matches("has no effect").count(), 2);
     for path in [":memory:", "file:orders?mode=memory"] {
-        let sqlite = format!("sink.type = 'sqlite'\nsink.sqlite = {{ path = '{path}', table = 't' }}");
+        let sqlite =
+            format!("sink.type = 'sqlite'\nsink.sqlite = {{ path = '{path}', table = 't' }}");
         let found = problems(with_lines(&sqlite));
         assert!(found[0].what.contains("in memory"), "{found:?}");
     }
@@ -118,27 +162,48 @@ fn settings_of_sinks_without_the_promised_effect_are_named() {
 fn hints_name_the_remedy() {
     for (lines, expected) in [
         ("sink.type = 's3'", "did you mean \"object_store\"?"),
-        ("consumer.filter_subjects = 'a.b,a.c'", "found a text with a comma; write a list in brackets"),
+        (
+            "consumer.filter_subjects = 'a.b,a.c'",
+            "found a text with a comma; write a list in brackets",
+        ),
         ("delivery.batch_bytes = '10M'", "a unit (B, KiB, MiB"),
-        ("sink.file.partition = '${REGION}'", "jetsink does not replace variables"),
+        (
+            "sink.file.partition = '${REGION}'",
+            "jetsink does not replace variables",
+        ),
         ("sink.file.directory = '~other/x'", "write the whole path"),
-        ("consumer.metadata = '{\"a\": \"b\",}'", "trailing comma at line 1 column 11"),
+        (
+            "consumer.metadata = '{\"a\": \"b\",}'",
+            "trailing comma at line 1 column 11",
+        ),
     ] {
         let found = problems(with_lines(lines));
-        assert!(matches!(&found[..], [one] if one.to_string().contains(expected)), "{lines}: {found:?}");
+        assert!(
+            matches!(&found[..], [one] if one.to_string().contains(expected)),
+            "{lines}: {found:?}"
+        );
     }
     let untyped = "nats.servers = 'h'\nconsumer = { stream = 'S', durable = 'd' }\n[sink.stdout]";
-    let found: Vec<_> =
-        problems(load_text(untyped, &Environment::default())).iter().map(ToString::to_string).collect();
+    let found: Vec<_> = problems(load_text(untyped, &Environment::default()))
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     assert_eq!(
         found,
-        ["c.toml:3: sink.type: is missing; write type = \"stdout\" to use the settings in sink.stdout"]
+        [
+            "c.toml:3: sink.type: is missing; write type = \"stdout\" to use the settings in sink.stdout"
+        ]
     );
 }
 
 #[test]
 fn show_config_lists_unused_sinks_and_names_of_variables() {
-    let shown = |name: &str| with(&[("nats.token_env", name)]).unwrap().effective.to_json();
+    let shown = |name: &str| {
+        with(&[("nats.token_env", name)])
+            .unwrap()
+            .effective
+            .to_json()
+    };
     for name in ["pw", "PGPASSWORD", "nats_token"] {
         assert_eq!(shown(name)["nats"]["token_env"]["value"], name);
     }
@@ -149,10 +214,20 @@ fn show_config_lists_unused_sinks_and_names_of_variables() {
 
 #[test]
 fn show_config_prints_the_same_configuration_without_dead_letters_and_with_derived_defaults() {
-    for lines in ["", "dead_letter.subject = 'dlq'\nmessage_authenticity.signature_header = 'Signature'"] {
+    for lines in [
+        "",
+        "dead_letter.subject = 'dlq'\nmessage_authenticity.signature_header = 'Signature'",
+    ] {
         let loaded = with_lines(lines).unwrap();
         let again = load_text(&loaded.effective.to_toml(), &Environment::default()).unwrap();
-        assert_eq!(again.effective.changed(&loaded.effective), [""; 0], "{lines}");
-        assert_eq!(again.settings.dead_letter, loaded.settings.dead_letter, "{lines}");
+        assert_eq!(
+            again.effective.changed(&loaded.effective),
+            [""; 0],
+            "{lines}"
+        );
+        assert_eq!(
+            again.settings.dead_letter, loaded.settings.dead_letter,
+            "{lines}"
+        );
     }
 }

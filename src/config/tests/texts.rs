@@ -18,17 +18,34 @@ use crate::telemetry::{AdminSettings, LoggingSettings};
 #[test]
 fn what_is_not_written_has_the_defaults_of_the_components() {
     let settings = with(&[]).unwrap().settings;
-    assert_eq!(settings.delivery, DeliverySettings { batch_size: 1250, ..DeliverySettings::default() });
+    assert_eq!(
+        settings.delivery,
+        DeliverySettings {
+            batch_size: 1250,
+            ..DeliverySettings::default()
+        }
+    );
     assert_eq!(settings.gate, GateSettings::default());
     assert_eq!(settings.logging, LoggingSettings::default());
     assert_eq!(settings.admin, AdminSettings { listen: None });
     assert_eq!(settings.dead_letter, None);
     assert_eq!(settings.connection.sign_in, SignIn::Anonymous);
-    let file = FileSettings { directory: "/var/lib/jetsink".into(), ..FileSettings::default() };
+    let file = FileSettings {
+        directory: "/var/lib/jetsink".into(),
+        ..FileSettings::default()
+    };
     assert_eq!((settings.sink.name(), settings.sink.file), ("file", file));
     let sink = with(&[("sink.type", "stdout")]).unwrap().settings.sink;
-    assert_eq!((sink.name(), sink.stdout), ("stdout", StdoutSettings::default()));
-    let record = with(&[("dead_letter.subject", "dlq")]).unwrap().settings.dead_letter.unwrap().record;
+    assert_eq!(
+        (sink.name(), sink.stdout),
+        ("stdout", StdoutSettings::default())
+    );
+    let record = with(&[("dead_letter.subject", "dlq")])
+        .unwrap()
+        .settings
+        .dead_letter
+        .unwrap()
+        .record;
     assert_eq!(record, RecordSettings::default());
 }
 
@@ -53,10 +70,14 @@ crash_limit = 1
 [sink]
 typ = "file"
 "#;
-    let environment =
-        Environment::with([("JETSINK_DELIVERY__BATCH_SIZE", "many"), ("JETSINK_NO__SUCH", "1")]);
-    let found: Vec<String> =
-        problems(load_text(text, &environment)).iter().map(ToString::to_string).collect();
+    let environment = Environment::with([
+        ("JETSINK_DELIVERY__BATCH_SIZE", "many"),
+        ("JETSINK_NO__SUCH", "1"),
+    ]);
+    let found: Vec<String> = problems(load_text(text, &environment))
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     let expected = [
         "c.toml:2: nats.servers: takes a list, found true or false; write it as a list in brackets",
         "c.toml:3: nats.pasword_file: unknown key; did you mean nats.password_file?",
@@ -88,37 +109,69 @@ fn toml_values_that_no_key_takes_are_told() {
                 [delivery.retry]\njitter = nan";
     let found: Vec<_> = problems(load_text(text, &Environment::default()))
         .into_iter()
-        .map(|problem| format!("{} {} {}", problem.place, problem.key.unwrap(), problem.what))
+        .map(|problem| {
+            format!(
+                "{} {} {}",
+                problem.place,
+                problem.key.unwrap(),
+                problem.what
+            )
+        })
         .collect();
     for expected in [
         "c.toml:2 consumer.max_deliver takes a whole number of 64 bits",
         "c.toml:4 delivery.retry.jitter is not a finite number",
     ] {
-        assert!(found.contains(&expected.to_owned()), "{expected}: {found:?}");
+        assert!(
+            found.contains(&expected.to_owned()),
+            "{expected}: {found:?}"
+        );
     }
 }
 
 #[test]
 fn members_of_a_list_are_blamed_on_who_wrote_it() {
-    let text = MINIMAL.replace("[consumer]", "[consumer]\nfilter_subjects = [\n\"a\",\n\"b\"]");
+    let text = MINIMAL.replace(
+        "[consumer]",
+        "[consumer]\nfilter_subjects = [\n\"a\",\n\"b\"]",
+    );
     let overridden = Environment::with([("JETSINK_CONSUMER__FILTER_SUBJECTS", "a,b..c")]);
     let found = problems(load_text(&text, &overridden));
     let variable = "environment variable JETSINK_CONSUMER__FILTER_SUBJECTS";
-    let found: Vec<_> = found.into_iter().map(|problem| (problem.place.to_string(), problem.key)).collect();
-    assert_eq!(found, [(variable.to_owned(), Some("consumer.filter_subjects[1]".to_owned()))]);
+    let found: Vec<_> = found
+        .into_iter()
+        .map(|problem| (problem.place.to_string(), problem.key))
+        .collect();
+    assert_eq!(
+        found,
+        [(
+            variable.to_owned(),
+            Some("consumer.filter_subjects[1]".to_owned())
+        )]
+    );
 }
 
 #[test]
 fn a_text_that_cannot_be_read_is_told_with_its_line() {
-    for (text, line) in
-        [("[nats]\nservers = [\n[consumer]\nx = = 1", 3), ("[nats]\nname = \"a\"\nname = \"b\"", 3)]
-    {
+    for (text, line) in [
+        ("[nats]\nservers = [\n[consumer]\nx = = 1", 3),
+        ("[nats]\nname = \"a\"\nname = \"b\"", 3),
+    ] {
         let found = problems(load_text(text, &Environment::default()));
         let first = found.first().unwrap();
         assert_eq!(first.key, None, "{text}: {first}");
-        assert!(first.place.to_string().starts_with("c.toml:"), "{text}: {first}");
-        let lines: Vec<_> = found.iter().map(|problem| problem.place.to_string()).collect();
-        assert!(lines.contains(&format!("c.toml:{line}")), "{text}: {lines:?}");
+        assert!(
+            first.place.to_string().starts_with("c.toml:"),
+            "{text}: {first}"
+        );
+        let lines: Vec<_> = found
+            .iter()
+            .map(|problem| problem.place.to_string())
+            .collect();
+        assert!(
+            lines.contains(&format!("c.toml:{line}")),
+            "{text}: {lines:?}"
+        );
     }
 }
 
@@ -126,7 +179,10 @@ fn a_text_that_cannot_be_read_is_told_with_its_line() {
 fn a_file_that_is_not_a_configuration_is_told_apart() {
     let nothing = Environment::default();
     let large = format!("# {}", "x".repeat(1 << 20));
-    assert!(matches!(load_text(&large, &nothing), Err(ConfigError::TooLarge { .. })));
+    assert!(matches!(
+        load_text(&large, &nothing),
+        Err(ConfigError::TooLarge { .. })
+    ));
     let directory = tempfile::tempdir().unwrap();
     let latin = directory.path().join("c.toml");
     std::fs::write(&latin, b"# gr\xfc\xdfe").unwrap();
@@ -134,7 +190,12 @@ fn a_file_that_is_not_a_configuration_is_told_apart() {
     assert!(matches!(error, ConfigError::NotText { .. }));
     assert!(error.to_string().contains("save it as UTF-8"), "{error}");
     let missing = super::load(std::path::Path::new("/nonexistent/c.toml"), &nothing);
-    assert!(missing.unwrap_err().to_string().contains("/nonexistent/c.toml"));
+    assert!(
+        missing
+            .unwrap_err()
+            .to_string()
+            .contains("/nonexistent/c.toml")
+    );
 }
 
 #[test]
@@ -167,11 +228,17 @@ fn variables_of_others_are_left_alone_and_near_misses_are_told() {
     ]);
     let settings = load_text(MINIMAL, &environment).unwrap().settings;
     assert_eq!(settings.delivery.batch_size, 1250);
-    let told: Vec<_> = settings.warnings.iter().filter(|text| text.contains("JETSINK_")).collect();
+    let told: Vec<_> = settings
+        .warnings
+        .iter()
+        .filter(|text| text.contains("JETSINK_"))
+        .collect();
     assert_eq!(
         told,
-        ["environment variable JETSINK_DELIVERY_BATCH_SIZE is not used; for delivery.batch_size set \
-             JETSINK_DELIVERY__BATCH_SIZE"]
+        [
+            "environment variable JETSINK_DELIVERY_BATCH_SIZE is not used; for delivery.batch_size set \
+             JETSINK_DELIVERY__BATCH_SIZE"
+        ]
     );
 }
 
@@ -179,9 +246,15 @@ fn variables_of_others_are_left_alone_and_near_misses_are_told() {
 fn the_instance_stands_in_the_directory() {
     let text = MINIMAL.replace("/var/lib/jetsink", "/data/{instance}");
     let loaded = load_text(&text, &Environment::with([("JETSINK_INSTANCE", "north-1")])).unwrap();
-    assert_eq!(loaded.settings.sink.file.directory.to_str(), Some("/data/north-1"));
+    assert_eq!(
+        loaded.settings.sink.file.directory.to_str(),
+        Some("/data/north-1")
+    );
     let found = problems(load_text(&text, &Environment::default()));
-    assert_eq!(found.first().unwrap().key.as_deref(), Some("sink.file.directory"));
+    assert_eq!(
+        found.first().unwrap().key.as_deref(),
+        Some("sink.file.directory")
+    );
 }
 
 #[test]
@@ -206,29 +279,47 @@ fn one_file_per_message_of_version_0_1_is_the_files_sink() {
 fn every_value_says_where_it_comes_from() {
     let loaded = with(&[("delivery.batch_size", "7")]).unwrap();
     let origin = |path: &str| {
-        let entry = loaded.effective.entries().iter().find(|entry| entry.path == path).unwrap();
+        let entry = loaded
+            .effective
+            .entries()
+            .iter()
+            .find(|entry| entry.path == path)
+            .unwrap();
         entry.origin.to_string()
     };
-    assert_eq!(origin("delivery.batch_size"), "environment variable JETSINK_DELIVERY__BATCH_SIZE");
+    assert_eq!(
+        origin("delivery.batch_size"),
+        "environment variable JETSINK_DELIVERY__BATCH_SIZE"
+    );
     assert_eq!(origin("delivery.batch_bytes"), "default");
     assert!(origin("consumer.stream").ends_with("c.toml:5"));
     let json = loaded.effective.to_json();
     assert_eq!(json["delivery"]["batch_size"]["value"], 7);
-    let context =
-        "[nats]\ncontext = \"hub\"\n[consumer]\nstream = \"S\"\ndurable = \"d\"\n[sink]\ntype = \"stdout\"";
+    let context = "[nats]\ncontext = \"hub\"\n[consumer]\nstream = \"S\"\ndurable = \"d\"\n[sink]\ntype = \"stdout\"";
     let loaded = load_text(context, &Environment::default()).unwrap();
     assert_eq!(loaded.settings.context.as_deref(), Some("hub"));
-    assert!(loaded.effective.to_toml().contains("# servers: nats context hub\n"));
+    assert!(
+        loaded
+            .effective
+            .to_toml()
+            .contains("# servers: nats context hub\n")
+    );
 }
 
 #[test]
 fn what_show_config_writes_loads_again_to_the_same_settings() {
-    let loaded =
-        with(&[("dead_letter.subject", "dlq.x"), ("delivery.linger", "1s500ms"), ("nats.name", "a\"b\\c")]);
+    let loaded = with(&[
+        ("dead_letter.subject", "dlq.x"),
+        ("delivery.linger", "1s500ms"),
+        ("nats.name", "a\"b\\c"),
+    ]);
     let loaded = loaded.unwrap();
     let again = load_text(&loaded.effective.to_toml(), &Environment::default()).unwrap();
     assert_eq!(
-        crate::config::Settings { defaulted: loaded.settings.defaulted, ..again.settings },
+        crate::config::Settings {
+            defaulted: loaded.settings.defaulted,
+            ..again.settings
+        },
         loaded.settings
     );
 }
@@ -254,11 +345,12 @@ fn inspection_leaves_nothing_for_serde_to_refuse() {
     ];
     for (path, _) in keys::all(table) {
         for value in values {
-            let nested =
-                path.rsplit('.').fold(value.to_owned(), |inner, name| match name.strip_suffix("[]") {
+            let nested = path.rsplit('.').fold(value.to_owned(), |inner, name| {
+                match name.strip_suffix("[]") {
                     None => format!("{{{name} = {inner}}}"),
                     Some(name) => format!("{{{name} = [{inner}]}}"),
-                });
+                }
+            });
             let nested = nested.trim_start_matches('{');
             let nested = nested.get(..nested.len() - 1).unwrap();
             for problem in problems_if_any(load_text(nested, &Environment::default())) {

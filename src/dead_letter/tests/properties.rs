@@ -14,8 +14,12 @@ fn any_lines() -> impl Strategy<Value = Vec<(String, Vec<u8>)>> {
         "Ü",
     ]);
     let name = proptest::prop_oneof![names.prop_map(str::to_owned), "[!-9;-~]{1,40}"];
-    let value = any::<Vec<u8>>()
-        .prop_map(|value| value.into_iter().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect());
+    let value = any::<Vec<u8>>().prop_map(|value| {
+        value
+            .into_iter()
+            .filter(|byte| !matches!(byte, b'\r' | b'\n'))
+            .collect()
+    });
     let value = proptest::prop_oneof![8 => value, 1 => Just(b"1".to_vec())];
     let large = (1_usize..60_000).prop_map(|size| vec![b'"'; size]);
     prop::collection::vec((name, proptest::prop_oneof![9 => value, 1 => large]), 0..12)

@@ -102,7 +102,9 @@ impl Advisory {
             return Err(NoAdvisory::Malformed("its type does not fit its subject"));
         }
         if wire.stream != names.stream || wire.consumer != names.consumer {
-            return Err(NoAdvisory::Malformed("its stream and consumer do not fit its subject"));
+            return Err(NoAdvisory::Malformed(
+                "its stream and consumer do not fit its subject",
+            ));
         }
         if wire.stream_seq == 0 {
             return Err(NoAdvisory::Malformed("it names no stream sequence"));
@@ -118,9 +120,16 @@ impl Advisory {
         } else if wire.reason == DELETED {
             Kind::Deleted
         } else {
-            Kind::Terminated { reason: wire.reason }
+            Kind::Terminated {
+                reason: wire.reason,
+            }
         };
-        Ok(Self { kind, stream_sequence: wire.stream_seq, deliveries: wire.deliveries, at })
+        Ok(Self {
+            kind,
+            stream_sequence: wire.stream_seq,
+            deliveries: wire.deliveries,
+            at,
+        })
     }
 }
 
@@ -153,12 +162,29 @@ mod tests {
             r#"{"type":"io.nats.jetstream.advisory.v1.max_deliver","id":"qpQBar5QWWgvq1hHwbdLqJ",
                 "timestamp":"2026-11-30T22:37:18.187951344Z","stream":"S","consumer":"C","stream_seq":9,"deliveries":4}"#,
         );
-        let expected =
-            Advisory { kind: Kind::Exhausted, stream_sequence: 9, deliveries: 4, at: Timestamp(7) };
+        let expected = Advisory {
+            kind: Kind::Exhausted,
+            stream_sequence: 9,
+            deliveries: 4,
+            at: Timestamp(7),
+        };
         assert_eq!(advisory, Ok(expected));
-        assert_eq!(terminated(""), Kind::Terminated { reason: String::new() });
-        assert_eq!(terminated("bad order"), Kind::Terminated { reason: "bad order".into() });
-        assert_eq!(terminated("Unacknowledged message was deleted"), Kind::Deleted);
+        assert_eq!(
+            terminated(""),
+            Kind::Terminated {
+                reason: String::new()
+            }
+        );
+        assert_eq!(
+            terminated("bad order"),
+            Kind::Terminated {
+                reason: "bad order".into()
+            }
+        );
+        assert_eq!(
+            terminated("Unacknowledged message was deleted"),
+            Kind::Deleted
+        );
     }
 
     #[test]
@@ -166,9 +192,19 @@ mod tests {
         for code in ReasonCode::ALL {
             assert_eq!(terminated(&own_reason(*code)), Kind::TerminatedByUs);
         }
-        let foreign = ["jetsink:", "jetsink:nonsense", "payload_too_large", " jetsink:payload_too_large"];
+        let foreign = [
+            "jetsink:",
+            "jetsink:nonsense",
+            "payload_too_large",
+            " jetsink:payload_too_large",
+        ];
         for reason in foreign {
-            assert_eq!(terminated(reason), Kind::Terminated { reason: reason.into() });
+            assert_eq!(
+                terminated(reason),
+                Kind::Terminated {
+                    reason: reason.into()
+                }
+            );
         }
     }
 
@@ -190,9 +226,15 @@ mod tests {
             &right.replace(":1}", ":1e300}"),
             &right.replace(":1}", ":\"1\"}"),
         ] {
-            assert!(matches!(read(EXHAUSTED, body), Err(NoAdvisory::Malformed(_))), "{body}");
+            assert!(
+                matches!(read(EXHAUSTED, body), Err(NoAdvisory::Malformed(_))),
+                "{body}"
+            );
         }
-        assert!(matches!(read(TERMINATED, right), Err(NoAdvisory::Malformed(_))));
+        assert!(matches!(
+            read(TERMINATED, right),
+            Err(NoAdvisory::Malformed(_))
+        ));
         for subject in [
             "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.S.C",
             "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.S.D",

@@ -25,7 +25,12 @@ impl AdvisoryReader {
     /// Counts the messages again and again, and dead-letters them where the settings allow that. Does nothing unless the stream is a
     /// work queue. Never ends.
     pub(super) async fn watch_exhausted(&self, every: Duration) {
-        if !self.bound.stream.as_ref().is_some_and(|stream| stream.config.is_work_queue()) {
+        if !self
+            .bound
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.config.is_work_queue())
+        {
             return std::future::pending().await;
         }
         let (mut done_before, mut count_before, mut handed) = (0, 0, BTreeSet::new());
@@ -36,8 +41,15 @@ impl AdvisoryReader {
                 Ok(_) | Err(_) => continue,
             };
             let up_to = std::mem::replace(&mut done_before, done).min(done);
-            let messages = self.stored.matching(self.bound.info.config.filters(), 1..=up_to).take(MOST);
-            let sequences: Vec<u64> = match messages.map_ok(|message| message.sequence).try_collect().await {
+            let messages = self
+                .stored
+                .matching(self.bound.info.config.filters(), 1..=up_to)
+                .take(MOST);
+            let sequences: Vec<u64> = match messages
+                .map_ok(|message| message.sequence)
+                .try_collect()
+                .await
+            {
                 Ok(sequences) => sequences,
                 Err(error) => {
                     debug!(%error, "messages that exceeded max_deliver cannot be read now");
@@ -45,7 +57,10 @@ impl AdvisoryReader {
                 }
             };
             let (count, stream) = (sequences.len(), self.bound.names.stream.as_str());
-            self.bound.connection.observer.count(&|metrics| metrics.exhausted_messages.set(count));
+            self.bound
+                .connection
+                .observer
+                .count(&|metrics| metrics.exhausted_messages.set(count));
             if std::mem::replace(&mut count_before, count) != count {
                 if count > 0 {
                     let end = if self.settings.remove_exhausted {
@@ -60,11 +75,17 @@ impl AdvisoryReader {
                          the limits of the stream; {end}"
                     );
                 } else {
-                    info!(stream, "the work queue no longer keeps messages that exceeded max_deliver");
+                    info!(
+                        stream,
+                        "the work queue no longer keeps messages that exceeded max_deliver"
+                    );
                 }
             }
             if self.settings.remove_exhausted && self.are_advisories_done().await {
-                for sequence in sequences.iter().filter(|sequence| !handed.contains(*sequence)) {
+                for sequence in sequences
+                    .iter()
+                    .filter(|sequence| !handed.contains(*sequence))
+                {
                     self.hand_over_exhausted(*sequence).await;
                 }
                 handed = sequences.into_iter().collect();
@@ -75,7 +96,9 @@ impl AdvisoryReader {
     /// Whether jetsink has read all advisories. An advisory that arrives after jetsink has removed its message would look like a
     /// loss.
     async fn are_advisories_done(&self) -> bool {
-        let Ok(stream) = self.find_stream().await else { return false };
+        let Ok(stream) = self.find_stream().await else {
+            return false;
+        };
         let Some(stream) = stream else { return true };
         let durable = advisory_durable(&self.bound.names.stream, &self.bound.names.consumer);
         match self.bound.connection.api.consumer(&stream, &durable).await {
@@ -85,7 +108,9 @@ impl AdvisoryReader {
     }
 
     async fn hand_over_exhausted(&self, sequence: u64) {
-        let Ok(message) = self.stored.get(sequence).await else { return };
+        let Ok(message) = self.stored.get(sequence).await else {
+            return;
+        };
         let advisory = Advisory {
             kind: Kind::Stuck,
             stream_sequence: sequence,
@@ -93,7 +118,13 @@ impl AdvisoryReader {
             at: message.stored_at,
         };
         let (names, incarnation) = (&self.bound.names, self.bound.incarnation());
-        let received = given_up(&advisory, message, names, incarnation, reply::rebuilt(names, sequence, 1));
+        let received = given_up(
+            &advisory,
+            message,
+            names,
+            incarnation,
+            reply::rebuilt(names, sequence, 1),
+        );
         let _loop_has_ended = self.to_loop.send(received).await;
     }
 }

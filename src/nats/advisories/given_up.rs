@@ -21,17 +21,27 @@ pub(super) fn given_up(
 ) -> Received {
     let envelope = message.into_envelope(source, advisory.deliveries.max(1));
     let (reason, error_type) = match advisory.kind {
-        Kind::Exhausted | Kind::Stuck => (ReasonCode::DeliveriesExhausted, ErrorType::AttemptsExhausted),
-        Kind::Terminated { .. } | Kind::TerminatedByUs | Kind::Deleted => {
-            (ReasonCode::TerminatedElsewhere, ErrorType::UndeliverableMessage)
-        }
+        Kind::Exhausted | Kind::Stuck => (
+            ReasonCode::DeliveriesExhausted,
+            ErrorType::AttemptsExhausted,
+        ),
+        Kind::Terminated { .. } | Kind::TerminatedByUs | Kind::Deleted => (
+            ReasonCode::TerminatedElsewhere,
+            ErrorType::UndeliverableMessage,
+        ),
     };
     let detail = advisory.detail();
     Received::doomed(
         envelope,
         reply,
         incarnation,
-        Rejection { stage: Stage::Delivery, reason, error_type, detail, quote: None },
+        Rejection {
+            stage: Stage::Delivery,
+            reason,
+            error_type,
+            detail,
+            quote: None,
+        },
     )
 }
 
@@ -53,7 +63,10 @@ pub(super) fn lost(
         has_header_block: false,
         body: Bytes::new(),
     };
-    let envelope = Envelope { body: Body::Lost, ..nothing.into_envelope(source, advisory.deliveries.max(1)) };
+    let envelope = Envelope {
+        body: Body::Lost,
+        ..nothing.into_envelope(source, advisory.deliveries.max(1))
+    };
     let verdict = Rejection {
         stage: Stage::Delivery,
         reason: ReasonCode::MessageLost,

@@ -50,7 +50,10 @@ pub(super) fn believe(advisory: &Advisory, facts: &Facts, settled_here: bool) ->
     if advisory.kind == Kind::TerminatedByUs {
         return Belief::Settled;
     }
-    if facts.stream_created.is_some_and(|created| facts.is_before(advisory.at, created)) {
+    if facts
+        .stream_created
+        .is_some_and(|created| facts.is_before(advisory.at, created))
+    {
         return Belief::Lost;
     }
     if settled_here {
@@ -58,16 +61,26 @@ pub(super) fn believe(advisory: &Advisory, facts: &Facts, settled_here: bool) ->
     }
     let is_of_another_durable = facts.is_before(advisory.at, facts.durable_created);
     if advisory.stream_sequence > facts.delivered {
-        return if is_of_another_durable { Belief::Superseded } else { Belief::NotBelieved };
+        return if is_of_another_durable {
+            Belief::Superseded
+        } else {
+            Belief::NotBelieved
+        };
     }
     if is_of_another_durable && facts.is_work_queue {
         return Belief::Superseded;
     }
-    Belief::Read { may_settle: !is_of_another_durable }
+    Belief::Read {
+        may_settle: !is_of_another_durable,
+    }
 }
 
 /// Judges the advisory again after the stream has returned a message with its sequence, stored at `stored_at`.
-pub(super) fn believe_message(advisory: &Advisory, facts: &Facts, stored_at: Timestamp) -> Option<Belief> {
+pub(super) fn believe_message(
+    advisory: &Advisory,
+    facts: &Facts,
+    stored_at: Timestamp,
+) -> Option<Belief> {
     if facts.is_before(advisory.at, stored_at) {
         // Another message has the sequence now.
         return Some(Belief::Lost);
@@ -78,7 +91,11 @@ pub(super) fn believe_message(advisory: &Advisory, facts: &Facts, stored_at: Tim
 
 impl Facts {
     fn is_before(&self, one: Timestamp, other: Timestamp) -> bool {
-        let skew = if self.is_clustered { i64::try_from(SKEW.as_nanos()).unwrap_or(0) } else { 0 };
+        let skew = if self.is_clustered {
+            i64::try_from(SKEW.as_nanos()).unwrap_or(0)
+        } else {
+            0
+        };
         one.0.saturating_add(skew) < other.0
     }
 }
@@ -96,13 +113,24 @@ mod tests {
     };
 
     fn advisory(kind: Kind, stream_sequence: u64, at: i64) -> Advisory {
-        Advisory { kind, stream_sequence, deliveries: 3, at: Timestamp(at) }
+        Advisory {
+            kind,
+            stream_sequence,
+            deliveries: 3,
+            at: Timestamp(at),
+        }
     }
 
     #[test]
     fn the_table_of_beliefs() {
-        let queue = Facts { is_work_queue: true, ..FACTS };
-        let blind = Facts { stream_created: None, ..FACTS };
+        let queue = Facts {
+            is_work_queue: true,
+            ..FACTS
+        };
+        let blind = Facts {
+            stream_created: None,
+            ..FACTS
+        };
         let read = |may_settle| Belief::Read { may_settle };
         for (sequence, at, facts, settled, expected) in [
             (50, 3000, FACTS, false, read(true)),
@@ -120,14 +148,21 @@ mod tests {
             let found = believe(&advisory(Kind::Exhausted, sequence, at), &facts, settled);
             assert_eq!(found, expected, "{sequence} {at} {facts:?}");
         }
-        assert_eq!(believe(&advisory(Kind::TerminatedByUs, 99, 1), &FACTS, false), Belief::Settled);
+        assert_eq!(
+            believe(&advisory(Kind::TerminatedByUs, 99, 1), &FACTS, false),
+            Belief::Settled
+        );
     }
 
     #[test]
     fn clocks_of_a_cluster_may_differ() {
         let skew = i64::try_from(SKEW.as_nanos()).unwrap();
-        let facts =
-            Facts { stream_created: None, durable_created: Timestamp(skew), is_clustered: true, ..FACTS };
+        let facts = Facts {
+            stream_created: None,
+            durable_created: Timestamp(skew),
+            is_clustered: true,
+            ..FACTS
+        };
         let at = |at| believe(&advisory(Kind::Exhausted, 1, at), &facts, false);
         assert_eq!(at(0), Belief::Read { may_settle: true });
         assert_eq!(at(-1), Belief::Read { may_settle: false });
@@ -137,8 +172,14 @@ mod tests {
     fn the_message_itself_may_contradict() {
         let exhausted = advisory(Kind::Exhausted, 1, 3000);
         assert_eq!(believe_message(&exhausted, &FACTS, Timestamp(3000)), None);
-        assert_eq!(believe_message(&exhausted, &FACTS, Timestamp(3001)), Some(Belief::Lost));
+        assert_eq!(
+            believe_message(&exhausted, &FACTS, Timestamp(3001)),
+            Some(Belief::Lost)
+        );
         let deleted = advisory(Kind::Deleted, 1, 3000);
-        assert_eq!(believe_message(&deleted, &FACTS, Timestamp(2999)), Some(Belief::NotBelieved));
+        assert_eq!(
+            believe_message(&deleted, &FACTS, Timestamp(2999)),
+            Some(Belief::NotBelieved)
+        );
     }
 }

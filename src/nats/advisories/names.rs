@@ -37,7 +37,11 @@ fn unique(kind: &str, stream: &str, durable: &str) -> String {
         return plain;
     }
     let digest = Sha256::digest(format!("{stream}.{durable}"));
-    let digest: String = digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+    let digest: String = digest
+        .iter()
+        .take(6)
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     let mut name = String::new();
     for letter in plain.chars() {
         if name.len() + letter.len_utf8() > LONGEST {
@@ -54,8 +58,14 @@ mod tests {
 
     #[test]
     fn names_tell_pairs_apart_and_fit() {
-        assert_eq!(advisory_durable("ORDERS", "archive"), "jetsink-ORDERS-archive");
-        assert_eq!(advisory_stream("ORDERS", "archive"), "advisories-ORDERS-archive");
+        assert_eq!(
+            advisory_durable("ORDERS", "archive"),
+            "jetsink-ORDERS-archive"
+        );
+        assert_eq!(
+            advisory_stream("ORDERS", "archive"),
+            "advisories-ORDERS-archive"
+        );
         let long = "x".repeat(255);
         let names = [
             advisory_durable("A-B", "C"),
@@ -65,7 +75,10 @@ mod tests {
             advisory_durable(&"ü".repeat(127), "b"),
         ];
         for (index, name) in names.iter().enumerate() {
-            assert!(name.len() <= 255 && !name.contains(['.', '*', '>', '/', ' ']), "{name}");
+            assert!(
+                name.len() <= 255 && !name.contains(['.', '*', '>', '/', ' ']),
+                "{name}"
+            );
             assert_eq!(names.iter().position(|other| other == name), Some(index));
         }
     }

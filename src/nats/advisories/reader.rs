@@ -83,7 +83,15 @@ impl AdvisoryReader {
         memory: Arc<AdvisoryMemory>,
     ) -> Self {
         let stored = StreamReader::new(&bound.connection, &bound.names.stream);
-        Self { bound: bound.clone(), settings: settings.clone(), may_create, stored, to_loop, sink, memory }
+        Self {
+            bound: bound.clone(),
+            settings: settings.clone(),
+            may_create,
+            stored,
+            to_loop,
+            sink,
+            memory,
+        }
     }
 
     /// Runs until it is dropped. After an error or a panic it logs the reason and tries again, with growing delays. `every`: how often
@@ -105,9 +113,17 @@ impl AdvisoryReader {
             };
             self.count_bound(false);
             self.say(&end);
-            failures = if began.elapsed() >= HEALTHY { 1 } else { failures.saturating_add(1) };
+            failures = if began.elapsed() >= HEALTHY {
+                1
+            } else {
+                failures.saturating_add(1)
+            };
             // The server would only deny the same request again.
-            let floor = if matches!(end, End::MayNotAsk(_)) { BETWEEN_DENIED } else { Duration::ZERO };
+            let floor = if matches!(end, End::MayNotAsk(_)) {
+                BETWEEN_DENIED
+            } else {
+                Duration::ZERO
+            };
             sleep(backoff.delay(failures, &mut rng).max(floor)).await;
         }
     }
@@ -124,9 +140,15 @@ impl AdvisoryReader {
         let advisories = self.bind(stream).await?;
         *self.memory.bound_before.lock() = Some(advisories.stream_created());
         for warning in &advisories.warnings {
-            warn!(stream = advisories.names.stream, "advisory stream: {warning}");
+            warn!(
+                stream = advisories.names.stream,
+                "advisory stream: {warning}"
+            );
         }
-        let budget = Budget { messages: MESSAGES, bytes: 2 * advisories.connection.largest_message() };
+        let budget = Budget {
+            messages: MESSAGES,
+            bytes: 2 * advisories.connection.largest_message(),
+        };
         let pulls = PullSettings {
             messages: budget.messages,
             bytes: budget.bytes,

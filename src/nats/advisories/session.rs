@@ -90,10 +90,16 @@ impl AdvisoryReader {
                     }
                     Judged::Later(delay) => (AdvisoryOutcome::Postponed, Some(nak(delay))),
                 };
-                self.bound.connection.observer.count(&|metrics| metrics.advisories.increment(outcome));
+                self.bound
+                    .connection
+                    .observer
+                    .count(&|metrics| metrics.advisories.increment(outcome));
                 // If this answer is lost, the server delivers the advisory again, and jetsink judges it again.
                 if let Some(answer) = answer.filter(|_| advisories.guard.is_verified()) {
-                    advisories.connection.settle(captured.lease().reply().clone(), answer).await;
+                    advisories
+                        .connection
+                        .settle(captured.lease().reply().clone(), answer)
+                        .await;
                 }
             }
         }
@@ -103,9 +109,12 @@ impl AdvisoryReader {
         let envelope = captured.envelope();
         let read = match captured.verdict() {
             Some(_) => Err(NoAdvisory::Malformed("no client can receive it")),
-            None => {
-                Advisory::read(&envelope.subject, &envelope.payload, envelope.stored_at, &self.bound.names)
-            }
+            None => Advisory::read(
+                &envelope.subject,
+                &envelope.payload,
+                envelope.stored_at,
+                &self.bound.names,
+            ),
         };
         let advisory = match read {
             Ok(advisory) => advisory,
@@ -122,7 +131,8 @@ impl AdvisoryReader {
         if matches!(belief, Belief::Read { .. }) {
             match self.stored.get(sequence).await {
                 Ok(message) => {
-                    belief = believe_message(&advisory, &facts, message.stored_at).unwrap_or(belief);
+                    belief =
+                        believe_message(&advisory, &facts, message.stored_at).unwrap_or(belief);
                     found = Some(message);
                 }
                 Err(ApiError::MessageNotFound) => match self.is_in_sink(&advisory, &facts).await {
@@ -148,22 +158,32 @@ impl AdvisoryReader {
         match (belief, found) {
             (Belief::Read { may_settle }, Some(message)) => {
                 let may_settle = may_settle && self.settings.remove_exhausted;
-                let own = if may_settle { reply::rebuilt(names, sequence, 1) } else { Bytes::new() };
+                let own = if may_settle {
+                    reply::rebuilt(names, sequence, 1)
+                } else {
+                    Bytes::new()
+                };
                 let received = given_up(&advisory, message, names, incarnation, reply(own));
                 self.bound.guard.note_read(received.identity());
                 self.hand_over(received, AdvisoryOutcome::HandedOver).await
             }
             (Belief::Lost, _) => {
                 let filters = self.bound.info.config.filters();
-                let received =
-                    lost(&advisory, only_subject(&filters), names, incarnation, reply(Bytes::new()));
+                let received = lost(
+                    &advisory,
+                    only_subject(&filters),
+                    names,
+                    incarnation,
+                    reply(Bytes::new()),
+                );
                 self.hand_over(received, AdvisoryOutcome::Lost).await
             }
             (Belief::Settled, _) => Judged::Done(AdvisoryOutcome::Settled),
             (Belief::Superseded, _) => Judged::Done(AdvisoryOutcome::Superseded),
-            (Belief::NotBelieved, _) => {
-                Judged::Forged(AdvisoryOutcome::NotBelieved, "it contradicts the facts of the server".into())
-            }
+            (Belief::NotBelieved, _) => Judged::Forged(
+                AdvisoryOutcome::NotBelieved,
+                "it contradicts the facts of the server".into(),
+            ),
             (Belief::Read { .. }, None) => Judged::Later(LATER),
         }
     }
@@ -172,9 +192,13 @@ impl AdvisoryReader {
     /// acknowledgements, and reports the messages later. The advisory does not say when the message was stored: it was after the
     /// stream was created, and before the advisory.
     async fn is_in_sink(&self, advisory: &Advisory, facts: &Facts) -> Option<bool> {
-        let Some(created) = facts.stream_created else { return Some(false) };
+        let Some(created) = facts.stream_created else {
+            return Some(false);
+        };
         let sequence = advisory.stream_sequence;
-        let answer = self.sink.count_remembered(sequence..=sequence, created..=advisory.at);
+        let answer = self
+            .sink
+            .count_remembered(sequence..=sequence, created..=advisory.at);
         let is_there = timeout(PATIENCE, answer).await.ok().flatten()? > 0;
         if is_there {
             info!(

@@ -50,7 +50,13 @@ pub async fn create_advisory_durable(
         Err(error) => return Err(error.into()),
     }
     let mut config = advisory_durable_configuration(stream, durable);
-    match send_within_limits::<Value>(&connection.api, (advisory_stream, &name), &mut config, "create").await
+    match send_within_limits::<Value>(
+        &connection.api,
+        (advisory_stream, &name),
+        &mut config,
+        "create",
+    )
+    .await
     {
         Ok(_) => Ok(true),
         Err(ApiError::ConsumerExists) => Ok(false),
@@ -65,7 +71,14 @@ impl AdvisoryReader {
             return Ok(Some(stream.clone()));
         }
         let [exhausted, _] = self.subjects();
-        Ok(self.bound.connection.api.capturing(&exhausted).await?.into_iter().next())
+        Ok(self
+            .bound
+            .connection
+            .api
+            .capturing(&exhausted)
+            .await?
+            .into_iter()
+            .next())
     }
 
     /// Binds the durable on this stream.
@@ -76,7 +89,11 @@ impl AdvisoryReader {
         let settings = ConsumerSettings {
             stream,
             durable: advisory_durable(source, consumer),
-            mode: if self.may_create { BindMode::CreateIfMissing } else { BindMode::Bind },
+            mode: if self.may_create {
+                BindMode::CreateIfMissing
+            } else {
+                BindMode::Bind
+            },
             filter_subjects: vec![advisory_filter(source, consumer)],
             max_deliver: Some(-1),
             expires: EXPIRES,
@@ -89,9 +106,15 @@ impl AdvisoryReader {
             ..BindPlan::default()
         };
         let bound = bind(&connection, &settings, plan).await?;
-        let Some(stream) = &bound.stream else { return Ok(bound) };
-        let captured: Vec<_> =
-            stream.config.subjects.iter().filter_map(|own| SubjectPattern::parse(own).ok()).collect();
+        let Some(stream) = &bound.stream else {
+            return Ok(bound);
+        };
+        let captured: Vec<_> = stream
+            .config
+            .subjects
+            .iter()
+            .filter_map(|own| SubjectPattern::parse(own).ok())
+            .collect();
         let is_missing = |subject: &String| !captured.iter().any(|own| own.matches(subject));
         match self.subjects().iter().find(|subject| is_missing(subject)) {
             None => Ok(bound),

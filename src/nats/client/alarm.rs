@@ -15,7 +15,11 @@ pub(in crate::nats) struct Alarm {
 
 impl Alarm {
     pub(in crate::nats) fn new(connection: &Connection, reason: NotReady) -> Self {
-        Self { observer: Arc::clone(&connection.observer), reason, is_raised: false }
+        Self {
+            observer: Arc::clone(&connection.observer),
+            reason,
+            is_raised: false,
+        }
     }
 
     pub(in crate::nats) fn raise(&mut self, detail: &str) {

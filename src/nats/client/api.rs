@@ -40,13 +40,23 @@ impl Api {
         denied: Arc<Denied>,
         link: Arc<Link>,
     ) -> Self {
-        Self { client, prefix: settings.api.prefix(), timeout: settings.request_timeout, denied, link }
+        Self {
+            client,
+            prefix: settings.api.prefix(),
+            timeout: settings.request_timeout,
+            denied,
+            link,
+        }
     }
 
     /// The account's own API at the connected server, with a shorter deadline; `None` if this is that API already.
     pub(in crate::nats) fn of_this_server(&self) -> Option<Self> {
         let timeout = self.timeout.min(Duration::from_secs(1));
-        (self.prefix != OWN_API).then(|| Self { prefix: OWN_API.into(), timeout, ..self.clone() })
+        (self.prefix != OWN_API).then(|| Self {
+            prefix: OWN_API.into(),
+            timeout,
+            ..self.clone()
+        })
     }
 
     /// The subject of an operation.
@@ -56,17 +66,25 @@ impl Api {
 
     /// Asks for a stream.
     pub(in crate::nats) async fn stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
-        self.call(&format!("STREAM.INFO.{name}"), &Value::Null).await
+        self.call(&format!("STREAM.INFO.{name}"), &Value::Null)
+            .await
     }
 
     /// Asks for a consumer.
-    pub(in crate::nats) async fn consumer(&self, stream: &str, name: &str) -> Result<ConsumerInfo, ApiError> {
-        self.call(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null).await
+    pub(in crate::nats) async fn consumer(
+        &self,
+        stream: &str,
+        name: &str,
+    ) -> Result<ConsumerInfo, ApiError> {
+        self.call(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null)
+            .await
     }
 
     /// Asks for the streams that capture a subject, or a subject that the pattern matches.
     pub(in crate::nats) async fn capturing(&self, pattern: &str) -> Result<Vec<String>, ApiError> {
-        let names: StreamNames = self.call("STREAM.NAMES", &json!({ "subject": pattern })).await?;
+        let names: StreamNames = self
+            .call("STREAM.NAMES", &json!({ "subject": pattern }))
+            .await?;
         Ok(names.streams.unwrap_or_default())
     }
 
@@ -77,15 +95,26 @@ impl Api {
         body: &Value,
     ) -> Result<T, ApiError> {
         let answer = self.ask(operation, body).await?;
-        let malformed = |source| ApiError::Malformed { subject: self.subject(operation), source };
+        let malformed = |source| ApiError::Malformed {
+            subject: self.subject(operation),
+            source,
+        };
         match serde_json::from_slice(&answer) {
-            Ok(Outcome { error: Some(failure) }) => Err(failure.into()),
-            Ok(Outcome { error: None }) | Err(_) => serde_json::from_slice(&answer).map_err(malformed),
+            Ok(Outcome {
+                error: Some(failure),
+            }) => Err(failure.into()),
+            Ok(Outcome { error: None }) | Err(_) => {
+                serde_json::from_slice(&answer).map_err(malformed)
+            }
         }
     }
 
     /// Sends a request and returns the bytes of the answer without parsing them.
-    pub(in crate::nats) async fn ask(&self, operation: &str, body: &Value) -> Result<Bytes, ApiError> {
+    pub(in crate::nats) async fn ask(
+        &self,
+        operation: &str,
+        body: &Value,
+    ) -> Result<Bytes, ApiError> {
         Ok(self.request(operation, body, None).await?.payload)
     }
 
@@ -97,16 +126,28 @@ impl Api {
         inbox: Option<String>,
     ) -> Result<Message, ApiError> {
         let subject = self.subject(operation);
-        let payload = if body.is_null() { Bytes::new() } else { Bytes::from(body.to_string()) };
-        let request = Request { inbox, ..Request::new().payload(payload).timeout(None) };
+        let payload = if body.is_null() {
+            Bytes::new()
+        } else {
+            Bytes::from(body.to_string())
+        };
+        let request = Request {
+            inbox,
+            ..Request::new().payload(payload).timeout(None)
+        };
         let seen = self.denied.count();
-        let answer = self.link.timeout(self.timeout, self.client.send_request(subject.clone(), request));
+        let answer = self.link.timeout(
+            self.timeout,
+            self.client.send_request(subject.clone(), request),
+        );
         let subjects = [subject.as_str()];
         let answer = tokio::select! {
             answer = answer => Some(answer),
             () = self.denied.since(seen, &subjects) => None,
         };
-        let Some(answer) = answer else { return Err(ApiError::Denied(subject)) };
+        let Some(answer) = answer else {
+            return Err(ApiError::Denied(subject));
+        };
         match answer {
             Some(Ok(answer)) => Ok(answer),
             None => Err(ApiError::TimedOut(subject)),

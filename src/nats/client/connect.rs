@@ -49,7 +49,10 @@ impl LastTrouble {
     /// Why there is no connection.
     #[must_use]
     pub fn text(&self) -> String {
-        self.0.lock().clone().unwrap_or_else(|| "there is no connection; connecting again".into())
+        self.0
+            .lock()
+            .clone()
+            .unwrap_or_else(|| "there is no connection; connecting again".into())
     }
 }
 
@@ -89,7 +92,10 @@ impl Connection {
     ///
     /// # Errors
     /// A secret or a file cannot be read, an address is wrong, or no server accepts the user.
-    pub async fn open(settings: &ConnectionSettings, observer: Arc<dyn Observer>) -> Result<Self, NatsError> {
+    pub async fn open(
+        settings: &ConnectionSettings,
+        observer: Arc<dyn Observer>,
+    ) -> Result<Self, NatsError> {
         // This fails when the provider is installed already, which does no harm.
         drop(rustls::crypto::ring::default_provider().install_default());
         let _readable = sign(&settings.sign_in, &[]).map_err(|error| {
@@ -97,7 +103,10 @@ impl Connection {
         })?;
         tls_files::check(&settings.tls)?;
         // The check of the configuration does not see what a context gives.
-        if let Some(warning) = settings.optional_tls_warning().filter(|_| settings.context.is_some()) {
+        if let Some(warning) = settings
+            .optional_tls_warning()
+            .filter(|_| settings.context.is_some())
+        {
             warn!(connection = settings.name, "{warning}");
         }
         let addresses = addresses(settings)?;
@@ -116,12 +125,19 @@ impl Connection {
             last_word: Mutex::default(),
         };
         let options = options(settings, events);
-        let client = Box::pin(options.connect(addresses)).await.map_err(|error| {
-            let text = explained(&chain(&error), settings);
-            NatsError::Connect(format!("{}: {text}", settings.servers.join(", ")))
-        })?;
+        let client = Box::pin(options.connect(addresses))
+            .await
+            .map_err(|error| {
+                let text = explained(&chain(&error), settings);
+                NatsError::Connect(format!("{}: {text}", settings.servers.join(", ")))
+            })?;
         let link = Arc::new(Link::new(client.statistics()));
-        let api = Api::new(client.clone(), settings, Arc::clone(&denied), Arc::clone(&link));
+        let api = Api::new(
+            client.clone(),
+            settings,
+            Arc::clone(&denied),
+            Arc::clone(&link),
+        );
         Ok(Self {
             link,
             leaf_reads: Arc::new(LeafReads::new(settings)),
@@ -133,7 +149,10 @@ impl Connection {
             closed,
             losses,
             round_trip: Arc::default(),
-            inbox_prefix: settings.inbox_prefix.clone().unwrap_or_else(|| "_INBOX".into()),
+            inbox_prefix: settings
+                .inbox_prefix
+                .clone()
+                .unwrap_or_else(|| "_INBOX".into()),
         })
     }
 
@@ -158,7 +177,9 @@ impl Connection {
     pub(in crate::nats) async fn settle_each(&self, settlements: Vec<(Bytes, Bytes)>) -> bool {
         let send = async {
             for (reply, payload) in settlements {
-                let Ok(subject) = Subject::try_from(reply) else { continue };
+                let Ok(subject) = Subject::try_from(reply) else {
+                    continue;
+                };
                 self.client.publish(subject, payload).await.ok()?;
             }
             Some(())
@@ -199,7 +220,11 @@ impl Connection {
     /// The same connection with another observer.
     pub(in crate::nats) fn with_observer(&self, observer: Arc<dyn Observer>) -> Self {
         // Its pulls must not overwrite what the main source says about its backlog.
-        Self { observer, link: Arc::new(Link::new(self.client.statistics())), ..self.clone() }
+        Self {
+            observer,
+            link: Arc::new(Link::new(self.client.statistics())),
+            ..self.clone()
+        }
     }
 
     /// The number of connections so far. It changes with every reconnect.
@@ -232,7 +257,9 @@ impl Connection {
             let operation = self.round_trip.lock().take();
             if let Some(operation) = operation.filter(|_| self.is_connected()) {
                 // Any answer will do, even an error.
-                let answer = self.api.call::<serde_json::Value>(&operation, &serde_json::Value::Null);
+                let answer = self
+                    .api
+                    .call::<serde_json::Value>(&operation, &serde_json::Value::Null);
                 let _answered = timeout(deadline / 2, answer).await;
             }
             let closed = self.closed.notified();
@@ -241,7 +268,9 @@ impl Connection {
             }
         });
         if ended.await.is_err() {
-            warn!("the connection did not close in time: the server can deliver the last messages again");
+            warn!(
+                "the connection did not close in time: the server can deliver the last messages again"
+            );
         }
     }
 
@@ -261,7 +290,9 @@ impl Connection {
 
 fn addresses(settings: &ConnectionSettings) -> Result<Vec<ServerAddr>, NatsError> {
     if let Some((fault, remedy)) = settings.websocket_conflict() {
-        return Err(NatsError::Settings(format!("nats.servers: {fault}; {remedy}")));
+        return Err(NatsError::Settings(format!(
+            "nats.servers: {fault}; {remedy}"
+        )));
     }
     // The address was checked before. The error does not show it, since it may contain a secret.
     let wrong = |_| NatsError::Settings("one of the servers is not a server address".into());
@@ -298,7 +329,12 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     }
     options = if settings.tls.first {
         options.tls_first()
-    } else if settings.tls.required || settings.servers.iter().all(|server| server_url::has_tls(server)) {
+    } else if settings.tls.required
+        || settings
+            .servers
+            .iter()
+            .all(|server| server_url::has_tls(server))
+    {
         options.require_tls(true)
     } else {
         // Otherwise one `tls://` address or a certificate file would make the client refuse every server without TLS.
@@ -351,13 +387,17 @@ impl Events {
                 warn!(connection = self.name, "{detail}");
                 observer.readiness(NotReady::Disconnected, Some(&detail));
             }
-            Event::LameDuckMode => warn!("the server is about to stop (lame duck); jetsink will reconnect"),
+            Event::LameDuckMode => {
+                warn!("the server is about to stop (lame duck); jetsink will reconnect")
+            }
             Event::SlowConsumer(_) => {
                 warn!(
                     "the client dropped messages of a full subscription; the server delivers them again after the ack wait"
                 );
             }
-            Event::ServerError(ServerError::Other(text)) if text.contains("ermissions Violation") => {
+            Event::ServerError(ServerError::Other(text))
+                if text.contains("ermissions Violation") =>
+            {
                 self.denied.note(text);
                 if self.rounds.may_be_denied(text) {
                     return debug!(
@@ -374,7 +414,10 @@ impl Events {
                 *self.last_word.lock() = Some(error.to_string());
             }
             Event::ClientError(error) => {
-                warn!(error = without_advice(&error.to_string()), "the client reports an error");
+                warn!(
+                    error = without_advice(&error.to_string()),
+                    "the client reports an error"
+                );
             }
             Event::Closed => self.closed.notify_waiters(),
             Event::Draining => {}

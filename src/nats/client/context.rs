@@ -46,8 +46,12 @@ struct Context {
 /// # Errors
 /// The name is not a file name, the file is missing or malformed, or it needs something that jetsink does not support.
 pub fn apply_context(name: &str, settings: &mut ConnectionSettings) -> Result<(), NatsError> {
-    let directory = directory()
-        .ok_or_else(|| wrong(name, "neither XDG_CONFIG_HOME nor HOME is set, so contexts cannot be found"))?;
+    let directory = directory().ok_or_else(|| {
+        wrong(
+            name,
+            "neither XDG_CONFIG_HOME nor HOME is set, so contexts cannot be found",
+        )
+    })?;
     apply_from(&directory, name, settings)
 }
 
@@ -66,12 +70,20 @@ pub fn apply_urls(urls: &str, settings: &mut ConnectionSettings) -> Result<(), N
 }
 
 fn directory() -> Option<PathBuf> {
-    let set = |variable| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let set = |variable| {
+        std::env::var_os(variable)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
     let base = set("XDG_CONFIG_HOME").or_else(|| set("HOME").map(|home| home.join(".config")))?;
     Some(base.join("nats").join("context"))
 }
 
-fn apply_from(directory: &Path, name: &str, settings: &mut ConnectionSettings) -> Result<(), NatsError> {
+fn apply_from(
+    directory: &Path,
+    name: &str,
+    settings: &mut ConnectionSettings,
+) -> Result<(), NatsError> {
     if name.is_empty() || name.contains("..") || name.contains(['/', '\\']) {
         return Err(wrong(name, "the name of a context has no path in it"));
     }
@@ -80,9 +92,18 @@ fn apply_from(directory: &Path, name: &str, settings: &mut ConnectionSettings) -
         .secret()
         .map_err(|error| wrong(name, &format!("{} cannot be read: {error}", path.display())))?;
     let context: Context = serde_json::from_str(&text).map_err(|error| {
-        wrong(name, &format!("{} is not a context: {}", path.display(), json::describe(&error)))
+        wrong(
+            name,
+            &format!(
+                "{} is not a context: {}",
+                path.display(),
+                json::describe(&error)
+            ),
+        )
     })?;
-    context.apply(settings).map_err(|detail| wrong(name, &detail))?;
+    context
+        .apply(settings)
+        .map_err(|detail| wrong(name, &detail))?;
     settings.context = Some(name.to_owned());
     Ok(())
 }
@@ -94,7 +115,8 @@ fn wrong(name: &str, detail: &str) -> NatsError {
 impl Context {
     fn apply(&self, settings: &mut ConnectionSettings) -> Result<(), String> {
         self.refuse_unsupported()?;
-        let (servers, in_url) = servers(self.url.expose()).map_err(|error| format!("url: {error}"))?;
+        let (servers, in_url) =
+            servers(self.url.expose()).map_err(|error| format!("url: {error}"))?;
         settings.servers = servers;
         settings.sign_in = match (self.sign_in()?, source("token", &self.token, inline)?) {
             (None, None) => in_url.unwrap_or_default(),
@@ -104,7 +126,8 @@ impl Context {
         let inbox_prefix = subject("inbox_prefix", &self.inbox_prefix)?;
         settings.inbox_prefix = settings.inbox_prefix.take().or(inbox_prefix);
         let domain = subject("jetstream_domain", &self.jetstream_domain)?.map(JetStreamApi::Domain);
-        let prefix = subject("jetstream_api_prefix", &self.jetstream_api_prefix)?.map(JetStreamApi::Imported);
+        let prefix = subject("jetstream_api_prefix", &self.jetstream_api_prefix)?
+            .map(JetStreamApi::Imported);
         if settings.api == JetStreamApi::Own {
             settings.api = domain.or(prefix).unwrap_or_default();
         }
@@ -113,11 +136,26 @@ impl Context {
 
     fn refuse_unsupported(&self) -> Result<(), String> {
         let unsupported = [
-            ("nsc", &self.nsc, "for it an external program would be run; name a credentials file by creds"),
-            ("socks_proxy", &self.socks_proxy, "jetsink connects without a proxy; use a context without one"),
-            ("windows_cert_store", &self.windows_cert_store, "name files by cert and key"),
+            (
+                "nsc",
+                &self.nsc,
+                "for it an external program would be run; name a credentials file by creds",
+            ),
+            (
+                "socks_proxy",
+                &self.socks_proxy,
+                "jetsink connects without a proxy; use a context without one",
+            ),
+            (
+                "windows_cert_store",
+                &self.windows_cert_store,
+                "name files by cert and key",
+            ),
         ];
-        match unsupported.iter().find(|(_, value, _)| !value.expose().is_empty()) {
+        match unsupported
+            .iter()
+            .find(|(_, value, _)| !value.expose().is_empty())
+        {
             Some((field, _, remedy)) => Err(format!("{field} is not supported: {remedy}")),
             None => Ok(()),
         }
@@ -130,7 +168,9 @@ impl Context {
         match (file("cert", &self.cert)?, file("key", &self.key)?) {
             (Some(certificate), Some(key)) => tls.client_certificate = Some((certificate, key)),
             (None, None) => {}
-            (Some(_), None) | (None, Some(_)) => return Err("of cert and key it has only one".into()),
+            (Some(_), None) | (None, Some(_)) => {
+                return Err("of cert and key it has only one".into());
+            }
         }
         Ok(())
     }
@@ -149,9 +189,18 @@ impl Context {
             return Ok(Some(SignIn::Nkey(nkey)));
         }
         // These two fields hold the name of a file, or its content.
-        let either = |text: &str| if kind_of(text).is_some() { inline(text) } else { named(text) };
+        let either = |text: &str| {
+            if kind_of(text).is_some() {
+                inline(text)
+            } else {
+                named(text)
+            }
+        };
         if let Some(jwt) = source("user_jwt", &self.user_jwt, either)? {
-            return Ok(Some(SignIn::Jwt { jwt, seed: source("user_seed", &self.user_seed, either)? }));
+            return Ok(Some(SignIn::Jwt {
+                jwt,
+                seed: source("user_seed", &self.user_seed, either)?,
+            }));
         }
         Ok(None)
     }
@@ -177,17 +226,22 @@ fn plain(field: &str, value: &Secret) -> Result<Option<String>, String> {
 
 fn subject(field: &str, value: &Secret) -> Result<Option<String>, String> {
     let text = plain(field, value)?;
-    let is_subject = |text: &String| SubjectPattern::parse(text).is_ok_and(|pattern| pattern.is_literal());
-    if text.as_ref().is_none_or(is_subject) { Ok(text) } else { Err(format!("{field} is not a subject")) }
+    let is_subject =
+        |text: &String| SubjectPattern::parse(text).is_ok_and(|pattern| pattern.is_literal());
+    if text.as_ref().is_none_or(is_subject) {
+        Ok(text)
+    } else {
+        Err(format!("{field} is not a subject"))
+    }
 }
 
 fn file(field: &str, value: &Secret) -> Result<Option<PathBuf>, String> {
     match source(field, value, named)? {
         None => Ok(None),
         Some(SecretSource::File(path)) => Ok(Some(path)),
-        Some(SecretSource::Environment(_) | SecretSource::Credential(_) | SecretSource::Inline(_)) => {
-            Err(format!("{field} must name a file, as for the nats command"))
-        }
+        Some(
+            SecretSource::Environment(_) | SecretSource::Credential(_) | SecretSource::Inline(_),
+        ) => Err(format!("{field} must name a file, as for the nats command")),
     }
 }
 
@@ -202,9 +256,8 @@ fn source(
     let (scheme, rest) = text.split_once(':').unwrap_or(("", text));
     let source = match (&*scheme.to_ascii_lowercase(), rest.strip_prefix("//")) {
         _ if text.is_empty() => return Ok(None),
-        ("data", None) => {
-            embedded(rest).ok_or_else(|| format!("{field} holds embedded data that is not base64"))?
-        }
+        ("data", None) => embedded(rest)
+            .ok_or_else(|| format!("{field} holds embedded data that is not base64"))?,
         ("env", Some(name)) => SecretSource::Environment(name.to_owned()),
         ("file", Some(path)) => SecretSource::File(path_of(path)),
         ("op" | "nsc", Some(_)) => {
@@ -228,22 +281,34 @@ fn embedded(data: &str) -> Option<SecretSource> {
 fn servers(urls: &str) -> Result<(Vec<String>, Option<SignIn>), ServerError> {
     let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
     let found = urls.map(server_url::parse).collect::<Result<Vec<_>, _>>()?;
-    let (mut servers, in_url): (Vec<_>, Vec<_>) =
-        found.into_iter().map(|server| (server.address, server.user_info)).unzip();
+    let (mut servers, in_url): (Vec<_>, Vec<_>) = found
+        .into_iter()
+        .map(|server| (server.address, server.user_info))
+        .unzip();
     if servers.is_empty() {
         servers.push("nats://127.0.0.1:4222".into());
     }
-    Ok((servers, in_url.into_iter().flatten().next().map(SignIn::from)))
+    Ok((
+        servers,
+        in_url.into_iter().flatten().next().map(SignIn::from),
+    ))
 }
 
 /// A path. It may contain `~` and variables (`$HOME/sink.creds`).
 fn path_of(text: &str) -> PathBuf {
     let part = |(place, part): (usize, &str)| match part.strip_prefix('$') {
         Some(name) => std::env::var(name.trim_matches(['{', '}'])).unwrap_or_default(),
-        None if place == 0 && part == "~" => std::env::var("HOME").unwrap_or_else(|_| part.to_owned()),
+        None if place == 0 && part == "~" => {
+            std::env::var("HOME").unwrap_or_else(|_| part.to_owned())
+        }
         None => part.to_owned(),
     };
-    text.split('/').enumerate().map(part).collect::<Vec<_>>().join("/").into()
+    text.split('/')
+        .enumerate()
+        .map(part)
+        .collect::<Vec<_>>()
+        .join("/")
+        .into()
 }
 
 #[cfg(test)]
@@ -259,7 +324,10 @@ mod tests {
     }
 
     fn with_token(base: SignIn) -> SignIn {
-        SignIn::WithToken { base: Box::new(base), token: inline("t") }
+        SignIn::WithToken {
+            base: Box::new(base),
+            token: inline("t"),
+        }
     }
 
     #[test]
@@ -271,20 +339,43 @@ mod tests {
     #[test]
     fn the_kinds_of_sign_in_have_the_order_of_the_nats_command() {
         let all = r#""creds":"/c","nkey":"/n","token":"t""#;
-        let user = apply(&format!(r#"{{"user":"u","password":"p",{all}}}"#)).unwrap().sign_in;
-        assert_eq!(user, with_token(SignIn::UserPassword { user: "u".into(), password: inline("p") }));
+        let user = apply(&format!(r#"{{"user":"u","password":"p",{all}}}"#))
+            .unwrap()
+            .sign_in;
+        assert_eq!(
+            user,
+            with_token(SignIn::UserPassword {
+                user: "u".into(),
+                password: inline("p")
+            })
+        );
         let creds = apply(&format!(r#"{{"user":"",{all}}}"#)).unwrap().sign_in;
-        assert_eq!(creds, with_token(SignIn::Credentials(SecretSource::File("/c".into()))));
+        assert_eq!(
+            creds,
+            with_token(SignIn::Credentials(SecretSource::File("/c".into())))
+        );
         let nkey = apply(r#"{"nkey":"/n","token":"t"}"#).unwrap().sign_in;
-        assert_eq!(nkey, with_token(SignIn::Nkey(SecretSource::File("/n".into()))));
-        assert_eq!(apply(r#"{"token":"t"}"#).unwrap().sign_in, SignIn::Token(inline("t")));
+        assert_eq!(
+            nkey,
+            with_token(SignIn::Nkey(SecretSource::File("/n".into())))
+        );
+        assert_eq!(
+            apply(r#"{"token":"t"}"#).unwrap().sign_in,
+            SignIn::Token(inline("t"))
+        );
     }
 
     #[test]
     fn servers_are_listed_and_lose_their_sign_in() {
         let settings = apply(r#"{"url":"nats://u:p%40@a:1, tls://b", "unknown": 1}"#).unwrap();
         assert_eq!(settings.servers, ["nats://a:1", "tls://b"]);
-        assert_eq!(settings.sign_in, SignIn::UserPassword { user: "u".into(), password: inline("p@") });
+        assert_eq!(
+            settings.sign_in,
+            SignIn::UserPassword {
+                user: "u".into(),
+                password: inline("p@")
+            }
+        );
         assert_eq!(apply("{}").unwrap().servers, ["nats://127.0.0.1:4222"]);
     }
 
@@ -296,24 +387,51 @@ mod tests {
         let creds = sign_in(r#"{"creds":"data:text/plain;base64,YQpi","nkey":"/n"}"#);
         assert_eq!(creds, SignIn::Credentials(inline("a\nb")));
         let jwt = format!("eyJ{}.b.c", "x".repeat(40));
-        let both = sign_in(&format!(r#"{{"user_jwt":"{jwt}","user_seed":"data:;base64,U1VB","token":"t"}}"#));
-        assert_eq!(both, with_token(SignIn::Jwt { jwt: inline(&jwt), seed: Some(inline("SUA")) }));
+        let both = sign_in(&format!(
+            r#"{{"user_jwt":"{jwt}","user_seed":"data:;base64,U1VB","token":"t"}}"#
+        ));
+        assert_eq!(
+            both,
+            with_token(SignIn::Jwt {
+                jwt: inline(&jwt),
+                seed: Some(inline("SUA"))
+            })
+        );
         let bearer = sign_in(r#"{"user_jwt":"/etc/sink.jwt"}"#);
-        assert_eq!(bearer, SignIn::Jwt { jwt: SecretSource::File("/etc/sink.jwt".into()), seed: None });
+        assert_eq!(
+            bearer,
+            SignIn::Jwt {
+                jwt: SecretSource::File("/etc/sink.jwt".into()),
+                seed: None
+            }
+        );
         let token = sign_in(r#"{"token":"env://NATS_TOKEN"}"#);
-        assert_eq!(token, SignIn::Token(SecretSource::Environment("NATS_TOKEN".into())));
+        assert_eq!(
+            token,
+            SignIn::Token(SecretSource::Environment("NATS_TOKEN".into()))
+        );
         let file = sign_in(r#"{"nkey":"file:///etc/sink.nk"}"#);
-        assert_eq!(file, SignIn::Nkey(SecretSource::File("/etc/sink.nk".into())));
+        assert_eq!(
+            file,
+            SignIn::Nkey(SecretSource::File("/etc/sink.nk".into()))
+        );
     }
 
     #[test]
     fn whose_jetstream_it_is_stands_in_the_context() {
         let api = |text: &str| apply(text).unwrap().api;
-        assert_eq!(api(r#"{"jetstream_api_prefix":"hub.api"}"#).prefix(), "hub.api");
+        assert_eq!(
+            api(r#"{"jetstream_api_prefix":"hub.api"}"#).prefix(),
+            "hub.api"
+        );
         // The nats command does the same.
         let both = api(r#"{"jetstream_api_prefix":"hub.api","jetstream_domain":"hub"}"#);
         assert_eq!(both.prefix(), "$JS.hub.API");
-        assert!(apply(r#"{"jetstream_api_prefix":"hub.>"}"#).unwrap_err().contains("jetstream_api_prefix"));
+        assert!(
+            apply(r#"{"jetstream_api_prefix":"hub.>"}"#)
+                .unwrap_err()
+                .contains("jetstream_api_prefix")
+        );
     }
 
     #[test]
@@ -321,20 +439,33 @@ mod tests {
         for (text, words) in [
             (r#"{"nsc":"nsc://o/a/u"}"#, ["nsc", "creds"]),
             (r#"{"creds":"op://vault/CANARY"}"#, ["creds", "name a file"]),
-            (r#"{"socks_proxy":"socks5://u:CANARY@h"}"#, ["socks_proxy", "without"]),
-            (r#"{"windows_cert_store":"user"}"#, ["windows_cert_store", "cert and key"]),
+            (
+                r#"{"socks_proxy":"socks5://u:CANARY@h"}"#,
+                ["socks_proxy", "without"],
+            ),
+            (
+                r#"{"windows_cert_store":"user"}"#,
+                ["windows_cert_store", "cert and key"],
+            ),
             (r#"{"ca":"data:;base64,Q0FOQVJZ"}"#, ["ca", "file"]),
         ] {
             let error = apply(text).unwrap_err();
-            assert!(words.iter().all(|word| error.contains(word)) && !error.contains("CANARY"), "{error}");
+            assert!(
+                words.iter().all(|word| error.contains(word)) && !error.contains("CANARY"),
+                "{error}"
+            );
         }
     }
 
     #[test]
     fn what_would_leave_the_directory_is_refused() {
         for name in ["../one", "a/b", "", "..", "a\\b"] {
-            let error =
-                apply_from(Path::new("/nowhere"), name, &mut ConnectionSettings::default()).unwrap_err();
+            let error = apply_from(
+                Path::new("/nowhere"),
+                name,
+                &mut ConnectionSettings::default(),
+            )
+            .unwrap_err();
             assert!(error.to_string().contains("no path"), "{name}: {error}");
         }
     }

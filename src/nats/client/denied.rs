@@ -50,7 +50,11 @@ impl Denied {
     /// Whether a subscription below this prefix was denied. The client does not subscribe again, even when it is permitted later.
     pub(in crate::nats) fn has_lost_subscription(&self, prefix: &str) -> bool {
         let below = format!("for Subscription to \"{prefix}.");
-        self.lately.lock().subscriptions.iter().any(|text| text.contains(&below))
+        self.lately
+            .lock()
+            .subscriptions
+            .iter()
+            .any(|text| text.contains(&below))
     }
 
     /// Waits until one of these subjects is denied. The first `seen` denials do not count. A subject that ends with a dot stands
@@ -79,7 +83,11 @@ impl Denied {
 
 /// Whether the text of a denial (`… Violation for Publish to "subject"`) names this subject.
 fn names(text: &str, subject: &str) -> bool {
-    let end = if subject.is_empty() || subject.ends_with('.') { "" } else { "\"" };
+    let end = if subject.is_empty() || subject.ends_with('.') {
+        ""
+    } else {
+        "\""
+    };
     text.contains(&format!("\"{subject}{end}"))
 }
 
@@ -95,19 +103,41 @@ mod tests {
         denied.note("Permissions Violation for Publish to \"a.w\"");
         let seen = denied.count();
         assert!(denied.since(0, &["a.w"]).now_or_never().is_some());
-        assert!(denied.since(seen, &["a.w"]).now_or_never().is_none(), "that was before");
+        assert!(
+            denied.since(seen, &["a.w"]).now_or_never().is_none(),
+            "that was before"
+        );
         denied.note("Permissions Violation for Publish to \"a.w2\"");
         denied.note("Permissions Violation for Subscription to \"_INBOX.x.*\"");
-        assert!(denied.since(seen, &["a.w"]).now_or_never().is_none(), "another subject");
-        assert!(denied.since(seen, &["a.w", "_INBOX.x."]).now_or_never().is_some());
+        assert!(
+            denied.since(seen, &["a.w"]).now_or_never().is_none(),
+            "another subject"
+        );
+        assert!(
+            denied
+                .since(seen, &["a.w", "_INBOX.x."])
+                .now_or_never()
+                .is_some()
+        );
         assert!(denied.has_lost_subscription("_INBOX"));
         assert!(!denied.has_lost_subscription("a") && !denied.has_lost_subscription("_INB"));
         for _ in 0..2 * KEPT {
             denied.note("Permissions Violation for Publish to \"b\"");
         }
-        assert!(denied.has_lost_subscription("_INBOX"), "never forgotten on this connection");
+        assert!(
+            denied.has_lost_subscription("_INBOX"),
+            "never forgotten on this connection"
+        );
         assert_eq!(denied.count(), seen + 2 + 2 * 64);
-        assert!(denied.since(seen, &["a.w2"]).now_or_never().is_none(), "long forgotten");
-        assert!(denied.since(denied.count() - 1, &["b"]).now_or_never().is_some());
+        assert!(
+            denied.since(seen, &["a.w2"]).now_or_never().is_none(),
+            "long forgotten"
+        );
+        assert!(
+            denied
+                .since(denied.count() - 1, &["b"])
+                .now_or_never()
+                .is_some()
+        );
     }
 }

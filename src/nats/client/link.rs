@@ -52,7 +52,11 @@ pub(in crate::nats) struct Link {
 
 impl Link {
     pub(super) const fn new(statistics: Arc<Statistics>) -> Self {
-        Self { statistics, backlog: AtomicU64::new(0), round_trip: AtomicU64::new(0) }
+        Self {
+            statistics,
+            backlog: AtomicU64::new(0),
+            round_trip: AtomicU64::new(0),
+        }
     }
 
     pub(in crate::nats) fn traffic(&self) -> Traffic {
@@ -64,7 +68,8 @@ impl Link {
 
     /// Notes how many bytes of deliveries can be ahead of a response.
     pub(in crate::nats) fn set_backlog(&self, bytes: usize) {
-        self.backlog.store(u64::try_from(bytes).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.backlog
+            .store(u64::try_from(bytes).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// The time that a response takes when it does not wait for the link.
@@ -83,7 +88,10 @@ impl Link {
         let was_quiet = self.traffic().bytes.saturating_sub(before.bytes) <= QUIET_BYTES;
         let known = self.round_trip();
         if was_quiet || known.is_zero() || elapsed < known {
-            self.round_trip.store(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+            self.round_trip.store(
+                u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
+                Ordering::Relaxed,
+            );
         }
         Ok(response)
     }
@@ -103,7 +111,10 @@ impl Link {
 
     async fn expired(&self, limit: Duration) {
         // Later deliveries are behind the response. So a steady flow does not hide that it is missing.
-        let ahead_until = self.traffic().bytes.saturating_add(self.backlog.load(Ordering::Relaxed));
+        let ahead_until = self
+            .traffic()
+            .bytes
+            .saturating_add(self.backlog.load(Ordering::Relaxed));
         let interval = INTERVAL.min(limit);
         sleep(limit.saturating_sub(interval)).await;
         let latest = Instant::now() + LONGEST_EXTENSION;
@@ -111,7 +122,8 @@ impl Link {
             let before = self.traffic();
             sleep(interval).await;
             let now = self.traffic();
-            let has_backlog = self.backlog.load(Ordering::Relaxed) > 0 && before.bytes < ahead_until;
+            let has_backlog =
+                self.backlog.load(Ordering::Relaxed) > 0 && before.bytes < ahead_until;
             let is_busy = now.is_within_message(before) || (has_backlog && now.has_flowed(before));
             if !is_busy || Instant::now() >= latest {
                 return;
@@ -134,8 +146,12 @@ mod tests {
         let flow = async {
             for _ in 0..50 {
                 sleep(Duration::from_millis(100)).await;
-                link.statistics.in_bytes.fetch_add(10_000, Ordering::Relaxed);
-                link.statistics.in_messages.fetch_add(messages, Ordering::Relaxed);
+                link.statistics
+                    .in_bytes
+                    .fetch_add(10_000, Ordering::Relaxed);
+                link.statistics
+                    .in_messages
+                    .fetch_add(messages, Ordering::Relaxed);
             }
             pending::<()>().await;
         };
@@ -146,7 +162,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_data_that_can_be_ahead_of_the_response_extends_a_timeout() {
         assert_eq!(timed_out_after(0, 1).await, 1, "live messages");
-        assert_eq!(timed_out_after(220_000, 1).await, 3, "until the open pulls are served");
-        assert!((5..=6).contains(&timed_out_after(0, 0).await), "one large message");
+        assert_eq!(
+            timed_out_after(220_000, 1).await,
+            3,
+            "until the open pulls are served"
+        );
+        assert!(
+            (5..=6).contains(&timed_out_after(0, 0).await),
+            "one large message"
+        );
     }
 }

@@ -35,7 +35,12 @@ struct State {
 
 impl Default for ReconnectDelay {
     fn default() -> Self {
-        Self(Mutex::new(State { is_first: true, connected: None, short_lived: 0, rng: Rng::random() }))
+        Self(Mutex::new(State {
+            is_first: true,
+            connected: None,
+            short_lived: 0,
+            rng: Rng::random(),
+        }))
     }
 }
 
@@ -49,7 +54,11 @@ impl ReconnectDelay {
         }
         if let Some(connected) = state.connected.take() {
             let was_stable = connected.elapsed() >= STABLE;
-            state.short_lived = if was_stable { 0 } else { state.short_lived.saturating_add(1) };
+            state.short_lived = if was_stable {
+                0
+            } else {
+                state.short_lived.saturating_add(1)
+            };
         }
         let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
         let failures = attempt.saturating_add(state.short_lived.saturating_sub(1));
@@ -76,7 +85,10 @@ mod tests {
         assert_eq!(delay.before(1), Duration::ZERO);
         for nominal in [400, 800, 1600, 3200, 4000, 4000].map(Duration::from_millis) {
             delay.connected();
-            assert!((nominal / 2..=nominal).contains(&delay.before(1)), "{nominal:?}");
+            assert!(
+                (nominal / 2..=nominal).contains(&delay.before(1)),
+                "{nominal:?}"
+            );
         }
         delay.connected();
         tokio::time::advance(STABLE).await;

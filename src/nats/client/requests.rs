@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_nats::{HeaderMap, HeaderName, HeaderValue, PublishErrorKind, StatusCode, Subject, Subscriber};
+use async_nats::{
+    HeaderMap, HeaderName, HeaderValue, PublishErrorKind, StatusCode, Subject, Subscriber,
+};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use serde_json::json;
@@ -152,7 +154,8 @@ impl Requests {
         body: Bytes,
     ) -> Result<Ticket, SendError> {
         let headers = header_map(headers)?;
-        self.send(Kind::Publish, subject.to_owned(), headers, body).await
+        self.send(Kind::Publish, subject.to_owned(), headers, body)
+            .await
     }
 
     /// Deletes one message of a stream. The server does not overwrite its bytes.
@@ -160,9 +163,13 @@ impl Requests {
     /// # Errors
     /// See [`SendError`].
     pub async fn delete(&mut self, stream: &str, sequence: u64) -> Result<Ticket, SendError> {
-        let subject = self.connection.api.subject(&format!("STREAM.MSG.DELETE.{stream}"));
+        let subject = self
+            .connection
+            .api
+            .subject(&format!("STREAM.MSG.DELETE.{stream}"));
         let body = json!({ "seq": sequence, "no_erase": true });
-        self.send(Kind::Delete, subject, None, body.to_string().into()).await
+        self.send(Kind::Delete, subject, None, body.to_string().into())
+            .await
     }
 
     async fn send(
@@ -182,9 +189,15 @@ impl Requests {
         let client = &self.connection.client;
         let sent = match headers {
             Some(headers) => {
-                client.publish_with_reply_and_headers(subject.clone(), reply, headers, body).await
+                client
+                    .publish_with_reply_and_headers(subject.clone(), reply, headers, body)
+                    .await
             }
-            None => client.publish_with_reply(subject.clone(), reply, body).await,
+            None => {
+                client
+                    .publish_with_reply(subject.clone(), reply, body)
+                    .await
+            }
         };
         sent.map_err(|error| match error.kind() {
             PublishErrorKind::MaxPayloadExceeded => SendError::TooLarge,
@@ -199,7 +212,10 @@ impl Requests {
     ///
     /// # Errors
     /// No answer came in time, or the connection was lost. The server may have done what was asked.
-    pub async fn next(&mut self, deadline: Duration) -> Result<Option<(Ticket, Answer)>, NatsError> {
+    pub async fn next(
+        &mut self,
+        deadline: Duration,
+    ) -> Result<Option<(Ticket, Answer)>, NatsError> {
         let end = Instant::now() + deadline;
         while !self.waiting.is_empty() {
             let message = tokio::select! {
@@ -216,7 +232,10 @@ impl Requests {
             let message = message
                 .map_err(|_| NatsError::Missing(unanswered(deadline)))?
                 .ok_or_else(|| NatsError::Connect("the connection is dead".into()))?;
-            let ticket = message.subject.rsplit_once('.').and_then(|(_, ticket)| ticket.parse().ok());
+            let ticket = message
+                .subject
+                .rsplit_once('.')
+                .and_then(|(_, ticket)| ticket.parse().ok());
             let Some((ticket, (kind, _))) =
                 ticket.and_then(|ticket| Some((ticket, self.waiting.remove(&ticket)?)))
             else {
@@ -233,8 +252,11 @@ impl Requests {
         let denied = &self.connection.denied;
         let seen = denied.count();
         let is_denied = |subject: &Subject| denied.has_since(self.denials, &[subject]);
-        let Some(ticket) =
-            self.waiting.iter().find(|(_, (_, subject))| is_denied(subject)).map(|(ticket, _)| *ticket)
+        let Some(ticket) = self
+            .waiting
+            .iter()
+            .find(|(_, (_, subject))| is_denied(subject))
+            .map(|(ticket, _)| *ticket)
         else {
             // The denials were for other requests of this connection.
             self.denials = seen;
@@ -262,14 +284,32 @@ fn read(kind: Kind, nobody: bool, payload: &[u8]) -> Answer {
         serde_json::from_slice::<PubAck>(payload).map_err(|_| Refused::Malformed)
     };
     let body = body.and_then(|body| match body.error {
-        Some(failure) => Err(Refused::Server { code: failure.err_code, description: failure.description }),
+        Some(failure) => Err(Refused::Server {
+            code: failure.err_code,
+            description: failure.description,
+        }),
         None => Ok(body),
     });
     match kind {
         Kind::Publish => Answer::Published(body.and_then(|body| {
-            let PubAck { stream, seq: sequence, duplicate, domain, error: _ } = body;
-            let stored = Stored { stream, sequence, duplicate, domain };
-            if stored.sequence == 0 { Err(Refused::Malformed) } else { Ok(stored) }
+            let PubAck {
+                stream,
+                seq: sequence,
+                duplicate,
+                domain,
+                error: _,
+            } = body;
+            let stored = Stored {
+                stream,
+                sequence,
+                duplicate,
+                domain,
+            };
+            if stored.sequence == 0 {
+                Err(Refused::Malformed)
+            } else {
+                Ok(stored)
+            }
         })),
         // 10043: there is no such message. 10057 can mean that too, but stands for every failed deletion.
         Kind::Delete => Answer::Deleted(match body {
@@ -298,20 +338,45 @@ mod tests {
 
     #[test]
     fn answers_are_read_by_meaning() {
-        let published = read(Kind::Publish, false, br#"{"stream":"S","seq":7,"duplicate":true}"#);
-        let stored = Stored { stream: "S".into(), sequence: 7, duplicate: true, domain: None };
+        let published = read(
+            Kind::Publish,
+            false,
+            br#"{"stream":"S","seq":7,"duplicate":true}"#,
+        );
+        let stored = Stored {
+            stream: "S".into(),
+            sequence: 7,
+            duplicate: true,
+            domain: None,
+        };
         assert!(matches!(published, Answer::Published(Ok(found)) if found == stored));
         for answer in [&b"{}"[..], b"", b"+OK"] {
             let answer = read(Kind::Publish, false, answer);
-            assert!(matches!(answer, Answer::Published(Err(Refused::Malformed))), "{answer:?}");
+            assert!(
+                matches!(answer, Answer::Published(Err(Refused::Malformed))),
+                "{answer:?}"
+            );
         }
         let nobody = read(Kind::Publish, true, b"");
-        assert!(matches!(nobody, Answer::Published(Err(Refused::NobodyAnswers))));
-        let gone = read(Kind::Delete, false, br#"{"error":{"code":400,"err_code":10043,"description":"x"}}"#);
+        assert!(matches!(
+            nobody,
+            Answer::Published(Err(Refused::NobodyAnswers))
+        ));
+        let gone = read(
+            Kind::Delete,
+            false,
+            br#"{"error":{"code":400,"err_code":10043,"description":"x"}}"#,
+        );
         assert!(matches!(gone, Answer::Deleted(Ok(false))));
-        let failed =
-            read(Kind::Delete, false, br#"{"error":{"code":500,"err_code":10057,"description":"x"}}"#);
-        assert!(matches!(failed, Answer::Deleted(Err(Refused::Server { code: 10057, .. }))));
+        let failed = read(
+            Kind::Delete,
+            false,
+            br#"{"error":{"code":500,"err_code":10057,"description":"x"}}"#,
+        );
+        assert!(matches!(
+            failed,
+            Answer::Deleted(Err(Refused::Server { code: 10057, .. }))
+        ));
     }
 
     #[test]

@@ -74,8 +74,15 @@ impl ConnectionSettings {
         checks.at_least("connect_timeout", self.connect_timeout, shortest);
         checks.at_least("request_timeout", self.request_timeout, shortest);
         checks.at_least("ping_interval", self.ping_interval, Duration::from_secs(1));
-        let api_prefix = if let JetStreamApi::Imported(prefix) = &self.api { Some(prefix) } else { None };
-        for (key, prefix) in [("inbox_prefix", self.inbox_prefix.as_ref()), ("api_prefix", api_prefix)] {
+        let api_prefix = if let JetStreamApi::Imported(prefix) = &self.api {
+            Some(prefix)
+        } else {
+            None
+        };
+        for (key, prefix) in [
+            ("inbox_prefix", self.inbox_prefix.as_ref()),
+            ("api_prefix", api_prefix),
+        ] {
             checks.require(
                 prefix.is_none_or(|prefix| !prefix.contains(['*', '>'])),
                 &[key],
@@ -97,8 +104,10 @@ impl ConnectionSettings {
 
     /// What is wrong with the WebSocket addresses among the servers, and the remedy.
     pub(super) fn websocket_conflict(&self) -> Option<(&'static str, &'static str)> {
-        let (websockets, others): (Vec<_>, Vec<_>) =
-            self.servers.iter().partition(|server| server_url::is_websocket(server));
+        let (websockets, others): (Vec<_>, Vec<_>) = self
+            .servers
+            .iter()
+            .partition(|server| server_url::is_websocket(server));
         if !websockets.is_empty() && !others.is_empty() {
             return Some((
                 "WebSocket addresses are mixed with others",
@@ -106,15 +115,20 @@ impl ConnectionSettings {
             ));
         }
         let needs_tls = self.tls.required || self.tls.first;
-        (needs_tls && websockets.iter().any(|server| !server_url::has_tls(server)))
-            .then_some(("TLS is required, and a ws:// address has none", "write it as wss://"))
+        (needs_tls && websockets.iter().any(|server| !server_url::has_tls(server))).then_some((
+            "TLS is required, and a ws:// address has none",
+            "write it as wss://",
+        ))
     }
 
     /// A context gives servers, sign-in and TLS files. Setting them here as well is refused, since it would be unclear which counts.
     fn check_context(&self, checks: &mut Checks<'_>) {
         let Some(name) = &self.context else {
             if self.servers.is_empty() {
-                checks.missing("servers", "write servers = [\"nats://host:4222\"], or name a context");
+                checks.missing(
+                    "servers",
+                    "write servers = [\"nats://host:4222\"], or name a context",
+                );
             }
             return;
         };
@@ -126,9 +140,15 @@ impl ConnectionSettings {
         );
         let also_from_context = |key: &&&str| {
             ["servers", "user"].contains(*key)
-                || ["_file", "_env", "_credential"].iter().any(|ending| key.ends_with(ending))
+                || ["_file", "_env", "_credential"]
+                    .iter()
+                    .any(|ending| key.ends_with(ending))
         };
-        let both = checks.written().iter().filter(also_from_context).map(|key| checks.path_of(key));
+        let both = checks
+            .written()
+            .iter()
+            .filter(also_from_context)
+            .map(|key| checks.path_of(key));
         let both = both.collect::<Vec<_>>().join(", ");
         if !both.is_empty() {
             checks.refuse(
@@ -142,7 +162,9 @@ impl ConnectionSettings {
     fn check_sign_in(&mut self, checks: &mut Checks<'_>) {
         let mut in_url: Option<UserInfo> = None;
         for (index, text) in self.servers.iter_mut().enumerate() {
-            let Ok(server) = server_url::parse(text) else { continue };
+            let Ok(server) = server_url::parse(text) else {
+                continue;
+            };
             *text = server.address;
             if server.user_info.is_some() && in_url.is_some() && server.user_info != in_url {
                 checks.refuse(
@@ -170,18 +192,35 @@ impl ConnectionSettings {
         ];
         match (user, password) {
             (Some(_), None) => checks.refuse_together(
-                &["user", "password_file", "password_env", "password_credential"],
+                &[
+                    "user",
+                    "password_file",
+                    "password_env",
+                    "password_credential",
+                ],
                 "a user without a password",
                 "add nats.password_file, nats.password_env or nats.password_credential",
             ),
             (None, Some(key)) => {
-                checks.refuse_together(&[&key, "user"], "a password without a user", "add nats.user");
+                checks.refuse_together(
+                    &[&key, "user"],
+                    "a password without a user",
+                    "add nats.user",
+                );
             }
             (Some(_), Some(_)) | (None, None) => {}
         }
-        let ways = ways.iter().flatten().map(String::as_str).collect::<Vec<_>>();
+        let ways = ways
+            .iter()
+            .flatten()
+            .map(String::as_str)
+            .collect::<Vec<_>>();
         if ways.len() > 1 {
-            let named = ways.iter().map(|key| checks.path_of(key)).collect::<Vec<_>>().join(", ");
+            let named = ways
+                .iter()
+                .map(|key| checks.path_of(key))
+                .collect::<Vec<_>>()
+                .join(", ");
             checks.refuse_together(
                 &ways,
                 format!("more than one way to sign in: {named}"),
@@ -248,7 +287,10 @@ struct ApiKeys {
 
 impl From<ApiKeys> for JetStreamApi {
     fn from(ApiKeys { domain, api_prefix }: ApiKeys) -> Self {
-        domain.map(Self::Domain).or_else(|| api_prefix.map(Self::Imported)).unwrap_or_default()
+        domain
+            .map(Self::Domain)
+            .or_else(|| api_prefix.map(Self::Imported))
+            .unwrap_or_default()
     }
 }
 
@@ -307,7 +349,10 @@ impl SignIn {
         match token {
             None => self,
             Some(token) if self == Self::Anonymous => Self::Token(token),
-            Some(token) => Self::WithToken { base: Box::new(self), token },
+            Some(token) => Self::WithToken {
+                base: Box::new(self),
+                token,
+            },
         }
     }
 }
@@ -351,9 +396,10 @@ impl From<UserInfo> for SignIn {
     fn from(info: UserInfo) -> Self {
         match info {
             UserInfo::Token(token) => Self::Token(SecretSource::Inline(token)),
-            UserInfo::UserPassword(user, password) => {
-                Self::UserPassword { user, password: SecretSource::Inline(password) }
-            }
+            UserInfo::UserPassword(user, password) => Self::UserPassword {
+                user,
+                password: SecretSource::Inline(password),
+            },
         }
     }
 }
@@ -387,7 +433,9 @@ struct CertificateKeys {
 }
 
 impl CertificateKeys {
-    fn both<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<(PathBuf, PathBuf)>, D::Error> {
+    fn both<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<(PathBuf, PathBuf)>, D::Error> {
         Self::deserialize(deserializer).map(|keys| keys.certificate_file.zip(keys.key_file))
     }
 }
@@ -396,6 +444,9 @@ impl CertificateKeys {
 impl fmt::Debug for TlsSettings {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown = formatter.debug_struct("TlsSettings");
-        shown.field("required", &self.required).field("first", &self.first).finish_non_exhaustive()
+        shown
+            .field("required", &self.required)
+            .field("first", &self.first)
+            .finish_non_exhaustive()
     }
 }

@@ -28,8 +28,9 @@ pub(super) fn sign(sign_in: &SignIn, nonce: &[u8]) -> Result<Auth, NatsError> {
         SignIn::Credentials(source) => {
             let text = source.read()?;
             let part = |label| {
-                decorated(text.expose(), label)
-                    .ok_or_else(|| NatsError::Settings(format!("{} holds no {label}", source.place())))
+                decorated(text.expose(), label).ok_or_else(|| {
+                    NatsError::Settings(format!("{} holds no {label}", source.place()))
+                })
             };
             let jwt = part("NATS USER JWT")?;
             let keys = key_pair(part("USER NKEY SEED")?, || {
@@ -66,17 +67,24 @@ pub(super) fn expiry(sign_in: &SignIn) -> Option<Timestamp> {
     let text = match sign_in {
         SignIn::Credentials(source) | SignIn::Jwt { jwt: source, .. } => source.read().ok()?,
         SignIn::WithToken { base, .. } => return expiry(base),
-        SignIn::Anonymous | SignIn::UserPassword { .. } | SignIn::Token(_) | SignIn::Nkey(_) => return None,
+        SignIn::Anonymous | SignIn::UserPassword { .. } | SignIn::Token(_) | SignIn::Nkey(_) => {
+            return None;
+        }
     };
     let claims = jwt_of(text.expose()).split('.').nth(1)?;
     let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
-    Timestamp::from_second(claims.exp).ok().filter(|_| claims.exp > 0)
+    Timestamp::from_second(claims.exp)
+        .ok()
+        .filter(|_| claims.exp > 0)
 }
 
 fn keys_of(source: &SecretSource) -> Result<nkeys::KeyPair, NatsError> {
     let text = source.read()?;
     let wrong = || format!("{} holds no valid nkey seed", source.place());
-    key_pair(seed_of(text.expose()).ok_or_else(|| NatsError::Settings(wrong()))?, wrong)
+    key_pair(
+        seed_of(text.expose()).ok_or_else(|| NatsError::Settings(wrong()))?,
+        wrong,
+    )
 }
 
 fn key_pair(seed: &str, wrong: impl Fn() -> String) -> Result<nkeys::KeyPair, NatsError> {
@@ -84,12 +92,15 @@ fn key_pair(seed: &str, wrong: impl Fn() -> String) -> Result<nkeys::KeyPair, Na
 }
 
 fn signature(keys: &nkeys::KeyPair, nonce: &[u8]) -> Result<Vec<u8>, NatsError> {
-    keys.sign(nonce).map_err(|_| NatsError::Settings("the nkey seed cannot sign".into()))
+    keys.sign(nonce)
+        .map_err(|_| NatsError::Settings("the nkey seed cannot sign".into()))
 }
 
 /// Finds the seed. Such files may also have comments, or lines of dashes as in a credentials file.
 fn seed_of(text: &str) -> Option<&str> {
-    text.lines().map(str::trim).find(|line| line.starts_with('S') && !line.contains([' ', '-']))
+    text.lines()
+        .map(str::trim)
+        .find(|line| line.starts_with('S') && !line.contains([' ', '-']))
 }
 
 /// Finds the JWT. It may be the whole text.
@@ -100,7 +111,11 @@ fn jwt_of(text: &str) -> &str {
 /// Returns the first line after `-----BEGIN label-----` that is not empty and does not begin with a dash.
 fn decorated<'a>(text: &'a str, label: &str) -> Option<&'a str> {
     let (_, after) = text.split_once(&format!("BEGIN {label}"))?;
-    after.lines().skip(1).map(str::trim).find(|line| !line.is_empty() && !line.starts_with('-'))
+    after
+        .lines()
+        .skip(1)
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.starts_with('-'))
 }
 
 #[cfg(test)]
@@ -129,7 +144,12 @@ mod tests {
 
     #[test]
     fn a_seed_is_found_in_every_form_of_its_file() {
-        for text in ["SUA", " SUA \n", "# mine\nSUA\n", "-----BEGIN USER NKEY SEED-----\nSUA\n------END\n"] {
+        for text in [
+            "SUA",
+            " SUA \n",
+            "# mine\nSUA\n",
+            "-----BEGIN USER NKEY SEED-----\nSUA\n------END\n",
+        ] {
             assert_eq!(seed_of(text), Some("SUA"), "{text:?}");
         }
         assert_eq!(seed_of("UAB\n"), None);
@@ -142,12 +162,21 @@ mod tests {
             SignIn::Nkey(inline("SUCANARY")),
             SignIn::Credentials(inline("CANARY")),
             SignIn::Credentials(inline(&credentials("CANARY", "SUCANARY"))),
-            SignIn::Jwt { jwt: inline("CANARY"), seed: None },
-            SignIn::Jwt { jwt: inline("eyJ.b.c"), seed: Some(inline("SUCANARY")) },
+            SignIn::Jwt {
+                jwt: inline("CANARY"),
+                seed: None,
+            },
+            SignIn::Jwt {
+                jwt: inline("eyJ.b.c"),
+                seed: Some(inline("SUCANARY")),
+            },
         ];
         for sign_in in bad {
             let error = sign(&sign_in, b"nonce").err().unwrap().to_string();
-            assert!(error.contains("holds no") && !error.contains("CANARY"), "{error}");
+            assert!(
+                error.contains("holds no") && !error.contains("CANARY"),
+                "{error}"
+            );
         }
     }
 
@@ -157,7 +186,10 @@ mod tests {
             let jwt = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims));
             expiry(&SignIn::Credentials(inline(&credentials(&jwt, "SUA"))))
         };
-        assert_eq!(of(r#"{"exp":1796078187}"#), Timestamp::from_second(1_796_078_187).ok());
+        assert_eq!(
+            of(r#"{"exp":1796078187}"#),
+            Timestamp::from_second(1_796_078_187).ok()
+        );
         assert_eq!(of(r#"{"exp":0}"#), None);
         assert_eq!(of("{}"), None);
         assert_eq!(expiry(&SignIn::Nkey(inline("SUA"))), None);

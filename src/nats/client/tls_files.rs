@@ -28,8 +28,9 @@ pub(super) fn check(tls: &TlsSettings) -> Result<(), NatsError> {
         let key_is = |fault: &str| wrong("nats.tls.key_file", key, fault);
         let secret = PrivateKeyDer::from_pem_slice(&bytes)
             .map_err(|_| key_is("holds no private key (PEM, without a password)"))?;
-        CertifiedKey::from_der(own, secret, &ring::default_provider())
-            .map_err(|_| key_is("is not the key of the certificate in nats.tls.certificate_file"))?;
+        CertifiedKey::from_der(own, secret, &ring::default_provider()).map_err(|_| {
+            key_is("is not the key of the certificate in nats.tls.certificate_file")
+        })?;
     }
     Ok(())
 }
@@ -55,8 +56,9 @@ fn read(name: &str, file: &Path) -> Result<Zeroizing<Vec<u8>>, NatsError> {
     } else {
         return Ok(bytes);
     };
-    let fault =
-        format!("{fault}, which the NATS client cannot read; save it as UTF-8 without a byte order mark");
+    let fault = format!(
+        "{fault}, which the NATS client cannot read; save it as UTF-8 without a byte order mark"
+    );
     if <(SectionKind, Vec<u8>)>::from_pem_slice(&bytes).is_err() {
         return Err(wrong(name, file, &fault));
     }
@@ -65,7 +67,10 @@ fn read(name: &str, file: &Path) -> Result<Zeroizing<Vec<u8>>, NatsError> {
 }
 
 fn wrong(name: &str, file: &Path, fault: &str) -> NatsError {
-    NatsError::Settings(format!("{name}: {} {fault}", SecretSource::File(file.to_owned()).place()))
+    NatsError::Settings(format!(
+        "{name}: {} {fault}",
+        SecretSource::File(file.to_owned()).place()
+    ))
 }
 
 #[cfg(test)]
@@ -78,14 +83,26 @@ mod tests {
     fn a_file_that_is_not_what_it_should_be_is_named_and_not_shown() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("a.pem");
-        let ca = TlsSettings { ca_file: Some(file.clone()), ..TlsSettings::default() };
-        let key =
-            TlsSettings { client_certificate: Some((file.clone(), file.clone())), ..TlsSettings::default() };
-        for content in [None, Some("CANARY"), Some("-----BEGIN CERTIFICATE-----\nCANARY")] {
+        let ca = TlsSettings {
+            ca_file: Some(file.clone()),
+            ..TlsSettings::default()
+        };
+        let key = TlsSettings {
+            client_certificate: Some((file.clone(), file.clone())),
+            ..TlsSettings::default()
+        };
+        for content in [
+            None,
+            Some("CANARY"),
+            Some("-----BEGIN CERTIFICATE-----\nCANARY"),
+        ] {
             if let Some(content) = content {
                 fs::write(&file, content).unwrap();
             }
-            for (tls, name) in [(&ca, "nats.tls.ca_file"), (&key, "nats.tls.certificate_file")] {
+            for (tls, name) in [
+                (&ca, "nats.tls.ca_file"),
+                (&key, "nats.tls.certificate_file"),
+            ] {
                 let error = check(tls).unwrap_err().to_string();
                 assert!(
                     error.contains(name) && error.contains("a.pem") && !error.contains("CANARY"),
@@ -99,14 +116,21 @@ mod tests {
     #[test]
     fn an_encoding_that_the_client_cannot_read_is_named() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let tls = TlsSettings { ca_file: Some(file.path().into()), ..TlsSettings::default() };
+        let tls = TlsSettings {
+            ca_file: Some(file.path().into()),
+            ..TlsSettings::default()
+        };
         let pem = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
         fs::write(&file, pem).unwrap();
         check(&tls).unwrap();
         let utf16 = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, cause) in
-            [(format!("\u{feff}{pem}").into_bytes(), "begins with a byte order"), (utf16, "is UTF-16")]
-        {
+        for (bytes, cause) in [
+            (
+                format!("\u{feff}{pem}").into_bytes(),
+                "begins with a byte order",
+            ),
+            (utf16, "is UTF-16"),
+        ] {
             fs::write(&file, bytes).unwrap();
             let error = check(&tls).unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");

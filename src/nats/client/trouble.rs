@@ -27,7 +27,8 @@ pub(super) fn explained(text: &str, settings: &ConnectionSettings) -> String {
 
 /// A text of the client without its advice, which names functions of the client (`tls_optional()`) and not settings of jetsink.
 pub(super) fn without_advice(text: &str) -> &str {
-    text.split_once("; tls_").map_or(text, |(fact, _advice)| fact)
+    text.split_once("; tls_")
+        .map_or(text, |(fact, _advice)| fact)
 }
 
 /// The remedy for a text of the client, its TLS library or the operating system, in lower case. The first match counts.
@@ -36,8 +37,14 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     let tls = &settings.tls;
     let remedy = if says(&["autherror"]) {
         let key = key_of_sign_in(settings);
-        return Some(format!("write it there ({key}); it is read again at each attempt"));
-    } else if says(&["authorization violation", "authentication expired", "authentication revoked"]) {
+        return Some(format!(
+            "write it there ({key}); it is read again at each attempt"
+        ));
+    } else if says(&[
+        "authorization violation",
+        "authentication expired",
+        "authentication revoked",
+    ]) {
         return Some(refused(settings));
     } else if says(&["unknownissuer", "badsignature"]) {
         if let Some(file) = &tls.ca_file {
@@ -68,7 +75,10 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     } else if says(&["switching protocols"]) {
         "the server or a proxy refuses the WebSocket upgrade; check scheme, port and path in nats.servers"
     } else if says(&["corrupt message"])
-        && settings.servers.iter().any(|server| server_url::is_websocket(server))
+        && settings
+            .servers
+            .iter()
+            .any(|server| server_url::is_websocket(server))
     {
         "the WebSocket port has no TLS: set it up there, or write ws:// for wss:// in nats.servers"
     } else if says(&["corrupt message"]) {
@@ -107,29 +117,42 @@ fn refused(settings: &ConnectionSettings) -> String {
                 .into();
         }
         // A token in a URL looks like a user without a password.
-        SignIn::UserPassword { password: password @ SecretSource::Inline(text), .. }
-            if text.expose().is_empty() =>
-        {
-            ("the user, who has no password,".into(), password)
+        SignIn::UserPassword {
+            password: password @ SecretSource::Inline(text),
+            ..
+        } if text.expose().is_empty() => ("the user, who has no password,".into(), password),
+        SignIn::UserPassword { user, password } => {
+            (format!("user {user:?}, or the password"), password)
         }
-        SignIn::UserPassword { user, password } => (format!("user {user:?}, or the password"), password),
         SignIn::Token(token) => ("the token".into(), token),
         SignIn::WithToken { base, token } => {
             let [of_base, of_token] = apart(settings, base, token);
             let (place, key) = (place(settings, token), key_of_sign_in(&of_token));
-            return format!("{}. Or it refuses the token in {place} ({key})", refused(&of_base));
+            return format!(
+                "{}. Or it refuses the token in {place} ({key})",
+                refused(&of_base)
+            );
         }
         SignIn::Nkey(seed) => ("the nkey".into(), seed),
         SignIn::Credentials(text) | SignIn::Jwt { jwt: text, .. } => ("the JWT".into(), text),
     };
     let (place, key) = (place(settings, source), key_of_sign_in(settings));
     let again = renewal(source);
-    let is_sent_as_it_is = matches!(settings.sign_in, SignIn::UserPassword { .. } | SignIn::Token(_));
-    let hint = if is_sent_as_it_is { source.refusal_hint() } else { "" };
+    let is_sent_as_it_is = matches!(
+        settings.sign_in,
+        SignIn::UserPassword { .. } | SignIn::Token(_)
+    );
+    let hint = if is_sent_as_it_is {
+        source.refusal_hint()
+    } else {
+        ""
+    };
     let now = i128::from(SystemClock.now().0);
     match sign_in::expiry(&settings.sign_in).filter(|end| end.as_nanosecond() <= now) {
         Some(end) => {
-            format!("the JWT in {place} ({key}) has expired at {end}: write new credentials there; {again}")
+            format!(
+                "the JWT in {place} ({key}) has expired at {end}: write new credentials there; {again}"
+            )
         }
         None => format!(
             "the server does not know {what} in {place} ({key}), or does not accept it any more{hint}; {again}"
@@ -138,21 +161,33 @@ fn refused(settings: &ConnectionSettings) -> String {
 }
 
 /// The settings with each part of an authentication method that includes a token.
-fn apart(settings: &ConnectionSettings, base: &SignIn, token: &SecretSource) -> [ConnectionSettings; 2] {
-    [base.clone(), SignIn::Token(token.clone())]
-        .map(|sign_in| ConnectionSettings { sign_in, ..settings.clone() })
+fn apart(
+    settings: &ConnectionSettings,
+    base: &SignIn,
+    token: &SecretSource,
+) -> [ConnectionSettings; 2] {
+    [base.clone(), SignIn::Token(token.clone())].map(|sign_in| ConnectionSettings {
+        sign_in,
+        ..settings.clone()
+    })
 }
 
 fn place(settings: &ConnectionSettings, source: &SecretSource) -> String {
     let is_in_context = settings.context.is_some() && matches!(source, SecretSource::Inline(_));
-    if is_in_context { "the context".into() } else { source.place() }
+    if is_in_context {
+        "the context".into()
+    } else {
+        source.place()
+    }
 }
 
 /// What to do after changing the secret.
 const fn renewal(source: &SecretSource) -> &'static str {
     match source {
         SecretSource::File(_) => "it is read again at each attempt",
-        SecretSource::Credential(_) => "systemd copies it when the service starts: then restart the service",
+        SecretSource::Credential(_) => {
+            "systemd copies it when the service starts: then restart the service"
+        }
         SecretSource::Environment(_) | SecretSource::Inline(_) => "then start jetsink anew",
     }
 }
@@ -165,7 +200,11 @@ pub(super) fn key_of_sign_in(settings: &ConnectionSettings) -> String {
         SignIn::Token(token) => (token, "nats.token"),
         SignIn::WithToken { base, token } => {
             let [base, token] = apart(settings, base, token).map(|part| key_of_sign_in(&part));
-            return if base == token { base } else { format!("{base} or {token}") };
+            return if base == token {
+                base
+            } else {
+                format!("{base} or {token}")
+            };
         }
         SignIn::Nkey(seed) => (seed, "nats.nkey_seed"),
         SignIn::Credentials(text) | SignIn::Jwt { jwt: text, .. } => (text, "nats.credentials"),
@@ -196,7 +235,12 @@ const NAMED: usize = 4;
 
 impl Rounds {
     pub(super) fn new(settings: ConnectionSettings, observer: Arc<dyn Observer>) -> Self {
-        Self { settings, observer, begun: AtomicU32::new(0), said: Mutex::default() }
+        Self {
+            settings,
+            observer,
+            begun: AtomicU32::new(0),
+            said: Mutex::default(),
+        }
     }
 
     /// Whether the server denied only a request that jetsink can do without: it looks for a durable of the same name
@@ -234,7 +278,10 @@ impl Rounds {
         }
         let text = self.faults(servers);
         if std::mem::replace(&mut *self.said.lock(), text.clone()) != text {
-            warn!(detail = text, "no server accepts the connection; trying again");
+            warn!(
+                detail = text,
+                "no server accepts the connection; trying again"
+            );
         }
         self.observer.readiness(NotReady::Disconnected, Some(&text));
     }
@@ -247,7 +294,11 @@ impl Rounds {
             .map(|(server, error)| format!("{server}: {}", explained(error, &self.settings)))
             .collect();
         // The client keeps no error when it cannot resolve a name.
-        if faults.is_empty() { UNRESOLVED.to_owned() } else { faults.join("; ") }
+        if faults.is_empty() {
+            UNRESOLVED.to_owned()
+        } else {
+            faults.join("; ")
+        }
     }
 }
 
@@ -257,7 +308,10 @@ mod tests {
     use crate::secret::Secret;
 
     fn settings(sign_in: SignIn) -> ConnectionSettings {
-        ConnectionSettings { sign_in, ..ConnectionSettings::default() }
+        ConnectionSettings {
+            sign_in,
+            ..ConnectionSettings::default()
+        }
     }
 
     #[test]
@@ -265,7 +319,11 @@ mod tests {
         let inline = || SecretSource::Inline(Secret::new("CANARY".into()));
         let file = || SecretSource::File("/run/s".into());
         let cases = [
-            (SignIn::Token(file()), None, ["nats.token_file", "/run/s", "read again"]),
+            (
+                SignIn::Token(file()),
+                None,
+                ["nats.token_file", "/run/s", "read again"],
+            ),
             (
                 SignIn::Nkey(SecretSource::Environment("NATS_SEED".into())),
                 None,
@@ -274,16 +332,41 @@ mod tests {
             (
                 SignIn::Credentials(SecretSource::Credential("c".into())),
                 None,
-                ["nats.credentials_credential", "the credential", "restart the service"],
+                [
+                    "nats.credentials_credential",
+                    "the credential",
+                    "restart the service",
+                ],
             ),
-            (SignIn::Token(inline()), None, ["nats.servers", "the token", "anew"]),
-            (SignIn::Token(inline()), Some("p"), ["nats.context \"p\"", "in the context", "anew"]),
-            (SignIn::Nkey(file()), Some("p"), ["nats.context \"p\"", "/run/s", "read again"]),
+            (
+                SignIn::Token(inline()),
+                None,
+                ["nats.servers", "the token", "anew"],
+            ),
+            (
+                SignIn::Token(inline()),
+                Some("p"),
+                ["nats.context \"p\"", "in the context", "anew"],
+            ),
+            (
+                SignIn::Nkey(file()),
+                Some("p"),
+                ["nats.context \"p\"", "/run/s", "read again"],
+            ),
         ];
         for (sign_in, context, words) in cases {
-            let settings = ConnectionSettings { context: context.map(str::to_owned), ..settings(sign_in) };
-            let text = explained("authorization violation: nats: authorization violation", &settings);
-            assert!(words.iter().all(|word| text.contains(word)) && !text.contains("CANARY"), "{text}");
+            let settings = ConnectionSettings {
+                context: context.map(str::to_owned),
+                ..settings(sign_in)
+            };
+            let text = explained(
+                "authorization violation: nats: authorization violation",
+                &settings,
+            );
+            assert!(
+                words.iter().all(|word| text.contains(word)) && !text.contains("CANARY"),
+                "{text}"
+            );
         }
     }
 
@@ -291,13 +374,22 @@ mod tests {
     fn the_clients_advice_is_replaced_by_that_of_jetsink() {
         let text = "TLS error: the certificate of \"nats://a:1\" is not valid for \"a\"; tls_server_name() sets the name";
         let text = explained(text, &settings(SignIn::Anonymous));
-        assert!(text.contains("nats.servers") && !text.contains("tls_server_name"), "{text}");
+        assert!(
+            text.contains("nats.servers") && !text.contains("tls_server_name"),
+            "{text}"
+        );
     }
 
     #[test]
     fn what_nobody_can_explain_stays_as_it_is() {
-        assert_eq!(explained("something else", &settings(SignIn::Anonymous)), "something else");
+        assert_eq!(
+            explained("something else", &settings(SignIn::Anonymous)),
+            "something else"
+        );
         let other = "Permissions Violation for Publish to \"$JS.ACK.S.C.1\"";
-        assert_eq!(Rounds::new(settings(SignIn::Anonymous), Arc::new(())).denied(other), other);
+        assert_eq!(
+            Rounds::new(settings(SignIn::Anonymous), Arc::new(())).denied(other),
+            other
+        );
     }
 }

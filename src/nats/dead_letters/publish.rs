@@ -44,7 +44,10 @@ impl NatsPublisher {
     /// A publisher for the dead letters of this durable. `sink` is named in them.
     #[must_use]
     pub fn new(bound: &BoundConsumer, settings: PublisherSettings, sink: &'static str) -> Self {
-        let stream = DeadLetterStream { name: settings.stream.clone(), ..DeadLetterStream::default() };
+        let stream = DeadLetterStream {
+            name: settings.stream.clone(),
+            ..DeadLetterStream::default()
+        };
         let names = &bound.names;
         Self {
             bound: bound.clone(),
@@ -82,9 +85,17 @@ impl NatsPublisher {
             std::mem::replace(&mut *stream, Arc::clone(&seen))
         };
         if before.limits != seen.limits {
-            info!(stream = seen.name, limits = seen.limits, "dead letters go to this stream");
+            info!(
+                stream = seen.name,
+                limits = seen.limits,
+                "dead letters go to this stream"
+            );
         }
-        for warning in seen.warnings.iter().filter(|warning| !before.warnings.contains(warning)) {
+        for warning in seen
+            .warnings
+            .iter()
+            .filter(|warning| !before.warnings.contains(warning))
+        {
             warn!("{warning}");
         }
         Ok(())
@@ -125,12 +136,19 @@ impl NatsPublisher {
         let server_limit = self.bound.connection.max_payload();
         let source = self.bound.stream.as_ref();
         let budget = SizeBudget {
-            max_payload: stream.max_message_bytes.map_or(server_limit, |limit| limit.min(server_limit)),
+            max_payload: stream
+                .max_message_bytes
+                .map_or(server_limit, |limit| limit.min(server_limit)),
             source_keeps_body: source.is_some_and(|source| source.config.keeps_what_is_settled()),
         };
         // Only messages that the sink refused have reached the sink.
         let sink = (rejection.stage == Stage::Sink).then_some(self.sink);
-        let letter = Letter { envelope, rejection, failed_at, sink };
+        let letter = Letter {
+            envelope,
+            rejection,
+            failed_at,
+            sink,
+        };
         let parts = render(&letter, &self.settings.record, budget).map_err(|error| {
             // Somebody can raise the limit of the stream, so jetsink reads the limit again before the next attempt.
             if stream.max_message_bytes.is_some() {
@@ -143,7 +161,8 @@ impl NatsPublisher {
         for (number, part) in parts.iter().enumerate() {
             receipt = match self.publish_part(&subject, part.clone(), &stream).await {
                 Ok(receipt) if receipt.duplicate => {
-                    Box::pin(self.examine(&letter, (&parts, number), &subject, &stream, receipt)).await
+                    Box::pin(self.examine(&letter, (&parts, number), &subject, &stream, receipt))
+                        .await
                 }
                 receipt => receipt,
             };
@@ -166,21 +185,35 @@ impl NatsPublisher {
     ) -> Result<PublishReceipt, DeadLetterError> {
         let headers = header_map(part.headers);
         // One deadline for sending the request and for its answer.
-        let request = Request::new().headers(headers).payload(part.body).timeout(None);
-        let answer = self.bound.connection.client.send_request(subject.to_owned(), request);
-        let answer = self.bound.connection.link.timeout(self.settings.timeout, answer).await;
-        let answer = answer.ok_or(DeadLetterError::Unconfirmed)?.map_err(|error| match error.kind() {
-            RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
-            RequestErrorKind::NoResponders => {
-                DeadLetterError::Unavailable(format!("no stream captures {subject}"))
-            }
-            RequestErrorKind::MaxPayloadExceeded => {
-                DeadLetterError::TooLarge("above the server's max_payload".into())
-            }
-            RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
-                DeadLetterError::Unavailable("there is no connection".into())
-            }
-        })?;
+        let request = Request::new()
+            .headers(headers)
+            .payload(part.body)
+            .timeout(None);
+        let answer = self
+            .bound
+            .connection
+            .client
+            .send_request(subject.to_owned(), request);
+        let answer = self
+            .bound
+            .connection
+            .link
+            .timeout(self.settings.timeout, answer)
+            .await;
+        let answer = answer
+            .ok_or(DeadLetterError::Unconfirmed)?
+            .map_err(|error| match error.kind() {
+                RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
+                RequestErrorKind::NoResponders => {
+                    DeadLetterError::Unavailable(format!("no stream captures {subject}"))
+                }
+                RequestErrorKind::MaxPayloadExceeded => {
+                    DeadLetterError::TooLarge("above the server's max_payload".into())
+                }
+                RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
+                    DeadLetterError::Unavailable("there is no connection".into())
+                }
+            })?;
         let ack: PubAck = serde_json::from_slice(&answer.payload)
             .map_err(|_| DeadLetterError::Refused("the answer is not a PubAck".into()))?;
         receipt(ack, stream)
@@ -207,19 +240,28 @@ fn header_map(lines: Vec<(Cow<'static, str>, String)>) -> HeaderMap {
 /// Names the limits that have to be raised for a dead letter that does not fit.
 fn limits_to_raise(error: TooLarge, stream: &DeadLetterStream, server_limit: usize) -> String {
     let needed = error.needed;
-    let of_stream = stream.max_message_bytes.filter(|limit| *limit < needed).map(|_| {
-        let name = stream.name.as_deref().unwrap_or("for dead letters");
-        format!("max_msg_size of stream {name}")
-    });
+    let of_stream = stream
+        .max_message_bytes
+        .filter(|limit| *limit < needed)
+        .map(|_| {
+            let name = stream.name.as_deref().unwrap_or("for dead letters");
+            format!("max_msg_size of stream {name}")
+        });
     let of_server = (server_limit < needed).then(|| "max_payload of the server".to_owned());
     let limits: Vec<_> = of_stream.into_iter().chain(of_server).collect();
-    format!("{error}; raise {} to {needed} or more", limits.join(" and "))
+    format!(
+        "{error}; raise {} to {needed} or more",
+        limits.join(" and ")
+    )
 }
 
 /// Explains how dead letters come back. The names come from headers, which can have any content.
 fn ring(envelope: &Envelope) -> String {
     let is_name = |name: &str| {
-        name.len() <= 64 && name.chars().all(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_'))
+        name.len() <= 64
+            && name
+                .chars()
+                .all(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_'))
     };
     let author = match author(envelope) {
         Some((stream, durable)) if is_name(stream) && is_name(durable) => {
@@ -254,7 +296,11 @@ fn receipt(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, D
             ack.stream
         )));
     }
-    if let Some(expected) = expected.name.as_ref().filter(|expected| **expected != ack.stream) {
+    if let Some(expected) = expected
+        .name
+        .as_ref()
+        .filter(|expected| **expected != ack.stream)
+    {
         return Err(DeadLetterError::Refused(format!(
             "stream {} confirmed, where {expected} should",
             ack.stream
@@ -262,7 +308,11 @@ fn receipt(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, D
     }
     let sequence = NonZeroU64::new(ack.seq)
         .ok_or_else(|| DeadLetterError::Refused("the PubAck names no sequence".into()))?;
-    Ok(PublishReceipt { stream: ack.stream, sequence, duplicate: ack.duplicate })
+    Ok(PublishReceipt {
+        stream: ack.stream,
+        sequence,
+        duplicate: ack.duplicate,
+    })
 }
 
 impl DeadLetterPublisher for NatsPublisher {
@@ -311,9 +361,13 @@ mod tests {
             domain: Some("hub".into()),
             ..DeadLetterStream::default()
         };
-        let of =
-            |text: &str, expected: &DeadLetterStream| receipt(serde_json::from_str(text).unwrap(), expected);
-        for text in [r#"{"stream":"DLQ","seq":7,"domain":"hub"}"#, r#"{"stream":"DLQ","seq":7}"#] {
+        let of = |text: &str, expected: &DeadLetterStream| {
+            receipt(serde_json::from_str(text).unwrap(), expected)
+        };
+        for text in [
+            r#"{"stream":"DLQ","seq":7,"domain":"hub"}"#,
+            r#"{"stream":"DLQ","seq":7}"#,
+        ] {
             assert_eq!(of(text, &hub).unwrap().sequence.get(), 7);
         }
         for text in [
@@ -323,6 +377,12 @@ mod tests {
         ] {
             assert!(of(text, &hub).is_err(), "{text}");
         }
-        assert!(of(r#"{"stream":"DLQ","seq":7,"domain":"leaf"}"#, &DeadLetterStream::default()).is_ok());
+        assert!(
+            of(
+                r#"{"stream":"DLQ","seq":7,"domain":"leaf"}"#,
+                &DeadLetterStream::default()
+            )
+            .is_ok()
+        );
     }
 }

@@ -33,18 +33,27 @@ impl NatsPublisher {
             }
             stored => stored,
         };
-        let is_ours = stored.as_ref().ok().and_then(Option::as_ref).is_some_and(|stored| {
-            let part = part(&stored.headers, &stored.body);
-            stored.headers.raw_block().is_none() && carries_the_same(parts, number, part)
-        });
-        let Some(mut part) = parts.get(number).filter(|_| !is_ours).cloned() else { return Ok(receipt) };
+        let is_ours = stored
+            .as_ref()
+            .ok()
+            .and_then(Option::as_ref)
+            .is_some_and(|stored| {
+                let part = part(&stored.headers, &stored.body);
+                stored.headers.raw_block().is_none() && carries_the_same(parts, number, part)
+            });
+        let Some(mut part) = parts.get(number).filter(|_| !is_ours).cloned() else {
+            return Ok(receipt);
+        };
         let text = match stored {
             Ok(_) => format!(
                 "the id of this dead letter belongs to another message or to a deleted one, so jetsink publishes it with a new id; \
                  if nobody deleted dead letters, check who may publish to {subject}"
             ),
             Err(error) => {
-                self.bound.connection.observer.count(&|metrics| metrics.dead_letters_unproven.increment());
+                self.bound
+                    .connection
+                    .observer
+                    .count(&|metrics| metrics.dead_letters_unproven.increment());
                 format!(
                     "the stream reports this dead letter as a duplicate, and jetsink cannot read the stored message, so it publishes \
                      the dead letter with a new id: {error}"
@@ -60,7 +69,11 @@ impl NatsPublisher {
         // Nobody can guess the random end of an inbox. The id is not longer than the other one.
         let inbox = self.bound.connection.client.new_inbox();
         let token = inbox.rsplit('.').next().unwrap_or_default();
-        for (_, value) in part.headers.iter_mut().filter(|(name, _)| name == "Nats-Msg-Id") {
+        for (_, value) in part
+            .headers
+            .iter_mut()
+            .filter(|(name, _)| name == "Nats-Msg-Id")
+        {
             *value = format!("jetsink.dlq.{token}");
         }
         self.publish_part(subject, part, stream).await

@@ -52,7 +52,10 @@ impl NatsPublisher {
     /// what it confirms. Or the durable would receive its own dead letters.
     pub(super) async fn verify(&self) -> Result<DeadLetterStream, NatsError> {
         let connection = &self.bound.connection;
-        let pattern = self.subject.pattern().map_err(|error| refused(error.to_string()))?;
+        let pattern = self
+            .subject
+            .pattern()
+            .map_err(|error| refused(error.to_string()))?;
         let capturing = connection.api.capturing(pattern.as_str()).await;
         let expected = self.settings.stream.as_deref();
         if let Ok(streams) = &capturing {
@@ -73,12 +76,23 @@ impl NatsPublisher {
         let info = match connection.api.stream(&name).await {
             Ok(info) => info,
             Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&name)),
-            Err(error) => return Ok(DeadLetterStream { name: Some(name), ..unseen(&error) }),
+            Err(error) => {
+                return Ok(DeadLetterStream {
+                    name: Some(name),
+                    ..unseen(&error)
+                });
+            }
         };
-        let [messages, bytes] = info.fills().map(|(_, limit, used)| percent(used, limit.unwrap_or(0)));
+        let [messages, bytes] = info
+            .fills()
+            .map(|(_, limit, used)| percent(used, limit.unwrap_or(0)));
         connection.observer.count(&|metrics| {
-            metrics.stream_limit_fill.set_hundredths(StreamLimit::DeadLetterMessages, messages);
-            metrics.stream_limit_fill.set_hundredths(StreamLimit::DeadLetterBytes, bytes);
+            metrics
+                .stream_limit_fill
+                .set_hundredths(StreamLimit::DeadLetterMessages, messages);
+            metrics
+                .stream_limit_fill
+                .set_hundredths(StreamLimit::DeadLetterBytes, bytes);
         });
         let source = self.bound.stream.as_ref().map(|stream| &stream.config);
         let letters = LettersStream {
@@ -92,11 +106,16 @@ impl NatsPublisher {
             max_payload: connection.max_payload(),
         };
         let findings = judge_dead_letter_stream(&letters, &info);
-        if let Some(refusal) = findings.iter().find(|finding| finding.level == Level::Refusal) {
+        if let Some(refusal) = findings
+            .iter()
+            .find(|finding| finding.level == Level::Refusal)
+        {
             return Err(refused(refusal.text()));
         }
         let warnings = findings.iter().map(Finding::text).collect();
-        let max_message_bytes = usize::try_from(info.config.max_msg_size).ok().filter(|limit| *limit > 0);
+        let max_message_bytes = usize::try_from(info.config.max_msg_size)
+            .ok()
+            .filter(|limit| *limit > 0);
         let intake = full(&info).map_or(Intake::Open, Intake::Closed);
         Ok(DeadLetterStream {
             name: Some(name),
@@ -123,8 +142,16 @@ pub async fn find_capturing_stream(
 fn unseen(error: &ApiError) -> DeadLetterStream {
     let warning = format!("the dead-letter stream cannot be read: {error}");
     let is_denied = matches!(error, ApiError::Denied(_));
-    let intake = if is_denied { Intake::Unknown } else { Intake::Silent(warning.clone()) };
-    DeadLetterStream { warnings: vec![warning], intake, ..DeadLetterStream::default() }
+    let intake = if is_denied {
+        Intake::Unknown
+    } else {
+        Intake::Silent(warning.clone())
+    };
+    DeadLetterStream {
+        warnings: vec![warning],
+        intake,
+        ..DeadLetterStream::default()
+    }
 }
 
 /// The smallest size of a dead letter.

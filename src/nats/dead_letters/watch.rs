@@ -17,8 +17,12 @@ const EVERY: Duration = Duration::from_secs(3);
 /// Deadline of one check.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Between two checks of a stream that accepts none, or does not answer.
-const AGAIN: Backoff =
-    Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(8), multiplier: 2.0, jitter: 0.5 };
+const AGAIN: Backoff = Backoff {
+    initial: Duration::from_secs(1),
+    max: Duration::from_secs(8),
+    multiplier: 2.0,
+    jitter: 0.5,
+};
 /// Between two checks when the user has no permission to read the stream.
 const DENIED: Duration = Duration::from_secs(600);
 
@@ -37,10 +41,18 @@ impl NatsPublisher {
                 wait = EVERY;
                 continue;
             }
-            let intake = match self.bound.connection.link.timeout(PATIENCE, self.verify()).await {
+            let intake = match self
+                .bound
+                .connection
+                .link
+                .timeout(PATIENCE, self.verify())
+                .await
+            {
                 Some(Ok(stream)) => stream.intake,
                 Some(Err(error)) => Intake::Closed(error.to_string()),
-                None => Intake::Silent(format!("the dead-letter stream does not answer within {PATIENCE:?}")),
+                None => Intake::Silent(format!(
+                    "the dead-letter stream does not answer within {PATIENCE:?}"
+                )),
             };
             let detail = match intake {
                 Intake::Open => {
@@ -57,7 +69,9 @@ impl NatsPublisher {
                 Intake::Closed(detail) | Intake::Silent(detail) => Some(detail),
             };
             if let Some(detail) = detail {
-                alarm.raise(&format!("rejected messages would wait on their stream: {detail}"));
+                alarm.raise(&format!(
+                    "rejected messages would wait on their stream: {detail}"
+                ));
             }
             failures = failures.saturating_add(1);
             wait = AGAIN.delay(failures, &mut rng);

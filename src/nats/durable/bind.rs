@@ -55,7 +55,12 @@ impl BoundConsumer {
     /// The earliest time at which its stream is known to have existed, in nanoseconds since 1970; `None` without the permission to read
     /// the stream. A durable is never older than its stream.
     pub(crate) fn stream_exists_since(&self) -> Option<i64> {
-        Some(self.stream.as_ref()?.exists_since().min(nanoseconds(&self.info.created)))
+        Some(
+            self.stream
+                .as_ref()?
+                .exists_since()
+                .min(nanoseconds(&self.info.created)),
+        )
     }
 
     /// When its stream was created, in nanoseconds since 1970; 0 when that is not known.
@@ -114,15 +119,22 @@ pub async fn bind(
     }
     // Work-queue and interest streams delete settled messages. On a work queue all stored messages are still open, so a new
     // durable continues correctly. On an interest stream the messages from before the new durable are already gone.
-    let keeps_settled = stream.as_ref().is_none_or(|stream| stream.config.keeps_what_is_settled());
+    let keeps_settled = stream
+        .as_ref()
+        .is_none_or(|stream| stream.config.keeps_what_is_settled());
     let is_first = is_another_than(plan.fed_by) || !keeps_settled;
     let has_run = settings.mode == BindMode::CreateForFirstRun && plan.bound_before.is_some();
-    let may_create = settings.may_create() && !has_run && is_another_than(plan.bound_before) && is_first;
+    let may_create =
+        settings.may_create() && !has_run && is_another_than(plan.bound_before) && is_first;
     let wanted = may_create.then_some(plan.wanted_ack_pending);
     let connects = connection.connects();
-    let (info, created_now) = find_or_create(connection, settings, wanted, stream.as_deref()).await?;
+    let (info, created_now) =
+        find_or_create(connection, settings, wanted, stream.as_deref()).await?;
     refuse_namesake(connection, settings, &info.created).await?;
-    if let Some(stream) = stream.as_ref().filter(|stream| created_now && stream.state.messages > 0) {
+    if let Some(stream) = stream
+        .as_ref()
+        .filter(|stream| created_now && stream.state.messages > 0)
+    {
         warnings.push(format!(
             "durable {} did not exist and was created; it starts as new (deliver_policy: {}): {} of {} messages that stream {} \
              holds will be delivered. If it was there before, its position is lost",
@@ -136,17 +148,46 @@ pub async fn bind(
     let differences = differences(settings, &info.config);
     if !differences.is_empty() {
         let (stream, durable) = (settings.stream.clone(), settings.durable.clone());
-        return Err(NatsError::Drift { stream, durable, differences });
+        return Err(NatsError::Drift {
+            stream,
+            durable,
+            differences,
+        });
     }
     let (begins_anew, delivered) = (info.config.settles_together(), info.delivered.stream_seq);
-    let info =
-        if begins_anew { begin_anew(connection, settings, stream.as_deref(), info).await? } else { info };
+    let info = if begins_anew {
+        begin_anew(connection, settings, stream.as_deref(), info).await?
+    } else {
+        info
+    };
     connection.remember_durable(&settings.stream, &settings.durable);
-    let (info, names) = (Arc::new(info), SourceNames::shared(&settings.stream, &settings.durable));
-    let last = plan.last.as_ref().map(|last| &*last.guard).filter(|_| !begins_anew);
-    let guard = Guard::new(connection.clone(), Arc::clone(&names), Arc::clone(&info), connects, last);
+    let (info, names) = (
+        Arc::new(info),
+        SourceNames::shared(&settings.stream, &settings.durable),
+    );
+    let last = plan
+        .last
+        .as_ref()
+        .map(|last| &*last.guard)
+        .filter(|_| !begins_anew);
+    let guard = Guard::new(
+        connection.clone(),
+        Arc::clone(&names),
+        Arc::clone(&info),
+        connects,
+        last,
+    );
     let (connection, guard, quarantine) = (connection.clone(), Arc::new(guard), plan.quarantine);
-    let bound = BoundConsumer { connection, guard, names, quarantine, info, stream, created_now, warnings };
+    let bound = BoundConsumer {
+        connection,
+        guard,
+        names,
+        quarantine,
+        info,
+        stream,
+        created_now,
+        warnings,
+    };
     if begins_anew && plan.last.is_some() {
         refuse_malformed(&bound, delivered).await?;
     }
@@ -176,15 +217,25 @@ async fn begin_anew(
     if info.num_ack_pending == 0 {
         return Ok(info);
     }
-    Ok(connection.api.call(&format!("CONSUMER.RESET.{name}.{durable}"), &serde_json::Value::Null).await?)
+    Ok(connection
+        .api
+        .call(
+            &format!("CONSUMER.RESET.{name}.{durable}"),
+            &serde_json::Value::Null,
+        )
+        .await?)
 }
 
 /// Refuses to create a durable that the server would delete when nobody pulls.
 pub(super) fn refuse_imposed_threshold(stream: Option<&StreamInfo>) -> Result<(), NatsError> {
-    let Some(stream) = stream.filter(|stream| stream.config.consumer_limits.inactive_threshold > 0) else {
+    let Some(stream) = stream.filter(|stream| stream.config.consumer_limits.inactive_threshold > 0)
+    else {
         return Ok(());
     };
-    let seen = imposed_threshold(&stream.config.name, stream.config.consumer_limits.inactive_threshold);
+    let seen = imposed_threshold(
+        &stream.config.name,
+        stream.config.consumer_limits.inactive_threshold,
+    );
     Err(NatsError::Settings(format!("{seen}; {IMPOSED_REMEDY}")))
 }
 
@@ -204,36 +255,45 @@ async fn find_or_create(
     wanted_ack_pending: Option<usize>,
     stream: Option<&StreamInfo>,
 ) -> Result<(ConsumerInfo, bool), NatsError> {
-    let ConsumerSettings { stream: name, durable, .. } = settings;
-    let missing =
-        match (connection.link.measure(connection.api.consumer(name, durable)).await, wanted_ack_pending) {
-            (Ok(info), _) => return Ok((info, false)),
-            (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
-                refuse_what_old_server_ignores(connection, settings)?;
-                refuse_imposed_threshold(stream)?;
-                refuse_waiting_work_queue(settings, stream)?;
-                return match create(connection, settings, wanted).await {
-                    Ok(info) => Ok((info, true)),
-                    Err(ApiError::ConsumerExists) => {
-                        Ok((connection.api.consumer(name, durable).await?, false))
-                    }
-                    Err(error) => Err(error.into()),
-                };
-            }
-            (Err(ApiError::ConsumerNotFound), None) if settings.may_create() => {
-                vanished_durable(name, durable).text()
-            }
-            (Err(ApiError::ConsumerNotFound), None) => {
-                let remedy = if settings.mode == BindMode::Bind {
-                    "create it, or set consumer.mode = \"create_if_missing\""
-                } else {
-                    "create it by jetsink consumer apply, or set consumer.apply = true"
-                };
-                format!("durable {durable} of stream {name} does not exist; {remedy}")
-            }
-            (Err(ApiError::StreamNotFound), _) => return Err(NatsError::no_stream(name)),
-            (Err(error), _) => return Err(error.into()),
-        };
+    let ConsumerSettings {
+        stream: name,
+        durable,
+        ..
+    } = settings;
+    let missing = match (
+        connection
+            .link
+            .measure(connection.api.consumer(name, durable))
+            .await,
+        wanted_ack_pending,
+    ) {
+        (Ok(info), _) => return Ok((info, false)),
+        (Err(ApiError::ConsumerNotFound), Some(wanted)) => {
+            refuse_what_old_server_ignores(connection, settings)?;
+            refuse_imposed_threshold(stream)?;
+            refuse_waiting_work_queue(settings, stream)?;
+            return match create(connection, settings, wanted).await {
+                Ok(info) => Ok((info, true)),
+                Err(ApiError::ConsumerExists) => {
+                    Ok((connection.api.consumer(name, durable).await?, false))
+                }
+                Err(error) => Err(error.into()),
+            };
+        }
+        (Err(ApiError::ConsumerNotFound), None) if settings.may_create() => {
+            vanished_durable(name, durable).text()
+        }
+        (Err(ApiError::ConsumerNotFound), None) => {
+            let remedy = if settings.mode == BindMode::Bind {
+                "create it, or set consumer.mode = \"create_if_missing\""
+            } else {
+                "create it by jetsink consumer apply, or set consumer.apply = true"
+            };
+            format!("durable {durable} of stream {name} does not exist; {remedy}")
+        }
+        (Err(ApiError::StreamNotFound), _) => return Err(NatsError::no_stream(name)),
+        (Err(error), _) => return Err(error.into()),
+    };
     Err(NatsError::Missing(missing))
 }
 
@@ -268,14 +328,22 @@ pub(in crate::nats) fn refuse_what_old_server_ignores(
             "filter_subjects",
             "knows one filter subject only, several need 2.10",
         ),
-        (!settings.metadata.is_empty(), (2, 10, 0), "metadata", "keeps none for consumers, which needs 2.10"),
+        (
+            !settings.metadata.is_empty(),
+            (2, 10, 0),
+            "metadata",
+            "keeps none for consumers, which needs 2.10",
+        ),
     ];
     let is_below = |needed| version(&server).is_some_and(|version| version < needed);
-    match needs.into_iter().find(|(is_set, needed, ..)| *is_set && is_below(*needed)) {
+    match needs
+        .into_iter()
+        .find(|(is_set, needed, ..)| *is_set && is_below(*needed))
+    {
         None => Ok(()),
-        Some((.., key, why)) => {
-            Err(NatsError::Settings(format!("consumer.{key}: nats-server {server} {why}")))
-        }
+        Some((.., key, why)) => Err(NatsError::Settings(format!(
+            "consumer.{key}: nats-server {server} {why}"
+        ))),
     }
 }
 

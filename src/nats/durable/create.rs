@@ -7,11 +7,20 @@ use crate::nats::client::api::Api;
 use crate::nats::error::ApiError;
 
 /// The subjects, in the order in which they are tried: today's, today's with the filter, and that of servers below 2.9.
-pub(in crate::nats) fn create_operations(stream: &str, durable: &str, filter: Option<&str>) -> Vec<String> {
+pub(in crate::nats) fn create_operations(
+    stream: &str,
+    durable: &str,
+    filter: Option<&str>,
+) -> Vec<String> {
     let today = format!("CONSUMER.CREATE.{stream}.{durable}");
-    let with_filter = filter.filter(|filter| !filter.is_empty()).map(|filter| format!("{today}.{filter}"));
+    let with_filter = filter
+        .filter(|filter| !filter.is_empty())
+        .map(|filter| format!("{today}.{filter}"));
     let legacy = format!("CONSUMER.DURABLE.CREATE.{stream}.{durable}");
-    [Some(today), with_filter, Some(legacy)].into_iter().flatten().collect()
+    [Some(today), with_filter, Some(legacy)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Sends the configuration of a durable. `action` is `create` or `update`; servers below 2.10 ignore it.
@@ -24,13 +33,19 @@ pub(in crate::nats) async fn send_configuration<T: DeserializeOwned>(
     config: Value,
     action: &str,
 ) -> Result<T, ApiError> {
-    let operations = create_operations(stream, durable, config.get("filter_subject").and_then(Value::as_str));
+    let operations = create_operations(
+        stream,
+        durable,
+        config.get("filter_subject").and_then(Value::as_str),
+    );
     let body = json!({ "stream_name": stream, "config": config, "action": action });
     let mut first = None;
     for operation in operations {
         match api.call(&operation, &body).await {
             // An import or a leaf link that leaves a subject out reports no denial. Repeating the request does no harm.
-            Err(error @ (ApiError::Denied(_) | ApiError::NoResponders(_) | ApiError::TimedOut(_))) => {
+            Err(
+                error @ (ApiError::Denied(_) | ApiError::NoResponders(_) | ApiError::TimedOut(_)),
+            ) => {
                 first.get_or_insert(error);
             }
             response => return response,

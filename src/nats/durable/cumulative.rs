@@ -56,7 +56,10 @@ pub(in crate::nats) struct Position {
 
 impl From<&SequenceInfo> for Position {
     fn from(at: &SequenceInfo) -> Self {
-        Self { delivery: at.consumer_seq, message: at.stream_seq }
+        Self {
+            delivery: at.consumer_seq,
+            message: at.stream_seq,
+        }
     }
 }
 
@@ -84,7 +87,11 @@ impl Cumulative {
     /// A durable on which nothing is unacknowledged.
     pub(in crate::nats) fn new(info: &ConsumerInfo) -> Self {
         let (last, floor) = (info.delivered.consumer_seq, Position::from(&info.ack_floor));
-        let state = State { last, acknowledged: floor, ..State::default() };
+        let state = State {
+            last,
+            acknowledged: floor,
+            ..State::default()
+        };
         Self {
             state: Mutex::new(state),
             changes: watch::Sender::new(0),
@@ -95,9 +102,17 @@ impl Cumulative {
     /// Notes a delivery. The binding ends if it is a repeated one, or if one before it did not arrive.
     pub(in crate::nats) fn arrived(&self, facts: DeliveryFacts) {
         let mut state = self.state.lock();
-        let identity = Identity { sequence: facts.stream_sequence, stored_at: facts.stored_at };
-        let is_behind = state.open.back().map_or(state.acknowledged.message, |last| last.identity.sequence);
-        if facts.consumer_sequence != state.last + 1 || facts.delivered != 1 || identity.sequence <= is_behind
+        let identity = Identity {
+            sequence: facts.stream_sequence,
+            stored_at: facts.stored_at,
+        };
+        let is_behind = state
+            .open
+            .back()
+            .map_or(state.acknowledged.message, |last| last.identity.sequence);
+        if facts.consumer_sequence != state.last + 1
+            || facts.delivered != 1
+            || identity.sequence <= is_behind
         {
             state.ended = true;
         }
@@ -105,7 +120,10 @@ impl Cumulative {
         if !state.ended {
             state.last = facts.consumer_sequence;
             is_settled = state.settled_before.remove(&identity);
-            state.open.push_back(Delivery { identity, is_settled });
+            state.open.push_back(Delivery {
+                identity,
+                is_settled,
+            });
         }
         let is_news = state.ended || is_settled;
         drop(state);
@@ -117,7 +135,13 @@ impl Cumulative {
     /// Notes settlements. Returns the highest stream sequence among them.
     pub(in crate::nats) fn settled(&self, settlements: &[Settlement]) -> u64 {
         let mut state = self.state.lock();
-        let State { open, settled_before, given_back, acknowledged, .. } = &mut *state;
+        let State {
+            open,
+            settled_before,
+            given_back,
+            acknowledged,
+            ..
+        } = &mut *state;
         for settlement in settlements {
             let identity = settlement.identity();
             if matches!(settlement.kind(), SettlementKind::Nak { .. }) {
@@ -136,7 +160,11 @@ impl Cumulative {
         }
         drop(state);
         self.changed();
-        settlements.iter().map(|settlement| settlement.identity().sequence).max().unwrap_or(0)
+        settlements
+            .iter()
+            .map(|settlement| settlement.identity().sequence)
+            .max()
+            .unwrap_or(0)
     }
 
     /// What to do so that everything up to this stream sequence is acknowledged.
@@ -148,7 +176,11 @@ impl Cumulative {
         if state.acknowledged.message >= wanted {
             return Next::Done;
         }
-        let settled = state.open.iter().take_while(|delivery| delivery.is_settled).count();
+        let settled = state
+            .open
+            .iter()
+            .take_while(|delivery| delivery.is_settled)
+            .count();
         match settled.checked_sub(1).and_then(|last| state.position(last)) {
             Some(last) => Next::Acknowledge(last),
             None if state.given_back || (state.finished && state.open.is_empty()) => Next::Done,
@@ -204,21 +236,33 @@ impl Cumulative {
 impl State {
     /// The place of this delivery among those that are not acknowledged.
     fn place_of(&self, position: Position) -> Option<usize> {
-        let place = self.open.binary_search_by_key(&position.message, |own| own.identity.sequence).ok()?;
+        let place = self
+            .open
+            .binary_search_by_key(&position.message, |own| own.identity.sequence)
+            .ok()?;
         (self.position(place)? == position).then_some(place)
     }
 
     /// The delivery at this place. The deliveries follow each other without a gap.
     fn position(&self, place: usize) -> Option<Position> {
-        let delivery = self.last.saturating_sub((self.open.len() - place - 1) as u64);
-        self.open.get(place).map(|own| Position { delivery, message: own.identity.sequence })
+        let delivery = self
+            .last
+            .saturating_sub((self.open.len() - place - 1) as u64);
+        self.open.get(place).map(|own| Position {
+            delivery,
+            message: own.identity.sequence,
+        })
     }
 
     fn settle_up_to(&mut self, position: Position) {
         if position.message > self.acknowledged.message {
             self.acknowledged = position;
         }
-        while self.open.front().is_some_and(|first| first.identity.sequence <= position.message) {
+        while self
+            .open
+            .front()
+            .is_some_and(|first| first.identity.sequence <= position.message)
+        {
             self.open.pop_front();
         }
     }
@@ -242,7 +286,13 @@ mod tests {
 
     fn facts(consumer_sequence: u64, stream_sequence: u64, delivered: u64) -> DeliveryFacts {
         let stored_at = message(stream_sequence).identity().stored_at;
-        DeliveryFacts { delivered, stream_sequence, consumer_sequence, stored_at, pending: 0 }
+        DeliveryFacts {
+            delivered,
+            stream_sequence,
+            consumer_sequence,
+            stored_at,
+            pending: 0,
+        }
     }
 
     const fn at(message: u64, delivery: u64) -> Position {
@@ -260,8 +310,10 @@ mod tests {
 
     /// As if the sink had stored the message.
     fn settle(cumulative: &Cumulative, sequence: u64) -> Next {
-        let marker =
-            builders::envelope(sequence).payload("").header("Nats-Marker-Reason", "MaxAge").received();
+        let marker = builders::envelope(sequence)
+            .payload("")
+            .header("Nats-Marker-Reason", "MaxAge")
+            .received();
         let wanted = cumulative.settled(&[marker.into_marker(true).unwrap().acknowledge()]);
         cumulative.next(wanted)
     }
@@ -273,7 +325,10 @@ mod tests {
         assert_eq!(settle(&cumulative, 9), Next::Wait);
         assert_eq!(settle(&cumulative, 2), acknowledge(5, 2), "one for both");
         cumulative.acknowledged(at(5, 2));
-        assert_eq!([cumulative.next(5), cumulative.next(9)], [Next::Done, Next::Wait]);
+        assert_eq!(
+            [cumulative.next(5), cumulative.next(9)],
+            [Next::Done, Next::Wait]
+        );
         assert_eq!(settle(&cumulative, 6), acknowledge(9, 4));
     }
 
@@ -299,15 +354,29 @@ mod tests {
             stream_seq: message,
             last_active: None,
         };
-        for (other, is_ours) in
-            [((0, 0), true), ((2, 1), true), ((2, 2), false), ((3, 2), false), ((0, 1), false)]
-        {
+        for (other, is_ours) in [
+            ((0, 0), true),
+            ((2, 1), true),
+            ((2, 2), false),
+            ((3, 2), false),
+            ((0, 1), false),
+        ] {
             let cumulative = delivered(&[2, 5]);
-            assert_eq!(cumulative.take_floor(&floor(other.0, other.1)), is_ours, "{other:?}");
+            assert_eq!(
+                cumulative.take_floor(&floor(other.0, other.1)),
+                is_ours,
+                "{other:?}"
+            );
         }
         let cumulative = delivered(&[2, 5, 6]);
-        assert!(cumulative.take_floor(&floor(5, 2)), "the stream has removed them");
-        assert_eq!([cumulative.next(5), cumulative.next(6)], [Next::Done, Next::Wait]);
+        assert!(
+            cumulative.take_floor(&floor(5, 2)),
+            "the stream has removed them"
+        );
+        assert_eq!(
+            [cumulative.next(5), cumulative.next(6)],
+            [Next::Done, Next::Wait]
+        );
     }
 
     #[test]
@@ -316,9 +385,16 @@ mod tests {
         assert_eq!(settle(&cumulative, 5), Next::Wait);
         settle(&cumulative, 2);
         cumulative.acknowledged(at(2, 1));
-        let other = DeliveryFacts { stored_at: Timestamp(1), ..facts(2, 5, 1) };
+        let other = DeliveryFacts {
+            stored_at: Timestamp(1),
+            ..facts(2, 5, 1)
+        };
         cumulative.arrived(other);
-        assert_eq!(cumulative.next(5), Next::Wait, "another message has this sequence now");
+        assert_eq!(
+            cumulative.next(5),
+            Next::Wait,
+            "another message has this sequence now"
+        );
 
         let cumulative = delivered(&[2]);
         settle(&cumulative, 5);
@@ -331,7 +407,11 @@ mod tests {
         let cumulative = delivered(&[2]);
         settle(&cumulative, 5);
         cumulative.finish();
-        assert_eq!(cumulative.next(5), Next::Wait, "the sink still writes message 2");
+        assert_eq!(
+            cumulative.next(5),
+            Next::Wait,
+            "the sink still writes message 2"
+        );
         assert_eq!(settle(&cumulative, 2), acknowledge(2, 1));
         cumulative.acknowledged(at(2, 1));
         assert_eq!(cumulative.next(5), Next::Done);

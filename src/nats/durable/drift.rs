@@ -5,7 +5,10 @@ use crate::nats::durable::fields::{Field, PINNED_CLIENT, compare};
 use crate::nats::settings::{ConsumerSettings, HeadersOnly};
 
 /// All differences between the durable and the file, as `field: the server has …, the file says …`.
-pub(in crate::nats) fn differences(settings: &ConsumerSettings, config: &ConsumerConfig) -> Vec<String> {
+pub(in crate::nats) fn differences(
+    settings: &ConsumerSettings,
+    config: &ConsumerConfig,
+) -> Vec<String> {
     let mut found = unusable(settings, config);
     for own in compare(settings, config) {
         // The durable has as many replicas as its stream, and that number is not known here.
@@ -15,7 +18,10 @@ pub(in crate::nats) fn differences(settings: &ConsumerSettings, config: &Consume
             && !is_unknown
             && own.field != Field::InactiveThreshold
         {
-            found.push(format!("{}: the server has {}, the file says {file}", own.name, own.server));
+            found.push(format!(
+                "{}: the server has {}, the file says {file}",
+                own.name, own.server
+            ));
         }
     }
     found
@@ -24,7 +30,11 @@ pub(in crate::nats) fn differences(settings: &ConsumerSettings, config: &Consume
 /// Why no configuration can use this durable, as `field: why`.
 pub(super) fn unusable(settings: &ConsumerSettings, config: &ConsumerConfig) -> Vec<String> {
     let mut found = Vec::new();
-    if config.deliver_subject.as_deref().is_some_and(|subject| !subject.is_empty()) {
+    if config
+        .deliver_subject
+        .as_deref()
+        .is_some_and(|subject| !subject.is_empty())
+    {
         found.push("deliver_subject: it is a push consumer; only pull consumers are used".into());
     }
     if config.ack_policy != settings.ack_policy.as_str() {

@@ -53,7 +53,10 @@ impl Compared {
     pub(super) fn write(&self, config: &mut Map<String, Value>) {
         if self.field == Field::Metadata {
             let metadata = config.entry("metadata").or_insert_with(|| json!({}));
-            metadata.as_object_mut().into_iter().for_each(|all| all.extend(self.written.clone()));
+            metadata
+                .as_object_mut()
+                .into_iter()
+                .for_each(|all| all.extend(self.written.clone()));
         } else if self.file.is_some() {
             config.retain(|key, _| !self.keys.contains(&key.as_str()));
             config.extend(self.written.clone());
@@ -66,13 +69,38 @@ pub(super) fn compare(file: &ConsumerSettings, server: &ConsumerConfig) -> Vec<C
     let time = |time: Option<Duration>| time.map(to_nanoseconds);
     let steps: Vec<u64> = file.backoff.iter().copied().map(to_nanoseconds).collect();
     let mut found = vec![
-        plain(Field::AckWait, "ack_wait", server.ack_wait, time(file.ack_wait)),
-        plain(Field::MaxDeliver, "max_deliver", server.max_deliver, file.max_deliver),
-        plain(Field::MaxAckPending, "max_ack_pending", server.max_ack_pending, file.max_ack_pending),
-        plain(Field::Backoff, "backoff", server.backoff.clone(), (!steps.is_empty()).then_some(steps)),
+        plain(
+            Field::AckWait,
+            "ack_wait",
+            server.ack_wait,
+            time(file.ack_wait),
+        ),
+        plain(
+            Field::MaxDeliver,
+            "max_deliver",
+            server.max_deliver,
+            file.max_deliver,
+        ),
+        plain(
+            Field::MaxAckPending,
+            "max_ack_pending",
+            server.max_ack_pending,
+            file.max_ack_pending,
+        ),
+        plain(
+            Field::Backoff,
+            "backoff",
+            server.backoff.clone(),
+            (!steps.is_empty()).then_some(steps),
+        ),
         filters(&file.filter_subjects, server),
         beginning(file, server),
-        plain(Field::MaxWaiting, "max_waiting", server.max_waiting, file.max_waiting),
+        plain(
+            Field::MaxWaiting,
+            "max_waiting",
+            server.max_waiting,
+            file.max_waiting,
+        ),
         group(file.priority_group.as_ref(), server),
         plain(
             Field::PriorityTimeout,
@@ -82,15 +110,25 @@ pub(super) fn compare(file: &ConsumerSettings, server: &ConsumerConfig) -> Vec<C
         ),
         replicas(file.replicas, server),
         storage(file.storage, server),
-        plain(Field::InactiveThreshold, "inactive_threshold", server.inactive_threshold.max(0), Some(0)),
+        plain(
+            Field::InactiveThreshold,
+            "inactive_threshold",
+            server.inactive_threshold.max(0),
+            Some(0),
+        ),
     ];
-    found.extend(file.metadata.iter().map(|(key, value)| Compared {
-        field: Field::Metadata,
-        name: format!("metadata.{key}"),
-        keys: vec!["metadata"],
-        server: server.metadata.get(key).map_or_else(|| "nothing".to_owned(), |own| format!("{own:?}")),
-        file: Some(format!("{value:?}")),
-        written: Map::from_iter([(key.clone(), json!(value))]),
+    found.extend(file.metadata.iter().map(|(key, value)| {
+        Compared {
+            field: Field::Metadata,
+            name: format!("metadata.{key}"),
+            keys: vec!["metadata"],
+            server: server
+                .metadata
+                .get(key)
+                .map_or_else(|| "nothing".to_owned(), |own| format!("{own:?}")),
+            file: Some(format!("{value:?}")),
+            written: Map::from_iter([(key.clone(), json!(value))]),
+        }
     }));
     found
 }
@@ -109,7 +147,10 @@ fn plain(
         keys: vec![key],
         server: in_words(key, &server.into()),
         file: file.as_ref().map(|file| in_words(key, file)),
-        written: file.into_iter().map(|file| (key.to_owned(), file)).collect(),
+        written: file
+            .into_iter()
+            .map(|file| (key.to_owned(), file))
+            .collect(),
     }
 }
 
@@ -170,7 +211,10 @@ fn beginning(file: &ConsumerSettings, config: &ConsumerConfig) -> Compared {
 }
 
 pub(super) fn server_policy(config: &ConsumerConfig) -> String {
-    let time = config.opt_start_time.as_ref().map(|time| Timestamp(nanoseconds(time)));
+    let time = config
+        .opt_start_time
+        .as_ref()
+        .map(|time| Timestamp(nanoseconds(time)));
     policy_in_words(&config.deliver_policy, config.opt_start_seq, time)
 }
 
@@ -184,10 +228,17 @@ fn policy_in_words(policy: &str, sequence: Option<u64>, time: Option<Timestamp>)
 
 fn group(own: Option<&String>, config: &ConsumerConfig) -> Compared {
     let in_words = |groups: &[String], policy: &str| {
-        if groups.is_empty() { "none".into() } else { format!("{} ({policy})", groups.join(", ")) }
+        if groups.is_empty() {
+            "none".into()
+        } else {
+            format!("{} ({policy})", groups.join(", "))
+        }
     };
     let written = own.map(|own| {
-        [("priority_groups".into(), json!([own])), ("priority_policy".into(), json!(PINNED_CLIENT))]
+        [
+            ("priority_groups".into(), json!([own])),
+            ("priority_policy".into(), json!(PINNED_CLIENT)),
+        ]
     });
     Compared {
         field: Field::PriorityGroup,
@@ -203,7 +254,9 @@ fn group(own: Option<&String>, config: &ConsumerConfig) -> Compared {
 fn storage(own: Option<ConsumerStorage>, config: &ConsumerConfig) -> Compared {
     let in_words = |in_memory: bool| if in_memory { "memory" } else { "file" }.to_owned();
     let is_in_memory = own.map(|own| own == ConsumerStorage::Memory);
-    let written = is_in_memory.filter(|is| *is).map(|is| ("mem_storage".into(), json!(is)));
+    let written = is_in_memory
+        .filter(|is| *is)
+        .map(|is| ("mem_storage".into(), json!(is)));
     Compared {
         field: Field::Storage,
         name: "storage".into(),
@@ -228,7 +281,9 @@ pub(in crate::nats) fn new_configuration(
         "max_deliver": -1,
         "max_ack_pending": wanted_ack_pending,
     });
-    let Value::Object(mut config) = config else { return Map::new() };
+    let Value::Object(mut config) = config else {
+        return Map::new();
+    };
     for compared in compare(settings, &ConsumerConfig::default()) {
         if compared.field != Field::InactiveThreshold {
             compared.write(&mut config);
@@ -244,7 +299,9 @@ pub(in crate::nats) fn new_configuration(
 pub(crate) fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)> {
     let compared = compare(settings, &ConsumerConfig::default()).into_iter();
     let named = compared.filter(|comparison| comparison.field != Field::InactiveThreshold);
-    named.filter_map(|comparison| Some((comparison.name, comparison.file?))).collect()
+    named
+        .filter_map(|comparison| Some((comparison.name, comparison.file?)))
+        .collect()
 }
 
 pub(in crate::nats) fn to_nanoseconds(duration: Duration) -> u64 {
@@ -252,8 +309,14 @@ pub(in crate::nats) fn to_nanoseconds(duration: Duration) -> u64 {
 }
 
 /// Fields of the server that are in nanoseconds.
-const DURATIONS: [&str; 6] =
-    ["ack_wait", "backoff", "inactive_threshold", "max_expires", "idle_heartbeat", "priority_timeout"];
+const DURATIONS: [&str; 6] = [
+    "ack_wait",
+    "backoff",
+    "inactive_threshold",
+    "max_expires",
+    "idle_heartbeat",
+    "priority_timeout",
+];
 
 /// A value of the server's configuration for people: durations with units, texts as they are, everything else as JSON.
 #[must_use]
@@ -265,11 +328,16 @@ pub fn in_words(key: &str, value: &Value) -> String {
         })
     };
     if !DURATIONS.contains(&key) {
-        return value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        return value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
     }
     match value.as_array() {
         None => time(value).unwrap_or_else(|| value.to_string()),
-        Some(steps) => format!("[{}]", steps.iter().filter_map(time).collect::<Vec<_>>().join(", ")),
+        Some(steps) => format!(
+            "[{}]",
+            steps.iter().filter_map(time).collect::<Vec<_>>().join(", ")
+        ),
     }
 }
 
@@ -280,7 +348,10 @@ mod tests {
     #[test]
     fn durations_are_shown_as_durations() {
         assert_eq!(in_words("ack_wait", &json!(1_500_000_000)), "1.5s");
-        assert_eq!(in_words("backoff", &json!([1_000_000_000, 60_000_000_000_u64])), "[1s, 60s]");
+        assert_eq!(
+            in_words("backoff", &json!([1_000_000_000, 60_000_000_000_u64])),
+            "[1s, 60s]"
+        );
         assert_eq!(in_words("max_deliver", &json!(-1)), "-1");
         assert_eq!(in_words("deliver_policy", &json!("all")), "all");
     }

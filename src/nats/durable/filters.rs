@@ -39,8 +39,13 @@ impl<'a> FilterChange<'a> {
         durable: &ConsumerInfo,
     ) -> Option<Self> {
         let (before, wanted) = (durable.config.filters(), &settings.filter_subjects);
-        let is_same = before.len() == wanted.len() && wanted.iter().all(|filter| before.contains(filter));
-        (!wanted.is_empty() && !is_same).then_some(Self { connection, settings, before })
+        let is_same =
+            before.len() == wanted.len() && wanted.iter().all(|filter| before.contains(filter));
+        (!wanted.is_empty() && !is_same).then_some(Self {
+            connection,
+            settings,
+            before,
+        })
     }
 
     /// Why the change must not be made; `None` if it skips no stored message.
@@ -49,7 +54,9 @@ impl<'a> FilterChange<'a> {
             return Some((Verdict::CannotChange, why));
         }
         let why = self.skipped(durable).await.unwrap_or_else(|error| {
-            Some(format!("jetsink cannot tell whether messages would be skipped: {error}"))
+            Some(format!(
+                "jetsink cannot tell whether messages would be skipped: {error}"
+            ))
         });
         why.map(|why| (Verdict::LosesPosition, why))
     }
@@ -58,13 +65,20 @@ impl<'a> FilterChange<'a> {
     ///
     /// # Errors
     /// The stream cannot be searched.
-    pub(super) async fn added_and_passed(&self, durable: &ConsumerInfo) -> Result<Option<u64>, SearchError> {
+    pub(super) async fn added_and_passed(
+        &self,
+        durable: &ConsumerInfo,
+    ) -> Result<Option<u64>, SearchError> {
         // While a pull waits, the server moves past messages that do not match, and does not report how far (measured with 2.15).
         // Servers below 2.10 count them as delivered.
-        let last =
-            if is_old(&self.connection.server_version()) { durable.delivered.stream_seq } else { u64::MAX };
+        let last = if is_old(&self.connection.server_version()) {
+            durable.delivered.stream_seq
+        } else {
+            u64::MAX
+        };
         let first = durable.config.opt_start_seq.unwrap_or(1);
-        self.first_stored((first, last), &self.settings.filter_subjects, &self.before).await
+        self.first_stored((first, last), &self.settings.filter_subjects, &self.before)
+            .await
     }
 
     async fn skipped(&self, durable: &ConsumerInfo) -> Result<Option<String>, SearchError> {
@@ -75,7 +89,9 @@ impl<'a> FilterChange<'a> {
             )));
         }
         let open = (durable.done_up_to().saturating_add(1), u64::MAX);
-        let dropped = self.first_stored(open, &self.before, &self.settings.filter_subjects).await?;
+        let dropped = self
+            .first_stored(open, &self.before, &self.settings.filter_subjects)
+            .await?;
         Ok(dropped.map(|sequence| {
             format!(
                 "message {sequence} has a removed subject and is not settled, so it would be skipped; wait until the durable has \
@@ -86,8 +102,12 @@ impl<'a> FilterChange<'a> {
 
     /// What servers below 2.10 get wrong without an error (measured with 2.9.10).
     fn beyond_the_server(&self) -> Option<String> {
-        let (version, wanted) = (self.connection.server_version(), &self.settings.filter_subjects);
-        let has_wildcard = |filters: &[String]| filters.iter().any(|filter| filter.contains(['*', '>']));
+        let (version, wanted) = (
+            self.connection.server_version(),
+            &self.settings.filter_subjects,
+        );
+        let has_wildcard =
+            |filters: &[String]| filters.iter().any(|filter| filter.contains(['*', '>']));
         let fault = if !is_old(&version) {
             return None;
         } else if wanted.len() > 1 {
@@ -107,8 +127,13 @@ impl<'a> FilterChange<'a> {
         inside: &[String],
         outside: &[String],
     ) -> Result<Option<u64>, SearchError> {
-        let or_all =
-            |filters: &[String]| if filters.is_empty() { vec![">".into()] } else { filters.to_vec() };
+        let or_all = |filters: &[String]| {
+            if filters.is_empty() {
+                vec![">".into()]
+            } else {
+                filters.to_vec()
+            }
+        };
         let pattern = |filter: &String| SubjectPattern::parse(filter).ok();
         let outside: Vec<_> = or_all(outside).iter().filter_map(pattern).collect();
         let is_covered = |filter: SubjectPattern| outside.iter().any(|other| other.covers(&filter));

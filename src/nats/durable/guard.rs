@@ -42,15 +42,17 @@ pub(in crate::nats) enum Lost {
 impl From<Lost> for SourceError {
     fn from(lost: Lost) -> Self {
         match lost {
-            Lost::Gone => {
-                Self::Gone { detail: "the durable was deleted, or another durable has its name now".into() }
-            }
+            Lost::Gone => Self::Gone {
+                detail: "the durable was deleted, or another durable has its name now".into(),
+            },
             // It is still the same durable. jetsink checks it with a new client, and the server delivers all unsettled messages
             // again.
-            Lost::SetBack => {
-                Self::Disconnected { detail: "the durable was restored to an earlier state".into() }
-            }
-            Lost::Unknown => Self::Again { detail: "the durable cannot be verified".into() },
+            Lost::SetBack => Self::Disconnected {
+                detail: "the durable was restored to an earlier state".into(),
+            },
+            Lost::Unknown => Self::Again {
+                detail: "the durable cannot be verified".into(),
+            },
         }
     }
 }
@@ -108,14 +110,21 @@ impl Guard {
         let created = nanoseconds(&info.created);
         let last = last.filter(|last| last.created == created);
         let was_set_back = last.is_some_and(|last| last.ended() == Some(Lost::SetBack));
-        let past = last.filter(|_| !was_set_back).map_or_else(Past::default, |last| *last.past.lock());
+        let past = last
+            .filter(|_| !was_set_back)
+            .map_or_else(Past::default, |last| *last.past.lock());
         let is_compared = past == Past::default();
         Self {
             connection,
             names,
             created,
-            set_backs: last.map_or(0, |last| last.set_backs.saturating_add(u32::from(was_set_back))),
-            cumulative: info.config.settles_together().then(|| Cumulative::new(&info)),
+            set_backs: last.map_or(0, |last| {
+                last.set_backs.saturating_add(u32::from(was_set_back))
+            }),
+            cumulative: info
+                .config
+                .settles_together()
+                .then(|| Cumulative::new(&info)),
             config: info.config.clone(),
             verified_connects: AtomicU64::new(if is_compared { connects } else { 0 }),
             past: parking_lot::Mutex::new(past),
@@ -139,7 +148,10 @@ impl Guard {
 
     /// Fails if the configuration of the durable has changed since the bind in a way that matters. Then jetsink must check the
     /// durable as at its start: another filter could skip messages, and a difference to the file must be reported.
-    pub(in crate::nats) fn check_configuration(&self, now: &ConsumerConfig) -> Result<(), SourceError> {
+    pub(in crate::nats) fn check_configuration(
+        &self,
+        now: &ConsumerConfig,
+    ) -> Result<(), SourceError> {
         if self.config == *now {
             return Ok(());
         }
@@ -148,13 +160,20 @@ impl Guard {
             Ok(_) | Err(_) => serde_json::Map::new(),
         };
         let now = fields(now);
-        let changed = fields(&self.config).into_iter().filter(|(key, value)| now.get(key) != Some(value));
-        let changed: Vec<_> =
-            changed.map(|(key, _)| key).filter(|key| !HARMLESS.contains(&key.as_str())).collect();
+        let changed = fields(&self.config)
+            .into_iter()
+            .filter(|(key, value)| now.get(key) != Some(value));
+        let changed: Vec<_> = changed
+            .map(|(key, _)| key)
+            .filter(|key| !HARMLESS.contains(&key.as_str()))
+            .collect();
         if changed.is_empty() {
             return Ok(());
         }
-        let detail = format!("somebody changed the configuration of the durable: {}", changed.join(", "));
+        let detail = format!(
+            "somebody changed the configuration of the durable: {}",
+            changed.join(", ")
+        );
         Err(SourceError::Changed { detail })
     }
 
@@ -170,8 +189,13 @@ impl Guard {
 
     /// Notes a delivery.
     pub(in crate::nats) fn note_delivered(&self, facts: DeliveryFacts) {
-        if self.last_count.swap(facts.consumer_sequence, Ordering::AcqRel) >= facts.consumer_sequence {
-            self.reset_to.store(facts.stream_sequence, Ordering::Release);
+        if self
+            .last_count
+            .swap(facts.consumer_sequence, Ordering::AcqRel)
+            >= facts.consumer_sequence
+        {
+            self.reset_to
+                .store(facts.stream_sequence, Ordering::Release);
         }
         self.past.lock().note_delivered(facts);
     }
@@ -206,7 +230,11 @@ impl Guard {
     /// Verifies the durable, unless it is verified already.
     pub(in crate::nats) async fn verify(&self) -> Result<(), Lost> {
         let _one_at_a_time = self.asking.lock().await;
-        if self.is_verified() { Ok(()) } else { self.look().await.map(drop) }
+        if self.is_verified() {
+            Ok(())
+        } else {
+            self.look().await.map(drop)
+        }
     }
 
     /// Verifies the durable by a request that is sent after this call. So the answer holds for everything that has arrived by now.
@@ -225,7 +253,9 @@ impl Guard {
                 sleep(RECONNECT_LOOK).await;
             }
         };
-        timeout(RECONNECT_WAIT, connected).await.map_err(|_| Lost::Unknown)?;
+        timeout(RECONNECT_WAIT, connected)
+            .await
+            .map_err(|_| Lost::Unknown)?;
         for look in 1..=LOOKS {
             let connects = self.connection.connects();
             // Read before the request: deliveries that arrive during the request are not in the answer.
@@ -270,7 +300,10 @@ impl Guard {
     pub(in crate::nats) async fn ask(&self) -> Result<ConsumerInfo, ApiError> {
         let mut questions = FuturesUnordered::new();
         loop {
-            let request = self.connection.api.consumer(&self.names.stream, &self.names.consumer);
+            let request = self
+                .connection
+                .api
+                .consumer(&self.names.stream, &self.names.consumer);
             questions.push(self.connection.link.measure(request));
             if let Ok(Some(answer)) = timeout(ASK_AGAIN, questions.next()).await {
                 return answer;

@@ -38,7 +38,11 @@ pub(in crate::nats) async fn send_within_limits<T: DeserializeOwned>(
         match send_configuration(api, names, config.clone(), action).await {
             Err(ApiError::Refused(failure)) if failure.err_code == ACK_PENDING_EXCEEDED => {
                 // With 0 the server chooses a value that fits.
-                let limit = failure.description.rsplit(' ').next().and_then(|word| word.parse().ok());
+                let limit = failure
+                    .description
+                    .rsplit(' ')
+                    .next()
+                    .and_then(|word| word.parse().ok());
                 set(config, "max_ack_pending", json!(limit.unwrap_or(0_u64)));
             }
             response => return response,
@@ -82,8 +86,14 @@ pub(in crate::nats) async fn try_creation(
     let mut config = unacceptable(new_configuration(settings, wanted_ack_pending));
     // The wrong action is a second safeguard, on servers that know actions.
     let response = timeout(DRY_RUN, send_new(api, settings, &mut config, "update")).await;
-    let sent = config.get("max_ack_pending").and_then(Value::as_u64).and_then(|sent| sent.try_into().ok());
-    DryRun { ack_pending: sent.unwrap_or(wanted_ack_pending), refusal: response.ok().and_then(refusal) }
+    let sent = config
+        .get("max_ack_pending")
+        .and_then(Value::as_u64)
+        .and_then(|sent| sent.try_into().ok());
+    DryRun {
+        ack_pending: sent.unwrap_or(wanted_ack_pending),
+        refusal: response.ok().and_then(refusal),
+    }
 }
 
 /// Why the server would refuse this configuration, if that is known. Changes nothing. `exists`: whether the durable exists.
@@ -132,7 +142,9 @@ fn unacceptable(config: Map<String, Value>) -> Value {
 
 /// The refusal of a dry run, if a key of the file is its cause.
 fn refusal(response: Result<Value, ApiError>) -> Option<String> {
-    let Err(ApiError::Refused(failure)) = response else { return None };
+    let Err(ApiError::Refused(failure)) = response else {
+        return None;
+    };
     keys_of(&failure).map(|_| failure.to_string())
 }
 

@@ -18,7 +18,9 @@ pub(super) async fn refuse_namesake(
     if !has_namesake(connection, settings, Some(created)).await {
         return Ok(());
     }
-    Err(NatsError::Settings(namesake(&settings.stream, &settings.durable).text()))
+    Err(NatsError::Settings(
+        namesake(&settings.stream, &settings.durable).text(),
+    ))
 }
 
 /// Whether the domain of the connected server has another durable with these names. `created` is the time at which our durable
@@ -28,7 +30,9 @@ pub(in crate::nats) async fn has_namesake(
     settings: &ConsumerSettings,
     created: Option<&str>,
 ) -> bool {
-    let Some(here) = connection.api.of_this_server() else { return false };
+    let Some(here) = connection.api.of_this_server() else {
+        return false;
+    };
     let found = here.consumer(&settings.stream, &settings.durable).await;
     // The same durable: `nats.domain` is the domain of this server. Or an error: there is no such durable, or it may not be read.
     found.is_ok_and(|other| Some(other.created.as_str()) != created)

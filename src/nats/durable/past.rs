@@ -29,12 +29,18 @@ impl Past {
     /// Notes a delivery.
     pub(super) fn note_delivered(&mut self, facts: DeliveryFacts) {
         self.deliveries = self.deliveries.max(facts.consumer_sequence);
-        self.note_read(Identity { sequence: facts.stream_sequence, stored_at: facts.stored_at });
+        self.note_read(Identity {
+            sequence: facts.stream_sequence,
+            stored_at: facts.stored_at,
+        });
     }
 
     /// Notes a message that the durable has delivered to somebody, and that was read from the stream.
     pub(super) fn note_read(&mut self, message: Identity) {
-        if self.last.is_none_or(|last| last.sequence < message.sequence) {
+        if self
+            .last
+            .is_none_or(|last| last.sequence < message.sequence)
+        {
             self.last = Some(message);
         }
     }
@@ -42,14 +48,22 @@ impl Past {
     /// Whether the durable has delivered at least this.
     pub(super) fn is_before(&self, delivered: &SequenceInfo) -> bool {
         delivered.consumer_seq >= self.deliveries
-            && self.last.is_none_or(|last| delivered.stream_seq >= last.sequence)
+            && self
+                .last
+                .is_none_or(|last| delivered.stream_seq >= last.sequence)
     }
 
     /// Whether another message now has the sequence of the last one. If the message cannot be read, this is `false`: the message
     /// can be settled and removed, or reading is not permitted.
-    pub(super) async fn was_overwritten(&self, delivered: &SequenceInfo, reader: &StreamReader) -> bool {
+    pub(super) async fn was_overwritten(
+        &self,
+        delivered: &SequenceInfo,
+        reader: &StreamReader,
+    ) -> bool {
         // Without a delivery since its start, the server has the numbers that it had stored.
-        let Some(last) = self.last.filter(|_| delivered.last_active.is_some()) else { return false };
+        let Some(last) = self.last.filter(|_| delivered.last_active.is_some()) else {
+            return false;
+        };
         match timeout(ANSWER, reader.get(last.sequence)).await {
             Ok(Ok(message)) => message.stored_at.0 != 0 && message.stored_at != last.stored_at,
             Ok(Err(_)) | Err(_) => false,
@@ -65,7 +79,11 @@ mod tests {
     #[test]
     fn a_durable_that_is_behind_in_either_count_was_set_back() {
         let mut past = Past::default();
-        let at = |consumer_seq, stream_seq| SequenceInfo { consumer_seq, stream_seq, last_active: None };
+        let at = |consumer_seq, stream_seq| SequenceInfo {
+            consumer_seq,
+            stream_seq,
+            last_active: None,
+        };
         assert!(past.is_before(&at(0, 0)));
         past.note_delivered(DeliveryFacts {
             delivered: 1,
@@ -74,10 +92,16 @@ mod tests {
             stored_at: Timestamp(1),
             pending: 0,
         });
-        past.note_read(Identity { sequence: 3, stored_at: Timestamp(2) });
+        past.note_read(Identity {
+            sequence: 3,
+            stored_at: Timestamp(2),
+        });
         assert!(past.is_before(&at(9, 7)) && past.is_before(&at(10, 8)));
         assert!(!past.is_before(&at(8, 7)) && !past.is_before(&at(9, 6)));
-        past.note_read(Identity { sequence: 8, stored_at: Timestamp(3) });
+        past.note_read(Identity {
+            sequence: 8,
+            stored_at: Timestamp(3),
+        });
         assert!(!past.is_before(&at(9, 7)));
     }
 }

@@ -57,27 +57,50 @@ pub struct FieldPlan {
 }
 
 impl FieldPlan {
-    const fn new(field: String, verdict: Verdict, server: Option<String>, file: Option<String>) -> Self {
-        Self { field, verdict, server, file, why: None }
+    const fn new(
+        field: String,
+        verdict: Verdict,
+        server: Option<String>,
+        file: Option<String>,
+    ) -> Self {
+        Self {
+            field,
+            verdict,
+            server,
+            file,
+            why: None,
+        }
     }
 
     fn because(self, why: impl Into<String>) -> Self {
-        Self { why: Some(why.into()), ..self }
+        Self {
+            why: Some(why.into()),
+            ..self
+        }
     }
 
     /// In one line, without the verdict.
     #[must_use]
     pub fn text(&self) -> String {
         let values = match (&self.server, &self.file) {
-            (Some(server), Some(file)) if self.verdict == Verdict::Change => format!("{server} -> {file}"),
+            (Some(server), Some(file)) if self.verdict == Verdict::Change => {
+                format!("{server} -> {file}")
+            }
             (Some(server), Some(file)) if self.verdict.is_refusal() => {
                 format!("the server has {server}, the file says {file}")
             }
             (Some(value), _) | (None, Some(value)) => value.clone(),
             (None, None) => String::new(),
         };
-        let parts = [Some(values).filter(|values| !values.is_empty()), self.why.clone()];
-        format!("{}: {}", self.field, parts.into_iter().flatten().collect::<Vec<_>>().join(": "))
+        let parts = [
+            Some(values).filter(|values| !values.is_empty()),
+            self.why.clone(),
+        ];
+        format!(
+            "{}: {}",
+            self.field,
+            parts.into_iter().flatten().collect::<Vec<_>>().join(": ")
+        )
     }
 }
 
@@ -102,17 +125,23 @@ impl ConsumerPlan {
     /// Whether nothing has to change and nothing is refused.
     #[must_use]
     pub fn is_done(&self) -> bool {
-        self.fields.iter().all(|field| field.verdict > Verdict::Change)
+        self.fields
+            .iter()
+            .all(|field| field.verdict > Verdict::Change)
     }
 
     /// The fields that change.
     pub fn changes(&self) -> impl Iterator<Item = &FieldPlan> {
-        self.fields.iter().filter(|field| field.verdict == Verdict::Change)
+        self.fields
+            .iter()
+            .filter(|field| field.verdict == Verdict::Change)
     }
 
     /// The fields that refuse the plan.
     pub fn refusals(&self) -> impl Iterator<Item = &FieldPlan> {
-        self.fields.iter().filter(|field| field.verdict.is_refusal())
+        self.fields
+            .iter()
+            .filter(|field| field.verdict.is_refusal())
     }
 
     /// The same plan, refused for what the server would say to it.
@@ -128,12 +157,25 @@ impl ConsumerPlan {
 }
 
 /// Plans a durable that does not exist, in the server's words.
-pub(super) fn plan_creation(settings: &ConsumerSettings, wanted_ack_pending: usize) -> ConsumerPlan {
+pub(super) fn plan_creation(
+    settings: &ConsumerSettings,
+    wanted_ack_pending: usize,
+) -> ConsumerPlan {
     let wanted = new_configuration(settings, wanted_ack_pending);
     let fields = wanted.iter().filter(|(key, _)| *key != "durable_name");
-    let fields = fields
-        .map(|(key, value)| FieldPlan::new(key.clone(), Verdict::Change, None, Some(in_words(key, value))));
-    ConsumerPlan { fields: fields.collect(), created: None, wanted }
+    let fields = fields.map(|(key, value)| {
+        FieldPlan::new(
+            key.clone(),
+            Verdict::Change,
+            None,
+            Some(in_words(key, value)),
+        )
+    });
+    ConsumerPlan {
+        fields: fields.collect(),
+        created: None,
+        wanted,
+    }
 }
 
 /// What the stream means for a change of its durable.
@@ -152,21 +194,34 @@ pub(super) fn plan_change(
     stream: &StreamEffects,
     server_version: &str,
 ) -> ConsumerPlan {
-    let situation = Situation { settings, whole, stream, server_version };
+    let situation = Situation {
+        settings,
+        whole,
+        stream,
+        server_version,
+    };
     let compared = compare(settings, &whole.facts.config);
     let (mut fields, mut wanted) = (Vec::new(), whole.config.clone());
     for own in &compared {
         let (verdict, why) = match &own.file {
             Some(file) if *file != own.server => situation.difference(own.field),
             Some(_) if own.field != Field::InactiveThreshold => (Verdict::Same, None),
-            None if own.keys.iter().any(|key| whole.config.contains_key(*key)) => (Verdict::Kept, None),
+            None if own.keys.iter().any(|key| whole.config.contains_key(*key)) => {
+                (Verdict::Kept, None)
+            }
             Some(_) | None => continue,
         };
         if verdict == Verdict::Change {
             own.write(&mut wanted);
         }
         let (field, server) = (own.name.clone(), Some(own.server.clone()));
-        fields.push(FieldPlan { field, verdict, server, file: own.file.clone(), why });
+        fields.push(FieldPlan {
+            field,
+            verdict,
+            server,
+            file: own.file.clone(),
+            why,
+        });
     }
     fields.extend(unusable(settings, &whole.facts.config).iter().map(|text| {
         let (field, why) = text.split_once(": ").unwrap_or((text, ""));
@@ -177,19 +232,35 @@ pub(super) fn plan_change(
         ["durable_name", "name", "metadata"].contains(&key.as_str())
             || compared.iter().any(|own| own.keys.contains(&key.as_str()))
     };
-    let metadata = whole.config.get("metadata").and_then(Value::as_object).into_iter().flatten();
+    let metadata = whole
+        .config
+        .get("metadata")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
     let metadata = metadata.filter(|(key, _)| !key.starts_with("_nats"));
     let metadata = metadata.map(|(key, value)| (format!("metadata.{key}"), value));
     let others = whole.config.iter().filter(|(key, _)| !is_named(key));
-    for (field, value) in others.map(|(key, value)| (key.clone(), value)).chain(metadata) {
+    for (field, value) in others
+        .map(|(key, value)| (key.clone(), value))
+        .chain(metadata)
+    {
         if !fields.iter().any(|own| own.field == field) {
-            let verdict = if field == "headers_only" { Verdict::Same } else { Verdict::Kept };
+            let verdict = if field == "headers_only" {
+                Verdict::Same
+            } else {
+                Verdict::Kept
+            };
             let server = in_words(&field, value);
             fields.push(FieldPlan::new(field, verdict, Some(server), None));
         }
     }
     fields.sort_by_key(|field| field.verdict.max(Verdict::RefusedByServer));
-    ConsumerPlan { fields, created: Some(whole.facts.created.clone()), wanted }
+    ConsumerPlan {
+        fields,
+        created: Some(whole.facts.created.clone()),
+        wanted,
+    }
 }
 
 /// What decides about a difference, besides its field.
@@ -206,7 +277,10 @@ impl Situation<'_> {
         let (own, is_old) = (&self.whole.facts.config, is_old(self.server_version));
         let (verdict, why) = match field {
             Field::Metadata if is_old => {
-                let why = format!("nats-server {} keeps no metadata, which needs 2.10", self.server_version);
+                let why = format!(
+                    "nats-server {} keeps no metadata, which needs 2.10",
+                    self.server_version
+                );
                 return (Verdict::CannotChange, Some(why));
             }
             Field::FilterSubjects => match &self.stream.filter_refusal {
@@ -227,12 +301,14 @@ impl Situation<'_> {
                 Verdict::LosesPosition,
                 "where a durable starts is fixed when it is created; make another durable to start elsewhere",
             ),
-            Field::Storage if self.settings.storage == Some(ConsumerStorage::Memory) => {
-                (Verdict::LosesPosition, "a durable in memory loses its position when the server stops")
-            }
-            Field::Storage | Field::MaxWaiting => {
-                (Verdict::CannotChange, "the server does not change it on a durable that exists")
-            }
+            Field::Storage if self.settings.storage == Some(ConsumerStorage::Memory) => (
+                Verdict::LosesPosition,
+                "a durable in memory loses its position when the server stops",
+            ),
+            Field::Storage | Field::MaxWaiting => (
+                Verdict::CannotChange,
+                "the server does not change it on a durable that exists",
+            ),
             Field::PriorityGroup => (
                 Verdict::CannotChange,
                 "the server would refuse the pulls of daemons that name another group, or none; make another durable",
@@ -250,9 +326,10 @@ impl Situation<'_> {
                 Verdict::Kept,
                 "it has as many as its stream, and servers below 2.10 forget the position when they change",
             ),
-            Field::Replicas if is_old => {
-                (Verdict::LosesPosition, "servers below 2.10 can forget the position when replicas change")
-            }
+            Field::Replicas if is_old => (
+                Verdict::LosesPosition,
+                "servers below 2.10 can forget the position when replicas change",
+            ),
             Field::AckWait
             | Field::Backoff
             | Field::MaxDeliver

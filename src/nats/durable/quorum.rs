@@ -24,7 +24,11 @@ impl BoundConsumer {
     /// Asks about the durable again and again, and reports problems. Runs until it is dropped.
     pub async fn watch_quorum(self) {
         let (_, is_clustered) = self.connection.server();
-        let reason = if is_clustered { NotReady::NoQuorum } else { NotReady::ConsumerUnbound };
+        let reason = if is_clustered {
+            NotReady::NoQuorum
+        } else {
+            NotReady::ConsumerUnbound
+        };
         let mut alarm = Alarm::new(&self.connection, reason);
         let mut ticks = interval(EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -52,7 +56,9 @@ impl BoundConsumer {
                     | ApiError::Malformed { .. },
                 )) => continue,
                 // The request was lost with the connection.
-                _ if connects != self.connection.connects() || !self.connection.is_connected() => continue,
+                _ if connects != self.connection.connects() || !self.connection.is_connected() => {
+                    continue;
+                }
                 None => format!("no answer for {} s", ANSWER.as_secs()),
                 Some(Err(error)) => error.to_string(),
             };
@@ -74,8 +80,13 @@ impl BoundConsumer {
 fn without_quorum(cluster: &ClusterInfo) -> Option<String> {
     let size = cluster.replicas.len() + 1;
     let is_seen = |active: u64| Duration::from_nanos(active) <= UNSEEN;
-    let away = cluster.replicas.iter().filter(|replica| replica.offline || !is_seen(replica.active));
-    let away = away.map(|replica| replica.name.as_str()).collect::<Vec<_>>();
+    let away = cluster
+        .replicas
+        .iter()
+        .filter(|replica| replica.offline || !is_seen(replica.active));
+    let away = away
+        .map(|replica| replica.name.as_str())
+        .collect::<Vec<_>>();
     let there = size - away.len();
     (there <= size / 2).then(|| {
         format!(
@@ -93,24 +104,44 @@ mod tests {
     use crate::jetstream::PeerInfo;
 
     fn cluster(active: &[(u64, bool)]) -> ClusterInfo {
-        let replicas = active.iter().enumerate().map(|(number, (seconds, offline))| PeerInfo {
-            name: format!("n{number}"),
-            active: seconds * 1_000_000_000,
-            offline: *offline,
-        });
-        ClusterInfo { leader: "n9".into(), replicas: replicas.collect() }
+        let replicas = active
+            .iter()
+            .enumerate()
+            .map(|(number, (seconds, offline))| PeerInfo {
+                name: format!("n{number}"),
+                active: seconds * 1_000_000_000,
+                offline: *offline,
+            });
+        ClusterInfo {
+            leader: "n9".into(),
+            replicas: replicas.collect(),
+        }
     }
 
     #[test]
     fn a_majority_is_more_than_half_with_the_leader() {
         let (here, silent, gone) = ((0, false), (9, false), (0, true));
-        for active in [&[][..], &[here, here], &[here, silent], &[gone, here], &[here, gone, silent, here]] {
+        for active in [
+            &[][..],
+            &[here, here],
+            &[here, silent],
+            &[gone, here],
+            &[here, gone, silent, here],
+        ] {
             assert_eq!(without_quorum(&cluster(active)), None, "{active:?}");
         }
-        for active in [&[silent][..], &[silent, gone], &[here, gone, silent, gone], &[here, silent, gone]] {
+        for active in [
+            &[silent][..],
+            &[silent, gone],
+            &[here, gone, silent, gone],
+            &[here, silent, gone],
+        ] {
             assert!(without_quorum(&cluster(active)).is_some(), "{active:?}");
         }
         let said = without_quorum(&cluster(&[silent, gone])).unwrap();
-        assert!(said.contains("1 of the 3 servers") && said.contains("n9 does not see n0, n1"), "{said}");
+        assert!(
+            said.contains("1 of the 3 servers") && said.contains("n9 does not see n0, n1"),
+            "{said}"
+        );
     }
 }

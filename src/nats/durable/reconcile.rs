@@ -17,7 +17,9 @@ use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::filters::FilterChange;
 use crate::nats::durable::limits::{name_keys, try_creation};
 use crate::nats::durable::namesake::refuse_namesake;
-use crate::nats::durable::plan::{ConsumerPlan, FieldPlan, StreamEffects, plan_change, plan_creation};
+use crate::nats::durable::plan::{
+    ConsumerPlan, FieldPlan, StreamEffects, plan_change, plan_creation,
+};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
 
@@ -55,15 +57,26 @@ pub(crate) struct Outcome {
 
 impl From<Applied> for Outcome {
     fn from(applied: Applied) -> Self {
-        Self { applied, passed_over: None }
+        Self {
+            applied,
+            passed_over: None,
+        }
     }
 }
 
 impl Reconciler {
     /// `wanted_ack_pending` is the `max_ack_pending` of a durable that is created, where the file does not set one.
     #[must_use]
-    pub fn new(connection: &Connection, settings: &ConsumerSettings, wanted_ack_pending: usize) -> Self {
-        Self { connection: connection.clone(), settings: settings.clone(), wanted_ack_pending }
+    pub fn new(
+        connection: &Connection,
+        settings: &ConsumerSettings,
+        wanted_ack_pending: usize,
+    ) -> Self {
+        Self {
+            connection: connection.clone(),
+            settings: settings.clone(),
+            wanted_ack_pending,
+        }
     }
 
     /// The answer of the server to `CONSUMER.INFO`; `None` where the durable does not exist.
@@ -71,8 +84,15 @@ impl Reconciler {
     /// # Errors
     /// The stream does not exist, or the server does not answer.
     pub async fn read<T: DeserializeOwned>(&self) -> Result<Option<T>, NatsError> {
-        let ConsumerSettings { stream, durable, .. } = &self.settings;
-        match self.connection.api.call(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null).await {
+        let ConsumerSettings {
+            stream, durable, ..
+        } = &self.settings;
+        match self
+            .connection
+            .api
+            .call(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null)
+            .await
+        {
             Ok(info) => Ok(Some(info)),
             Err(ApiError::ConsumerNotFound) => Ok(None),
             Err(ApiError::StreamNotFound) => Err(NatsError::no_stream(stream)),
@@ -89,12 +109,21 @@ impl Reconciler {
         let stream = self.connection.api.stream(&self.settings.stream).await.ok();
         let imposed = refuse_imposed_threshold(stream.as_ref());
         if let Some(whole) = found {
-            let filter_refusal = match FilterChange::of(&self.connection, &self.settings, &whole.facts) {
-                Some(change) => change.refusal(&whole.facts).await,
-                None => None,
+            let filter_refusal =
+                match FilterChange::of(&self.connection, &self.settings, &whole.facts) {
+                    Some(change) => change.refusal(&whole.facts).await,
+                    None => None,
+                };
+            let effects = StreamEffects {
+                imposes_threshold: imposed.is_err(),
+                filter_refusal,
             };
-            let effects = StreamEffects { imposes_threshold: imposed.is_err(), filter_refusal };
-            return Ok(plan_change(&self.settings, &whole, &effects, &self.connection.server_version()));
+            return Ok(plan_change(
+                &self.settings,
+                &whole,
+                &effects,
+                &self.connection.server_version(),
+            ));
         }
         if self.settings.mode == BindMode::Bind {
             return Err(self.missing(", and consumer.mode = \"bind\" creates none"));
@@ -102,7 +131,12 @@ impl Reconciler {
         refuse_what_old_server_ignores(&self.connection, &self.settings)?;
         imposed?;
         refuse_waiting_work_queue(&self.settings, stream.as_ref())?;
-        let dry_run = try_creation(&self.connection.api, &self.settings, self.wanted_ack_pending).await;
+        let dry_run = try_creation(
+            &self.connection.api,
+            &self.settings,
+            self.wanted_ack_pending,
+        )
+        .await;
         Ok(plan_creation(&self.settings, dry_run.ack_pending))
     }
 
@@ -113,7 +147,10 @@ impl Reconciler {
     /// durable since the plan was made, or the durable is not what was asked for afterwards. Also where the server refuses the
     /// change or does not answer.
     pub async fn apply(&self, plan: &ConsumerPlan) -> Result<Applied, NatsError> {
-        let Outcome { applied, passed_over } = self.carry_out(plan).await?;
+        let Outcome {
+            applied,
+            passed_over,
+        } = self.carry_out(plan).await?;
         if let Some(text) = passed_over {
             error!("{text}");
         }
@@ -122,17 +159,25 @@ impl Reconciler {
 
     /// As [`apply`](Self::apply), for callers without a log.
     pub(crate) async fn carry_out(&self, plan: &ConsumerPlan) -> Result<Outcome, NatsError> {
-        let ConsumerSettings { stream, durable, .. } = &self.settings;
+        let ConsumerSettings {
+            stream, durable, ..
+        } = &self.settings;
         let differences: Vec<_> = plan.refusals().map(FieldPlan::text).collect();
         if !differences.is_empty() {
-            return Err(NatsError::Drift { stream: stream.clone(), durable: durable.clone(), differences });
+            return Err(NatsError::Drift {
+                stream: stream.clone(),
+                durable: durable.clone(),
+                differences,
+            });
         }
         if plan.is_done() {
             return Ok(Applied::Nothing.into());
         }
         let before = self.read::<ConsumerInfo>().await?;
         if self.plan().await? != *plan {
-            return Err(self.changed("has changed since the plan was made; nothing was done: plan again"));
+            return Err(
+                self.changed("has changed since the plan was made; nothing was done: plan again")
+            );
         }
         let Some(before) = before else {
             return match create(&self.connection, &self.settings, self.wanted_ack_pending).await {
@@ -146,13 +191,16 @@ impl Reconciler {
         refuse_namesake(&self.connection, &self.settings, &before.created).await?;
         // The action keeps the server from creating a durable that has vanished. Servers below 2.10 do not know it.
         let config = plan.wanted.clone().into();
-        let changed = match send_configuration(&self.connection.api, (stream, durable), config, "update")
-            .await
-        {
-            Ok(changed) => changed,
-            Err(ApiError::ConsumerNotFound) => return Err(self.changed("was deleted; nothing was created")),
-            Err(error) => return Err(name_keys(error).into()),
-        };
+        let changed =
+            match send_configuration(&self.connection.api, (stream, durable), config, "update")
+                .await
+            {
+                Ok(changed) => changed,
+                Err(ApiError::ConsumerNotFound) => {
+                    return Err(self.changed("was deleted; nothing was created"));
+                }
+                Err(error) => return Err(name_keys(error).into()),
+            };
         let passed_over = self.passed_over(&before, &changed).await;
         let now = self.verify().await?;
         if now.created != before.created {
@@ -164,9 +212,14 @@ impl Reconciler {
         if now.delivered.consumer_seq < before.delivered.consumer_seq
             || now.ack_floor.stream_seq < before.ack_floor.stream_seq
         {
-            return Err(self.changed("was changed, and has lost its position: it is behind where it was"));
+            return Err(
+                self.changed("was changed, and has lost its position: it is behind where it was")
+            );
         }
-        Ok(Outcome { applied: Applied::Changed, passed_over })
+        Ok(Outcome {
+            applied: Applied::Changed,
+            passed_over,
+        })
     }
 
     /// Searches the stream again after the filters have changed. The server has no request that checks and changes at once, so
@@ -176,7 +229,9 @@ impl Reconciler {
         let message = match change.added_and_passed(changed).await {
             Ok(sequence) => format!("message {} of an added subject has", sequence?),
             Err(error) => {
-                format!("the stream cannot be searched ({error}); a message of an added subject may have")
+                format!(
+                    "the stream cannot be searched ({error}); a message of an added subject may have"
+                )
             }
         };
         Some(format!(
@@ -196,10 +251,15 @@ impl Reconciler {
                 return Ok(now);
             }
             if Instant::now() >= deadline {
-                let left: Vec<_> = plan.refusals().chain(plan.changes()).map(FieldPlan::text).collect();
+                let left: Vec<_> = plan
+                    .refusals()
+                    .chain(plan.changes())
+                    .map(FieldPlan::text)
+                    .collect();
                 let left = left.join("; ");
-                return Err(self
-                    .changed(&format!("does not have the planned configuration after the change: {left}")));
+                return Err(self.changed(&format!(
+                    "does not have the planned configuration after the change: {left}"
+                )));
             }
             sleep(BETWEEN_LOOKS).await;
         }
@@ -208,12 +268,18 @@ impl Reconciler {
     /// The error for a durable that does not exist.
     #[must_use]
     pub fn missing(&self, more: &str) -> NatsError {
-        let ConsumerSettings { stream, durable, .. } = &self.settings;
-        NatsError::Missing(format!("durable {durable} of stream {stream} does not exist{more}"))
+        let ConsumerSettings {
+            stream, durable, ..
+        } = &self.settings;
+        NatsError::Missing(format!(
+            "durable {durable} of stream {stream} does not exist{more}"
+        ))
     }
 
     fn changed(&self, what: &str) -> NatsError {
-        let ConsumerSettings { stream, durable, .. } = &self.settings;
+        let ConsumerSettings {
+            stream, durable, ..
+        } = &self.settings;
         NatsError::Changed(format!("durable {durable} of stream {stream} {what}"))
     }
 }

@@ -16,10 +16,18 @@ pub(in crate::nats) struct SettledLately(OnceLock<Box<[AtomicU64]>>);
 impl SettledLately {
     /// Notes settlements that are sent now: their records or dead letters are stored.
     pub(in crate::nats) fn note(&self, settlements: &[Settlement]) {
-        let slots = self.0.get_or_init(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
-        for settlement in settlements.iter().filter(|own| !matches!(own.kind(), SettlementKind::Nak { .. })) {
+        let slots = self
+            .0
+            .get_or_init(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
+        for settlement in settlements
+            .iter()
+            .filter(|own| !matches!(own.kind(), SettlementKind::Nak { .. }))
+        {
             let sequence = settlement.identity().sequence;
-            slots.get(slot(sequence)).into_iter().for_each(|slot| slot.store(sequence, Ordering::Release));
+            slots
+                .get(slot(sequence))
+                .into_iter()
+                .for_each(|slot| slot.store(sequence, Ordering::Release));
         }
     }
 

@@ -26,7 +26,9 @@ pub(super) async fn refuse_other_client(
     settings: &ConsumerSettings,
     first: ConsumerInfo,
 ) -> Result<ConsumerInfo, NatsError> {
-    let ConsumerSettings { stream, durable, .. } = settings;
+    let ConsumerSettings {
+        stream, durable, ..
+    } = settings;
     let deliveries = first.delivered.consumer_seq;
     let (mut info, mut checks) = (first, 0);
     while info.num_waiting == 0 && info.delivered.consumer_seq == deliveries {

@@ -35,7 +35,13 @@ impl BoundConsumer {
     /// # Errors
     /// One of the two cannot be read.
     pub async fn look(&self, deleted_before: Option<u64>, at: Duration) -> Result<Look, ApiError> {
-        let (api, SourceNames { stream: name, consumer }) = (&self.connection.api, &*self.names);
+        let (
+            api,
+            SourceNames {
+                stream: name,
+                consumer,
+            },
+        ) = (&self.connection.api, &*self.names);
         let delivered_before = api.consumer(name, consumer).await?.delivered.consumer_seq;
         let (stream, durable) = (api.stream(name).await?, api.consumer(name, consumer).await?);
         let count = stream.state.num_deleted;
@@ -46,14 +52,30 @@ impl BoundConsumer {
             deleted = details.state.deleted.unwrap_or_default();
         }
         let (account, reset_to) = (self.account().await, self.guard.take_reset());
-        Ok(Look { stream, durable, delivered_before, deleted, reset_to, account, at })
+        Ok(Look {
+            stream,
+            durable,
+            delivered_before,
+            deleted,
+            reset_to,
+            account,
+            at,
+        })
     }
 
     /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without an answer the next check decides.
     async fn check_stream_for_ack_all(&self) -> Result<(), SourceError> {
-        let Ok(stream) = self.connection.api.stream(&self.names.stream).await else { return Ok(()) };
-        match judge_ack_all(&self.connection.server_version(), &stream.config, &self.info.config) {
-            Some(refusal) => Err(SourceError::Changed { detail: refusal.text() }),
+        let Ok(stream) = self.connection.api.stream(&self.names.stream).await else {
+            return Ok(());
+        };
+        match judge_ack_all(
+            &self.connection.server_version(),
+            &stream.config,
+            &self.info.config,
+        ) {
+            Some(refusal) => Err(SourceError::Changed {
+                detail: refusal.text(),
+            }),
             None => Ok(()),
         }
     }
@@ -64,7 +86,10 @@ impl BoundConsumer {
         if denied.has_since(0, &[&api.subject("INFO")]) {
             return None;
         }
-        timeout(ACCOUNT, api.call("INFO", &Value::Null)).await.ok()?.ok()
+        timeout(ACCOUNT, api.call("INFO", &Value::Null))
+            .await
+            .ok()?
+            .ok()
     }
 }
 
@@ -79,7 +104,11 @@ impl ConsumerWatch for BoundConsumer {
                 Ok(_) | Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound) => {
                     return Err(Lost::Gone.into());
                 }
-                Err(error) => return Err(SourceError::Again { detail: error.to_string() }),
+                Err(error) => {
+                    return Err(SourceError::Again {
+                        detail: error.to_string(),
+                    });
+                }
             };
             self.guard.check_configuration(&info.config)?;
             if info.config.settles_together() {

@@ -31,7 +31,12 @@ impl Arrived {
     pub(super) fn missing(&self, range: RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
         let (mut from, up_to) = range.into_inner();
         let mut missing = Vec::new();
-        for (first, last) in self.runs.iter().copied().take_while(|(first, _)| *first <= up_to) {
+        for (first, last) in self
+            .runs
+            .iter()
+            .copied()
+            .take_while(|(first, _)| *first <= up_to)
+        {
             if from < first {
                 missing.push(from..=first - 1);
             }
@@ -49,7 +54,9 @@ mod tests {
     #[test]
     fn only_the_gaps_are_missing() {
         let mut arrived = Arrived::default();
-        [3, 4, 5, 4, 8, 9].into_iter().for_each(|sequence| arrived.note(sequence));
+        [3, 4, 5, 4, 8, 9]
+            .into_iter()
+            .for_each(|sequence| arrived.note(sequence));
         assert_eq!(arrived.missing(1..=12), [1..=2, 6..=7, 10..=12]);
         assert_eq!(arrived.missing(4..=6), [6..=6]);
         assert!(arrived.missing(8..=9).is_empty());

@@ -91,7 +91,11 @@ impl Quarantine {
         let mut state = self.lock();
         let bound_before = state.incarnation == Some(incarnation);
         if !bound_before {
-            *state = State { incarnation: Some(incarnation), isolated: state.isolated, ..State::default() };
+            *state = State {
+                incarnation: Some(incarnation),
+                isolated: state.isolated,
+                ..State::default()
+            };
         }
         // The loop that had these messages is gone. The next search finds them again.
         state.waiting.clear();
@@ -103,8 +107,10 @@ impl Quarantine {
         let mut state = self.lock();
         for envelope in received.iter().map(Received::envelope) {
             let (sequence, deliveries) = state.received;
-            state.received =
-                (sequence.max(envelope.stream_sequence), deliveries.max(envelope.consumer_sequence));
+            state.received = (
+                sequence.max(envelope.stream_sequence),
+                deliveries.max(envelope.consumer_sequence),
+            );
             state.single_pull = false;
             // A message that was read from the stream has no consumer sequence. It can be malformed.
             if envelope.consumer_sequence > 0 {
@@ -133,7 +139,10 @@ impl Quarantine {
         let culprit = state.culprit(at);
         // What has not arrived by now was lost with the connection.
         let (sequence, deliveries) = state.received;
-        state.received = (sequence.max(delivered.stream_seq), deliveries.max(delivered.consumer_seq));
+        state.received = (
+            sequence.max(delivered.stream_seq),
+            deliveries.max(delivered.consumer_seq),
+        );
         state.single_pull = false;
         let is_all_settled = at.num_ack_pending == 0 || delivered.stream_seq <= floor;
         if is_all_settled || floor >= state.delivered {
@@ -145,7 +154,11 @@ impl Quarantine {
         }
         state.delivered = delivered.stream_seq;
         state.deaths = state.deaths.saturating_add(1);
-        if by_the_server && state.deaths < DEATHS { Verdict::Wait } else { Verdict::Search { culprit } }
+        if by_the_server && state.deaths < DEATHS {
+            Verdict::Wait
+        } else {
+            Verdict::Search { culprit }
+        }
     }
 
     /// An upper bound for the deliveries of one unsettled message, as far as lost connections have raised them. The server delivers
@@ -180,7 +193,9 @@ impl Quarantine {
 
     /// Whether a malformed message was found a moment ago.
     pub(super) fn has_found_lately(&self, now: Instant) -> bool {
-        self.lock().found.is_some_and(|found| now.duration_since(found) < LATELY)
+        self.lock()
+            .found
+            .is_some_and(|found| now.duration_since(found) < LATELY)
     }
 
     /// jetsink cannot read the stream, so pulls ask for one message only until this time.
@@ -218,8 +233,12 @@ impl Quarantine {
         if !self.is_waiting() {
             return Vec::new();
         }
-        let ended = settlements.iter().filter(|own| !matches!(own.kind(), SettlementKind::Nak { .. }));
-        ended.map(|settlement| settlement.identity().sequence).collect()
+        let ended = settlements
+            .iter()
+            .filter(|own| !matches!(own.kind(), SettlementKind::Nak { .. }));
+        ended
+            .map(|settlement| settlement.identity().sequence)
+            .collect()
     }
 
     /// These messages are settled. Those that are not malformed are ignored.
@@ -269,7 +288,10 @@ impl State {
 
 impl fmt::Debug for Quarantine {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Quarantine").field("isolated", &self.isolated()).finish_non_exhaustive()
+        formatter
+            .debug_struct("Quarantine")
+            .field("isolated", &self.isolated())
+            .finish_non_exhaustive()
     }
 }
 
@@ -279,7 +301,11 @@ mod tests {
     use crate::jetstream::SequenceInfo;
 
     fn at(floor: u64, delivered: u64, deliveries: u64, pending: u64) -> ConsumerInfo {
-        let place = |consumer_seq, stream_seq| SequenceInfo { consumer_seq, stream_seq, last_active: None };
+        let place = |consumer_seq, stream_seq| SequenceInfo {
+            consumer_seq,
+            stream_seq,
+            last_active: None,
+        };
         ConsumerInfo {
             delivered: place(deliveries, delivered),
             ack_floor: place(0, floor),
@@ -297,14 +323,21 @@ mod tests {
     #[test]
     fn a_client_that_loses_its_connection_to_a_living_server_is_suspicious_at_once() {
         assert_eq!(Quarantine::default().renewed(&stuck(), false), SEARCH);
-        assert_eq!(Quarantine::default().renewed(&at(8, 8, 8, 0), false), Verdict::Unsuspicious);
+        assert_eq!(
+            Quarantine::default().renewed(&at(8, 8, 8, 0), false),
+            Verdict::Unsuspicious
+        );
     }
 
     #[test]
     fn a_server_that_has_ended_is_suspicious_only_when_it_happens_again_without_progress() {
         let quarantine = Quarantine::default();
         assert_eq!(quarantine.renewed(&stuck(), true), Verdict::Wait);
-        assert_eq!(quarantine.renewed(&at(8, 10, 10, 2), true), Verdict::Wait, "all of them were settled");
+        assert_eq!(
+            quarantine.renewed(&at(8, 10, 10, 2), true),
+            Verdict::Wait,
+            "all of them were settled"
+        );
         assert_eq!(quarantine.renewed(&at(9, 10, 10, 1), true), SEARCH);
     }
 
@@ -317,7 +350,10 @@ mod tests {
         assert_eq!(quarantine.isolated(), 2);
         quarantine.settled(vec![3, 5]);
         assert!(
-            quarantine.knows(3) && quarantine.knows(4) && !quarantine.knows(5) && quarantine.is_waiting()
+            quarantine.knows(3)
+                && quarantine.knows(4)
+                && !quarantine.knows(5)
+                && quarantine.is_waiting()
         );
         quarantine.bind(Incarnation(1));
         assert!(!quarantine.is_waiting() && !quarantine.knows(4));
@@ -345,10 +381,17 @@ mod tests {
             }
             quarantine.renewed(&at, false)
         };
-        assert_eq!(ask(stuck(), 7, false), SEARCH, "more than one may have come");
+        assert_eq!(
+            ask(stuck(), 7, false),
+            SEARCH,
+            "more than one may have come"
+        );
         assert_eq!(ask(stuck(), 7, true), Verdict::Search { culprit: Some(8) });
         assert_eq!(ask(stuck(), 8, true), SEARCH, "any of seven came again");
-        assert_eq!(ask(at(1, 8, 8, 1), 8, true), Verdict::Search { culprit: Some(2) });
+        assert_eq!(
+            ask(at(1, 8, 8, 1), 8, true),
+            Verdict::Search { culprit: Some(2) }
+        );
         assert_eq!(ask(at(1, 8, 9, 7), 7, true), SEARCH, "others pull too");
     }
 
@@ -361,7 +404,11 @@ mod tests {
         quarantine.renewed(&stuck(), false);
         assert_eq!(quarantine.most_deliveries(), 3);
         quarantine.renewed(&at(8, 9, 9, 1), false);
-        assert_eq!(quarantine.most_deliveries(), 2, "those messages are settled");
+        assert_eq!(
+            quarantine.most_deliveries(),
+            2,
+            "those messages are settled"
+        );
     }
 
     #[test]

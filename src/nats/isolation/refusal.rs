@@ -31,7 +31,9 @@ pub(in crate::nats) async fn refuse_malformed(
         Some((first, last)) => (floor.max(first.saturating_sub(1)), *last),
         None => (floor, delivered.max(floor.saturating_add(AHEAD))),
     };
-    let found = Search::new(bound).unsettled(after, up_to).map_ok(|(message, _)| message.sequence);
+    let found = Search::new(bound)
+        .unsettled(after, up_to)
+        .map_ok(|(message, _)| message.sequence);
     let mut sequences: Vec<u64> = match found.take(MOST_NAMED).try_collect().await {
         Ok(sequences) => sequences,
         Err(error) if known.is_empty() => {
@@ -45,5 +47,8 @@ pub(in crate::nats) async fn refuse_malformed(
     if sequences.is_empty() {
         return Ok(());
     }
-    Err(NatsError::Malformed { stream: bound.names.stream.clone(), sequences })
+    Err(NatsError::Malformed {
+        stream: bound.names.stream.clone(),
+        sequences,
+    })
 }

@@ -41,7 +41,10 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(bound: &BoundConsumer) -> Self {
         let reader = StreamReader::new(&bound.connection, &bound.names.stream);
-        Self { bound: bound.clone(), reader }
+        Self {
+            bound: bound.clone(),
+            reader,
+        }
     }
 
     /// The subject that the user must be permitted to publish to.
@@ -58,15 +61,29 @@ impl Search {
     ) -> BoxStream<'static, Result<Malformed, ApiError>> {
         let (search, known) = (self.clone(), Arc::clone(&self.bound.quarantine));
         let is_short = delivered.saturating_sub(floor) <= WINDOW;
-        let middle = if is_short { floor } else { delivered.saturating_sub(NEWEST) };
-        let ranges = [middle + 1..=delivered, floor + 1..=middle.min(floor + WINDOW - NEWEST)];
-        let ranges: Vec<_> = ranges.into_iter().flat_map(|range| self.not_received(range)).collect();
-        let read = stream::iter(ranges).flat_map(move |range| search.read(range, Arc::clone(&known)));
+        let middle = if is_short {
+            floor
+        } else {
+            delivered.saturating_sub(NEWEST)
+        };
+        let ranges = [
+            middle + 1..=delivered,
+            floor + 1..=middle.min(floor + WINDOW - NEWEST),
+        ];
+        let ranges: Vec<_> = ranges
+            .into_iter()
+            .flat_map(|range| self.not_received(range))
+            .collect();
+        let read =
+            stream::iter(ranges).flat_map(move |range| search.read(range, Arc::clone(&known)));
         let bound = self.bound.clone();
-        let leased =
-            read.try_filter_map(|malformed| async move { Ok(malformed) }).and_then(move |malformed| {
-                let (connection, reply) =
-                    (bound.connection.clone(), reply::rebuilt(&bound.names, malformed.0.sequence, 1));
+        let leased = read
+            .try_filter_map(|malformed| async move { Ok(malformed) })
+            .and_then(move |malformed| {
+                let (connection, reply) = (
+                    bound.connection.clone(),
+                    reply::rebuilt(&bound.names, malformed.0.sequence, 1),
+                );
                 async move {
                     connection.settle(reply, IN_PROGRESS).await;
                     Ok(malformed)
@@ -88,12 +105,18 @@ impl Search {
     /// Counts the malformed messages that the durable delivers next, up to the first good one; 0 where a pull for all of them could
     /// harm others. The count can be wrong when other daemons pull too: then good messages are delivered once more.
     pub(super) async fn count_next(self, most: usize, crash_limit: u64) -> usize {
-        let Ok(before) = self.bound.guard.ask().await else { return 0 };
+        let Ok(before) = self.bound.guard.ask().await else {
+            return 0;
+        };
         let next = before.delivered.stream_seq.saturating_add(1);
-        let read = self.read(next..=u64::MAX, Arc::default()).take_until(sleep(COUNTING));
+        let read = self
+            .read(next..=u64::MAX, Arc::default())
+            .take_until(sleep(COUNTING));
         let is_malformed = |read: &Result<_, _>| ready(matches!(read, Ok(Some(_))));
         let count = read.take_while(is_malformed).take(most).count().await;
-        let Ok(after) = self.bound.guard.ask().await else { return 0 };
+        let Ok(after) = self.bound.guard.ask().await else {
+            return 0;
+        };
         let is_next = after.delivered.consumer_seq == before.delivered.consumer_seq;
         // The server delivers unsettled messages first. They would be lost with the client, and count one more delivery.
         let spares_others =
@@ -110,18 +133,22 @@ impl Search {
     ) -> impl Stream<Item = Result<Option<Malformed>, ApiError>> + Send + use<> {
         let info = Arc::clone(&self.bound.info);
         // For these durables the server adds `Nats-Msg-Size` or `Nats-Pin-Id` to each delivery.
-        let server_adds_header = info.config.headers_only || !info.config.priority_groups.is_empty();
+        let server_adds_header =
+            info.config.headers_only || !info.config.priority_groups.is_empty();
         let is_wanted = move |message: &StreamMessage| {
             ready(info.config.delivers(&message.subject) && !known.knows(message.sequence))
         };
         let reader = self.reader.clone();
-        self.reader.range(range, AT_ONCE).try_filter(is_wanted).and_then(move |message| {
-            let reader = reader.clone();
-            async move {
-                let cause = cause(&reader, &message, server_adds_header).await?;
-                Ok(cause.map(|detail| (message, undeliverable(detail))))
-            }
-        })
+        self.reader
+            .range(range, AT_ONCE)
+            .try_filter(is_wanted)
+            .and_then(move |message| {
+                let reader = reader.clone();
+                async move {
+                    let cause = cause(&reader, &message, server_adds_header).await?;
+                    Ok(cause.map(|detail| (message, undeliverable(detail))))
+                }
+            })
     }
 }
 
@@ -132,11 +159,17 @@ async fn cause(
     server_adds_header: bool,
 ) -> Result<Option<String>, ApiError> {
     let mut causes = Vec::new();
-    if let Some(Err(error)) = message.headers.raw_block().map(|block| Headers::parse_block(block)) {
+    if let Some(Err(error)) = message
+        .headers
+        .raw_block()
+        .map(|block| Headers::parse_block(block))
+    {
         causes.push(error.to_string());
     }
     // In a delivery with a header block, the client reads a subject with white space as two words.
-    if (message.has_header_block || server_adds_header) && message.subject.split_whitespace().count() != 1 {
+    if (message.has_header_block || server_adds_header)
+        && message.subject.split_whitespace().count() != 1
+    {
         causes.push("the subject has white space".into());
     }
     if !reader.is_subject_exact(message).await? {

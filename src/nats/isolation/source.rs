@@ -145,23 +145,35 @@ impl IsolatingSource {
             if self.source.open_pulls() == 0 && budget.messages > 0 {
                 self.quarantine().single_pull();
             }
-            return Budget { messages: budget.messages.min(1), ..budget };
+            return Budget {
+                messages: budget.messages.min(1),
+                ..budget
+            };
         }
         // The client dies before any of these malformed messages arrives, so they need no room in the budget.
-        let messages = if self.row > 1 && budget.messages > 0 { self.row } else { budget.messages };
+        let messages = if self.row > 1 && budget.messages > 0 {
+            self.row
+        } else {
+            budget.messages
+        };
         Budget { messages, ..budget }
     }
 
     /// Finds out whether malformed messages come next, where some were just found.
     async fn look_ahead(&mut self, budget: Budget) {
-        let may_pull = budget.messages > 0 && self.source.open_pulls() == 0 && !self.source.is_standing_by();
+        let may_pull =
+            budget.messages > 0 && self.source.open_pulls() == 0 && !self.source.is_standing_by();
         if may_pull
             && self.search.is_none()
             && !self.waits_for_settlement()
             && let Some(counting) = &mut self.counting
         {
             // While dead letters are not confirmed, no more malformed messages are fetched than necessary.
-            self.row = if self.bound.quarantine.is_waiting() { 0 } else { counting.as_mut().await };
+            self.row = if self.bound.quarantine.is_waiting() {
+                0
+            } else {
+                counting.as_mut().await
+            };
             self.counting = None;
         }
     }
@@ -194,10 +206,15 @@ impl IsolatingSource {
         let (floor, delivered) = (at.ack_floor.stream_seq, at.delivered.stream_seq);
         let verdict = self.quarantine().renewed(&at, by_the_server);
         if verdict != Verdict::Unsuspicious && client_died {
-            self.bound.connection.observer.count(&|metrics| metrics.client_deaths.increment());
+            self.bound
+                .connection
+                .observer
+                .count(&|metrics| metrics.client_deaths.increment());
             self.left_behind = Some(LeftBehind {
                 delivered,
-                death: Death::OfClient { deliveries: self.quarantine().most_deliveries() },
+                death: Death::OfClient {
+                    deliveries: self.quarantine().most_deliveries(),
+                },
                 longest_ack_wait: Duration::from_nanos(self.bound.info.config.longest_wait()),
             });
         }
@@ -255,10 +272,16 @@ impl IsolatingSource {
         self.quarantine().found(message.sequence, now);
         self.found += 1;
         self.bound.connection.reset_reconnect_delay();
-        self.counting = Some(Box::pin(Search::new(&self.bound).count_next(MOST_AHEAD, self.crash_limit)));
+        self.counting = Some(Box::pin(
+            Search::new(&self.bound).count_next(MOST_AHEAD, self.crash_limit),
+        ));
         self.hold_until = now + SETTLEMENT;
-        self.bound.connection.observer.count(&|metrics| metrics.undeliverable_found.increment());
-        self.alarm.raise("malformed messages arrive: each ends the connection, and is dead-lettered");
+        self.bound
+            .connection
+            .observer
+            .count(&|metrics| metrics.undeliverable_found.increment());
+        self.alarm
+            .raise("malformed messages arrive: each ends the connection, and is dead-lettered");
         let reply = reply::rebuilt(&self.bound.names, message.sequence, 1);
         let envelope = message.into_envelope(&self.bound.names, 1);
         let received = Received::doomed(envelope, reply, self.bound.incarnation(), rejection);
@@ -275,9 +298,14 @@ impl IsolatingSource {
         }
         let is_denied = matches!(error, ApiError::Denied(_) | ApiError::LeafLink(_));
         self.bound.connection.reset_reconnect_delay();
-        self.quarantine().blinded(Instant::now() + if is_denied { DENIED } else { SILENT });
+        self.quarantine()
+            .blinded(Instant::now() + if is_denied { DENIED } else { SILENT });
         let subject = Search::new(&self.bound).subject();
-        match self.culprit.take().filter(|sequence| self.quarantine().hold(*sequence)) {
+        match self
+            .culprit
+            .take()
+            .filter(|sequence| self.quarantine().hold(*sequence))
+        {
             Some(stream_sequence) => error!(
                 stream_sequence,
                 %error,
@@ -298,7 +326,10 @@ impl IsolatingSource {
             ),
         }
         let held = self.quarantine().held();
-        self.bound.connection.observer.count(&|metrics| metrics.undeliverable_held.set(held.len()));
+        self.bound
+            .connection
+            .observer
+            .count(&|metrics| metrics.undeliverable_held.set(held.len()));
         self.alarm.raise(&match held.first() {
             None => format!(
                 "the connection was lost, perhaps through a malformed message, and {subject} gets no answer"
@@ -318,7 +349,8 @@ impl IsolatingSource {
         if self.search.is_some() || now < self.next_lease {
             return;
         }
-        self.next_lease = now + (Duration::from_nanos(self.bound.info.config.shortest_wait()) / 3).min(LOOK);
+        self.next_lease =
+            now + (Duration::from_nanos(self.bound.info.config.shortest_wait()) / 3).min(LOOK);
         let held = self.quarantine().held();
         for sequence in held {
             let reply = reply::rebuilt(&self.bound.names, sequence, 1);
@@ -337,7 +369,10 @@ impl IsolatingSource {
     /// Ends the alarm when no malformed message came for a while, so that readiness does not change with each.
     fn end_alarm(&mut self) {
         let held = self.quarantine().held().len();
-        self.bound.connection.observer.count(&|metrics| metrics.undeliverable_held.set(held));
+        self.bound
+            .connection
+            .observer
+            .count(&|metrics| metrics.undeliverable_held.set(held));
         if held == 0 && !self.quarantine().has_found_lately(Instant::now()) {
             self.alarm.clear();
         }
@@ -376,6 +411,9 @@ impl Source for IsolatingSource {
 
 impl std::fmt::Debug for IsolatingSource {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("IsolatingSource").field("source", &self.source).finish_non_exhaustive()
+        formatter
+            .debug_struct("IsolatingSource")
+            .field("source", &self.source)
+            .finish_non_exhaustive()
     }
 }

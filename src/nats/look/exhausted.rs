@@ -29,7 +29,10 @@ pub(super) async fn exhausted(
     };
     let others: Vec<_> = match (stream.config.retention.as_str(), consumers) {
         ("workqueue", _) => Vec::new(),
-        ("interest", Seen::Found(all)) => all.iter().filter(|other| other.name != durable.name).collect(),
+        ("interest", Seen::Found(all)) => all
+            .iter()
+            .filter(|other| other.name != durable.name)
+            .collect(),
         _ => return Exhausted::default(),
     };
     // The stream keeps messages that another consumer has not settled.
@@ -40,10 +43,14 @@ pub(super) async fn exhausted(
         others.iter().any(keeps)
     };
     let range = stream.state.first_seq..=durable.delivered.stream_seq;
-    let messages =
-        StreamReader::new(connection, &stream.config.name).matching(durable.config.filters(), range);
-    let messages = messages.take_until(sleep_until(ends)).filter_map(|message| ready(message.ok()));
-    let messages = messages.filter(|message| ready(!is_kept(message))).map(|message| message.sequence);
+    let messages = StreamReader::new(connection, &stream.config.name)
+        .matching(durable.config.filters(), range);
+    let messages = messages
+        .take_until(sleep_until(ends))
+        .filter_map(|message| ready(message.ok()));
+    let messages = messages
+        .filter(|message| ready(!is_kept(message)))
+        .map(|message| message.sequence);
     let mut found: Vec<u64> = messages.take(LOOKED_AT).collect().await;
     found.sort_unstable();
     judge(&found, durable)
@@ -53,8 +60,14 @@ pub(super) async fn exhausted(
 fn judge(found: &[u64], durable: &ConsumerInfo) -> Exhausted {
     let below = found.partition_point(|sequence| *sequence <= durable.ack_floor.stream_seq);
     let above = found.len().saturating_sub(below);
-    let in_hand = usize::try_from(durable.num_ack_pending).unwrap_or(usize::MAX).min(above);
-    let named = if in_hand < above { found } else { found.get(..below).unwrap_or_default() };
+    let in_hand = usize::try_from(durable.num_ack_pending)
+        .unwrap_or(usize::MAX)
+        .min(above);
+    let named = if in_hand < above {
+        found
+    } else {
+        found.get(..below).unwrap_or_default()
+    };
     let count = |messages: usize| u64::try_from(messages).unwrap_or(u64::MAX);
     Exhausted {
         count: count(below + above - in_hand),
@@ -69,13 +82,22 @@ pub(super) async fn oldest(
     stream: &Seen<StreamInfo>,
     ends: Instant,
 ) -> Option<(u64, String)> {
-    let stream = stream.found().filter(|stream| stream.config.retention == "workqueue")?;
+    let stream = stream
+        .found()
+        .filter(|stream| stream.config.retention == "workqueue")?;
     if stream.state.messages == 0 {
         return None;
     }
     let messages = StreamReader::new(connection, &stream.config.name);
-    let message = timeout_at(ends, messages.next(stream.state.first_seq, ">")).await.ok()?.ok()?;
-    message.headers.get(SCHEDULE).is_none().then_some((message.sequence, message.subject))
+    let message = timeout_at(ends, messages.next(stream.state.first_seq, ">"))
+        .await
+        .ok()?
+        .ok()?;
+    message
+        .headers
+        .get(SCHEDULE)
+        .is_none()
+        .then_some((message.sequence, message.subject))
 }
 
 #[cfg(test)]
@@ -89,7 +111,11 @@ mod tests {
         }))
         .unwrap();
         let with = |durable: &ConsumerInfo| {
-            let Exhausted { count, sequences, in_hand } = judge(&[1, 2, 4, 5, 6], durable);
+            let Exhausted {
+                count,
+                sequences,
+                in_hand,
+            } = judge(&[1, 2, 4, 5, 6], durable);
             (count, sequences, in_hand)
         };
         assert_eq!(with(&durable), (5, vec![1, 2, 4, 5, 6], 0));
@@ -98,6 +124,10 @@ mod tests {
         durable.num_ack_pending = 3;
         assert_eq!(with(&durable), (2, vec![1, 2], 0));
         durable.num_ack_pending = 900;
-        assert_eq!(with(&durable), (2, vec![1, 2], 0), "others were not looked at");
+        assert_eq!(
+            with(&durable),
+            (2, vec![1, 2], 0),
+            "others were not looked at"
+        );
     }
 }

@@ -16,14 +16,27 @@ const LOOKED_AT: usize = 100;
 
 /// Adds the result to the facts.
 pub(super) async fn look(connection: &Connection, plan: &Plan, facts: &mut Facts, ends: Instant) {
-    let Some(stream) = facts.stream.found().filter(|stream| stream.state.messages > 0) else { return };
+    let Some(stream) = facts
+        .stream
+        .found()
+        .filter(|stream| stream.state.messages > 0)
+    else {
+        return;
+    };
     let messages = StreamReader::new(connection, &plan.stream);
     let first = stream.state.first_seq;
     let filters = facts.filters(plan);
     if stream.config.removes_schedules() {
-        let settled = facts.durable.found().map_or(0, |durable| durable.ack_floor.stream_seq);
-        let stored = messages.matching(filters, first.max(settled + 1)..=u64::MAX).take(LOOKED_AT);
-        let stored = stored.take_until(sleep_until(ends)).filter_map(|message| ready(message.ok()));
+        let settled = facts
+            .durable
+            .found()
+            .map_or(0, |durable| durable.ack_floor.stream_seq);
+        let stored = messages
+            .matching(filters, first.max(settled + 1)..=u64::MAX)
+            .take(LOOKED_AT);
+        let stored = stored
+            .take_until(sleep_until(ends))
+            .filter_map(|message| ready(message.ok()));
         let schedules = stored.filter(|message| ready(message.headers.get(SCHEDULE).is_some()));
         let schedule = pin!(schedules).next().await;
         facts.schedule = schedule.map(|message| (message.sequence, message.subject));
@@ -31,7 +44,10 @@ pub(super) async fn look(connection: &Connection, plan: &Plan, facts: &mut Facts
         return;
     }
     let has_delivered = facts.wanted.is_none()
-        && facts.durable.found().is_some_and(|durable| durable.delivered.consumer_seq > 0);
+        && facts
+            .durable
+            .found()
+            .is_some_and(|durable| durable.delivered.consumer_seq > 0);
     for filter in filters.into_iter().filter(|_| !has_delivered) {
         match timeout_at(ends, messages.next(first, &filter)).await {
             Ok(Err(ApiError::MessageNotFound)) => facts.unmatched.push(filter),

@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout};
 
-use crate::jetstream::{AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames};
+use crate::jetstream::{
+    AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames,
+};
 use crate::nats::advisories::names::advisory_subjects;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::refuse_what_old_server_ignores;
@@ -24,7 +26,8 @@ use crate::nats::look::exhausted::{exhausted, oldest};
 use crate::nats::look::filtered;
 use crate::nats::settings::ConsumerSettings;
 use crate::preflight::{
-    DeadLetterFacts, Facts, Finding, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial, refused_by_server,
+    DeadLetterFacts, Facts, Finding, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial,
+    refused_by_server,
 };
 
 /// The most consumers that are read.
@@ -53,18 +56,29 @@ impl FactsReader {
     }
 
     /// Reads all facts, without the requests that `trials` found to be denied.
-    pub async fn read(&self, consumer: &ConsumerSettings, plan: &Plan, trials: Vec<Trial>) -> Facts {
-        let reader = Self { trials, ..Self::new(&self.connection, self.deadline) };
+    pub async fn read(
+        &self,
+        consumer: &ConsumerSettings,
+        plan: &Plan,
+        trials: Vec<Trial>,
+    ) -> Facts {
+        let reader = Self {
+            trials,
+            ..Self::new(&self.connection, self.deadline)
+        };
         let stream = reader.stream(&plan.stream);
         let durable = Box::pin(reader.read_durable(consumer, plan));
         let consumers = Box::pin(reader.consumers(&plan.stream));
-        let (dead_letters, advisories) =
-            (Box::pin(reader.dead_letters(plan)), Box::pin(reader.advisories(plan)));
+        let (dead_letters, advisories) = (
+            Box::pin(reader.dead_letters(plan)),
+            Box::pin(reader.advisories(plan)),
+        );
         // At the same time, so that several denied requests cost only one deadline.
         let ((stream, facts), consumers, dead_letters, (advisory_streams, advisory_durable)) =
             join4(join(stream, durable), consumers, dead_letters, advisories).await;
         let ends = Instant::now() + self.deadline;
-        let exhausted = exhausted(&self.connection, &stream, &facts.durable, &consumers, ends).await;
+        let exhausted =
+            exhausted(&self.connection, &stream, &facts.durable, &consumers, ends).await;
         let oldest = oldest(&self.connection, &stream, ends).await;
         let has_namesake = match &facts.durable {
             Seen::Found(own) => has_namesake(&self.connection, consumer, Some(&own.created)).await,
@@ -97,16 +111,26 @@ impl FactsReader {
     /// Whether the API sends only the first answer to each request, since another account exports it wrongly. Tried with a direct
     /// get of a batch: it has two answers. Returns false where the stream allows no direct gets.
     pub async fn answers_once(&self, stream: &str) -> bool {
-        let Connection { client, api, leaf_reads, .. } = &self.connection;
+        let Connection {
+            client,
+            api,
+            leaf_reads,
+            ..
+        } = &self.connection;
         // The size of the first message is not known, and its direct get could close a leaf link.
         if leaf_reads.may_cross_leaf(&self.connection) {
             return false;
         }
         let inbox = client.new_inbox();
-        let Ok(mut answers) = client.subscribe(inbox.clone()).await else { return false };
+        let Ok(mut answers) = client.subscribe(inbox.clone()).await else {
+            return false;
+        };
         let body = json!({ "seq": 1, "batch": 1 }).to_string();
-        let asked =
-            client.publish_with_reply(api.subject(&format!("DIRECT.GET.{stream}")), inbox, body.into());
+        let asked = client.publish_with_reply(
+            api.subject(&format!("DIRECT.GET.{stream}")),
+            inbox,
+            body.into(),
+        );
         if asked.await.is_err() {
             return false;
         }
@@ -120,20 +144,31 @@ impl FactsReader {
     /// A stream that a message will be published to. With interest retention also its consumers, since they decide what it keeps.
     pub async fn target(&self, stream: &str) -> (Seen<StreamInfo>, Seen<Vec<ConsumerInfo>>) {
         let found = self.stream(stream).await;
-        let is_interest = found.found().is_some_and(|found| found.config.retention == "interest");
-        let consumers = if is_interest { self.consumers(stream).await } else { Seen::NotAsked };
+        let is_interest = found
+            .found()
+            .is_some_and(|found| found.config.retention == "interest");
+        let consumers = if is_interest {
+            self.consumers(stream).await
+        } else {
+            Seen::NotAsked
+        };
         (found, consumers)
     }
 
     /// Why the server would refuse the planned durable, as far as that is known in advance.
     pub async fn refusals(&self, plan: &Plan, durable: &ConsumerPlan) -> Vec<Finding> {
-        let (stream, consumers) = join(self.stream(&plan.stream), self.consumers(&plan.stream)).await;
+        let (stream, consumers) =
+            join(self.stream(&plan.stream), self.consumers(&plan.stream)).await;
         refused_by_server(
             plan,
             &Facts {
                 stream,
                 consumers,
-                durable: if durable.creates() { Seen::Missing } else { Seen::NotAsked },
+                durable: if durable.creates() {
+                    Seen::Missing
+                } else {
+                    Seen::NotAsked
+                },
                 wanted: configuration(durable.wanted.clone()),
                 ..Facts::default()
             },
@@ -143,20 +178,34 @@ impl FactsReader {
     /// Why the server refuses a dry run of the planned durable, if it does.
     pub(crate) async fn dry_run(&self, plan: &Plan, durable: &ConsumerPlan) -> Option<String> {
         let names = (plan.stream.as_str(), plan.durable.as_str());
-        try_configuration(&self.connection.api, names, durable.wanted.clone(), !durable.creates()).await
+        try_configuration(
+            &self.connection.api,
+            names,
+            durable.wanted.clone(),
+            !durable.creates(),
+        )
+        .await
     }
 
-    async fn call<T: DeserializeOwned>(&self, operation: &str, body: &Value) -> Result<T, ApiError> {
+    async fn call<T: DeserializeOwned>(
+        &self,
+        operation: &str,
+        body: &Value,
+    ) -> Result<T, ApiError> {
         let api = &self.connection.api;
         let subject = api.subject(operation);
-        let fails = |trial: &&Trial| trial.outcome != Outcome::Granted && trial.permission.subject == subject;
+        let fails = |trial: &&Trial| {
+            trial.outcome != Outcome::Granted && trial.permission.subject == subject
+        };
         if self.trials.iter().any(|trial| fails(&trial)) {
             return Err(ApiError::TimedOut(subject));
         }
         let answer = timeout(self.deadline, api.call(operation, body)).await;
         let answer = answer.unwrap_or(Err(ApiError::TimedOut(subject)));
         let why = match &answer {
-            Err(ApiError::NoJetStream(failure)) => NoJetStream::Off(format!("the server answers {failure}")),
+            Err(ApiError::NoJetStream(failure)) => {
+                NoJetStream::Off(format!("the server answers {failure}"))
+            }
             Err(error @ ApiError::NoResponders(_)) => NoJetStream::Silent(error.to_string()),
             Ok(_) | Err(_) => return answer,
         };
@@ -174,21 +223,32 @@ impl FactsReader {
 
     /// One consumer.
     pub async fn consumer(&self, stream: &str, name: &str) -> Seen<ConsumerInfo> {
-        self.one(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null).await
+        self.one(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null)
+            .await
     }
 
     /// Reads only the facts about server and durable: with one request, unless the durable is to be created or changed.
     pub async fn read_durable(&self, consumer: &ConsumerSettings, plan: &Plan) -> Facts {
         let connection = &self.connection;
-        let server =
-            ServerFacts { version: connection.server_version(), max_payload: connection.max_payload() };
+        let server = ServerFacts {
+            version: connection.server_version(),
+            max_payload: connection.max_payload(),
+        };
         let durable = self.consumer(&plan.stream, &plan.durable).await;
-        let mut facts = Facts { server, durable, ..Facts::default() };
+        let mut facts = Facts {
+            server,
+            durable,
+            ..Facts::default()
+        };
         let found = match &facts.durable {
             Seen::Found(found) => found,
             Seen::Missing if consumer.may_create() => {
-                let dry_run =
-                    Box::pin(try_creation(&connection.api, consumer, plan.wanted_ack_pending)).await;
+                let dry_run = Box::pin(try_creation(
+                    &connection.api,
+                    consumer,
+                    plan.wanted_ack_pending,
+                ))
+                .await;
                 facts.wanted = configuration(new_configuration(consumer, dry_run.ack_pending));
                 facts.refused = dry_run.refusal;
                 let refused = refuse_what_old_server_ignores(connection, consumer);
@@ -219,7 +279,10 @@ impl FactsReader {
         let operation = format!("CONSUMER.LIST.{stream}");
         let mut found = Vec::new();
         loop {
-            let page = match self.call::<ConsumerList>(&operation, &json!({ "offset": found.len() })).await {
+            let page = match self
+                .call::<ConsumerList>(&operation, &json!({ "offset": found.len() }))
+                .await
+            {
                 Ok(page) => page,
                 Err(error) => return seen(Err(error)),
             };
@@ -234,16 +297,22 @@ impl FactsReader {
 
     /// The streams that capture a subject.
     pub async fn capturing(&self, subject: &str) -> Seen<Vec<String>> {
-        let names = self.call::<StreamNames>("STREAM.NAMES", &json!({ "subject": subject })).await;
+        let names = self
+            .call::<StreamNames>("STREAM.NAMES", &json!({ "subject": subject }))
+            .await;
         seen(names.map(|names| names.streams.unwrap_or_default()))
     }
 
     async fn dead_letters(&self, plan: &Plan) -> DeadLetterFacts {
-        let Some(letters) = &plan.dead_letters else { return DeadLetterFacts::default() };
+        let Some(letters) = &plan.dead_letters else {
+            return DeadLetterFacts::default();
+        };
         let capturing = self.capturing(&letters.pattern).await;
         let captured_by = capturing.found().and_then(|names| names.first());
-        let name =
-            letters.stream.as_ref().filter(|name| capturing.found().is_none_or(|all| all.contains(name)));
+        let name = letters
+            .stream
+            .as_ref()
+            .filter(|name| capturing.found().is_none_or(|all| all.contains(name)));
         let stream = match (name.or(captured_by), &capturing) {
             (Some(name), _) => self.stream(name).await,
             (None, Seen::Unseen(why)) => Seen::Unseen(why.clone()),
@@ -255,7 +324,10 @@ impl FactsReader {
     /// The streams that capture the advisories, and the durable that reads them.
     async fn advisories(&self, plan: &Plan) -> (Seen<Vec<String>>, Seen<ConsumerInfo>) {
         let [exhausted, _] = advisory_subjects(&plan.stream, &plan.durable);
-        let place = plan.dead_letters.as_ref().and_then(|letters| letters.advisories.as_ref());
+        let place = plan
+            .dead_letters
+            .as_ref()
+            .and_then(|letters| letters.advisories.as_ref());
         let durable = async {
             match place.filter(|(stream, _)| stream != "*") {
                 Some((stream, durable)) => self.consumer(stream, durable).await,
@@ -276,5 +348,7 @@ fn seen<T>(answer: Result<T, ApiError>) -> Seen<T> {
 
 /// How the server will show a configuration that is sent to it.
 fn configuration(written: Map<String, Value>) -> Option<ConsumerConfig> {
-    serde_json::from_value(Value::Object(written)).ok().map(ConsumerConfig::with_defaults)
+    serde_json::from_value(Value::Object(written))
+        .ok()
+        .map(ConsumerConfig::with_defaults)
 }

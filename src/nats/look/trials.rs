@@ -37,12 +37,19 @@ pub async fn try_permissions(
 ) -> Vec<Trial> {
     // Direct gets are used only over a leaf link.
     let is_remote = connection.leaf_reads.may_cross_leaf(connection);
-    let permissions =
-        permissions.into_iter().filter(|own| is_remote || !own.subject.contains(".DIRECT.GET."));
+    let permissions = permissions
+        .into_iter()
+        .filter(|own| is_remote || !own.subject.contains(".DIRECT.GET."));
     let trials = join_all(permissions.map(|permission| async {
         let mut outcome = Outcome::Granted;
         let probes = probes(plan, &permission);
-        for next in join_all(probes.into_iter().map(|probe| send(connection, plan, probe, deadline))).await {
+        for next in join_all(
+            probes
+                .into_iter()
+                .map(|probe| send(connection, plan, probe, deadline)),
+        )
+        .await
+        {
             outcome = match (outcome, next) {
                 (Outcome::Denied, _) | (_, Outcome::Denied) => Outcome::Denied,
                 (Outcome::NoAnswer, _) | (_, Outcome::NoAnswer) => Outcome::NoAnswer,
@@ -50,14 +57,21 @@ pub async fn try_permissions(
             };
         }
         for subject in alternatives(plan, &permission.subject) {
-            let probe = Probe { subject, headers: None, body: Bytes::from_static(b"{") };
+            let probe = Probe {
+                subject,
+                headers: None,
+                body: Bytes::from_static(b"{"),
+            };
             if outcome != Outcome::Granted
                 && send(connection, plan, probe, deadline).await == Outcome::Granted
             {
                 outcome = Outcome::Granted;
             }
         }
-        Trial { permission, outcome }
+        Trial {
+            permission,
+            outcome,
+        }
     }));
     let mut trials = trials.await;
     for trial in &mut trials {
@@ -71,8 +85,12 @@ pub async fn try_permissions(
 /// Other subjects that serve as well as this one.
 fn alternatives(plan: &Plan, subject: &str) -> Vec<String> {
     let names = subject.strip_prefix(&format!("{}.CONSUMER.CREATE.", plan.api));
-    let names = names.and_then(|names| names.split_once('.')).filter(|(stream, _)| *stream != "*");
-    let Some((stream, durable)) = names else { return Vec::new() };
+    let names = names
+        .and_then(|names| names.split_once('.'))
+        .filter(|(stream, _)| *stream != "*");
+    let Some((stream, durable)) = names else {
+        return Vec::new();
+    };
     let filter = match plan.filters.as_slice() {
         _ if stream != plan.stream || durable != plan.durable => {
             Some(advisory_filter(&plan.stream, &plan.durable))
@@ -80,17 +98,28 @@ fn alternatives(plan: &Plan, subject: &str) -> Vec<String> {
         [only] => Some(only.clone()),
         _ => None,
     };
-    let others = create_operations(stream, durable, filter.as_deref()).into_iter().skip(1);
-    others.map(|operation| format!("{}.{operation}", plan.api)).collect()
+    let others = create_operations(stream, durable, filter.as_deref())
+        .into_iter()
+        .skip(1);
+    others
+        .map(|operation| format!("{}.{operation}", plan.api))
+        .collect()
 }
 
 async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Duration) -> Outcome {
-    let Probe { subject, headers, body } = probe;
+    let Probe {
+        subject,
+        headers,
+        body,
+    } = probe;
     let mut request = Request::new().payload(body).timeout(Some(deadline));
     if let Some(headers) = headers {
         request = request.headers(headers);
     }
-    let answer = timeout(deadline, connection.client.send_request(subject.clone(), request));
+    let answer = timeout(
+        deadline,
+        connection.client.send_request(subject.clone(), request),
+    );
     let inbox = format!("{}.", plan.inbox);
     let without_answers = async {
         connection.denied.since(0, &[&inbox]).await;
@@ -112,19 +141,35 @@ async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Dura
 /// The requests that test a permission. There is none for a subscription (the other answers show it) and for a subject with
 /// wildcards.
 fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
-    let Permission { subject, direction, .. } = permission;
+    let Permission {
+        subject, direction, ..
+    } = permission;
     let plain = |subject: &str, body: &'static str| {
-        vec![Probe { subject: subject.to_owned(), headers: None, body: Bytes::from_static(body.as_bytes()) }]
+        vec![Probe {
+            subject: subject.to_owned(),
+            headers: None,
+            body: Bytes::from_static(body.as_bytes()),
+        }]
     };
     if *direction == Direction::Subscribe {
         return Vec::new();
     }
-    if plan.dead_letters.as_ref().is_some_and(|letters| letters.pattern == *subject) {
+    if plan
+        .dead_letters
+        .as_ref()
+        .is_some_and(|letters| letters.pattern == *subject)
+    {
         return letters(plan);
     }
     // The server answers an unknown settlement and ignores it.
-    if let Some(start) = subject.strip_suffix(".>").filter(|start| start.starts_with("$JS.ACK.")) {
-        return plain(&format!("{}.1.1.1.0.0", start.replacen("*.*", "_.jetsink", 1)), "+NOTHING");
+    if let Some(start) = subject
+        .strip_suffix(".>")
+        .filter(|start| start.starts_with("$JS.ACK."))
+    {
+        return plain(
+            &format!("{}.1.1.1.0.0", start.replacen("*.*", "_.jetsink", 1)),
+            "+NOTHING",
+        );
     }
     if subject.contains(['*', '>']) {
         return Vec::new();
@@ -133,13 +178,22 @@ fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
         return vec![unstorable(subject)];
     }
     // The server refuses a malformed body before it does anything.
-    let is_read = ["STREAM.INFO", "STREAM.NAMES", "CONSUMER.INFO", "CONSUMER.LIST"];
-    let is_read = is_read.iter().any(|operation| subject.starts_with(&format!("{}.{operation}", plan.api)));
+    let is_read = [
+        "STREAM.INFO",
+        "STREAM.NAMES",
+        "CONSUMER.INFO",
+        "CONSUMER.LIST",
+    ];
+    let is_read = is_read
+        .iter()
+        .any(|operation| subject.starts_with(&format!("{}.{operation}", plan.api)));
     plain(subject, if is_read { "" } else { "{" })
 }
 
 fn letters(plan: &Plan) -> Vec<Probe> {
-    let Some(letters) = &plan.dead_letters else { return Vec::new() };
+    let Some(letters) = &plan.dead_letters else {
+        return Vec::new();
+    };
     let count = letters.subjects.len();
     let tried = letters.subjects.iter().enumerate();
     let tried = tried.filter(|(index, _)| *index < LETTERS || index + LETTERS >= count);
@@ -150,5 +204,9 @@ fn letters(plan: &Plan) -> Vec<Probe> {
 fn unstorable(subject: &str) -> Probe {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Expected-Stream", NO_STREAM);
-    Probe { subject: subject.to_owned(), headers: Some(headers), body: Bytes::new() }
+    Probe {
+        subject: subject.to_owned(),
+        headers: Some(headers),
+        body: Bytes::new(),
+    }
 }

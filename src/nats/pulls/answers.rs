@@ -34,7 +34,11 @@ impl Answers {
     /// The server is silent. Returns true if it is certain that no pull gets a second answer.
     pub(super) const fn fell_silent(&mut self) -> bool {
         // Without any answer the reason is another one: no leader, or a server that hangs.
-        self.silent_rounds = if self.answers == 0 { 0 } else { self.silent_rounds.saturating_add(1) };
+        self.silent_rounds = if self.answers == 0 {
+            0
+        } else {
+            self.silent_rounds.saturating_add(1)
+        };
         self.silent_rounds >= SURE
     }
 }

@@ -59,7 +59,11 @@ impl PullSource {
                     break;
                 }
             }
-            next = if received.len() < MOST_AT_ONCE { self.inbox.ready() } else { None };
+            next = if received.len() < MOST_AT_ONCE {
+                self.inbox.ready()
+            } else {
+                None
+            };
         }
         (has_ended || !received.is_empty()).then_some(Ok(received))
     }
@@ -100,7 +104,11 @@ impl PullSource {
             warn!("ignored a message that is neither a delivery nor a status of the server");
             return Heard::Nothing;
         };
-        let headers = message.headers.as_ref().map(read_headers).unwrap_or_default();
+        let headers = message
+            .headers
+            .as_ref()
+            .map(read_headers)
+            .unwrap_or_default();
         if !frame.is_confirmed && self.is_doubtful(message, &headers) {
             return Heard::Doubtful(frame);
         }
@@ -111,9 +119,14 @@ impl PullSource {
         self.served();
         let was_pulled_alone = self.pulls.is_of_any_size();
         self.pulls.arrived(message.length);
-        self.throughput.arrived(message.length, facts.pending, self.heard);
+        self.throughput
+            .arrived(message.length, facts.pending, self.heard);
         let headers = self.take_pin(headers);
-        let body = if self.bound.info.config.headers_only { omitted(&headers) } else { Body::Present };
+        let body = if self.bound.info.config.headers_only {
+            omitted(&headers)
+        } else {
+            Body::Present
+        };
         let envelope = Envelope {
             subject: message.subject.into_string(),
             headers,
@@ -127,29 +140,46 @@ impl PullSource {
             pending: facts.pending,
             metadata: SharedMetadata::NONE,
         };
-        let reply = message.reply.map(|reply| Bytes::from(reply.into_string())).unwrap_or_default();
+        let reply = message
+            .reply
+            .map(|reply| Bytes::from(reply.into_string()))
+            .unwrap_or_default();
         let incarnation = self.bound.guard.incarnation();
-        Heard::Delivery(match was_pulled_alone.then(|| self.too_large(message.length)).flatten() {
-            Some(rejection) => Received::doomed(envelope, reply, incarnation, rejection),
-            None => Received::new(envelope, reply, incarnation),
-        })
+        Heard::Delivery(
+            match was_pulled_alone
+                .then(|| self.too_large(message.length))
+                .flatten()
+            {
+                Some(rejection) => Received::doomed(envelope, reply, incarnation, rejection),
+                None => Received::new(envelope, reply, incarnation),
+            },
+        )
     }
 
     /// Whether an acknowledgement can delete a schedule; `None` where the stream may not be read.
     fn removes_schedules(&self) -> Option<bool> {
-        self.bound.stream.as_ref().map(|stream| stream.config.removes_schedules())
+        self.bound
+            .stream
+            .as_ref()
+            .map(|stream| stream.config.removes_schedules())
     }
 
     /// Where an acknowledgement would delete a schedule, jetsink stops pulling and checks the durable as at its start. This check
     /// refuses the durable while the schedule is there. An unsettled schedule would stop the ack floor for as long as it exists.
     fn refuse_schedule(&mut self, message: &Message) -> SourceError {
         self.pulls.arrived(message.length);
-        let (stream, which) =
-            (&self.bound.names.stream, format!("a message on {} is a schedule", message.subject));
+        let (stream, which) = (
+            &self.bound.names.stream,
+            format!("a message on {} is a schedule", message.subject),
+        );
         let detail = if self.removes_schedules().is_some() {
             removed_schedule(stream, &which).text()
         } else {
-            let look = self.bound.connection.api.subject(&format!("STREAM.INFO.{stream}"));
+            let look = self
+                .bound
+                .connection
+                .api
+                .subject(&format!("STREAM.INFO.{stream}"));
             format!(
                 "{which}, and whether stream {stream} deletes acknowledged messages cannot be seen; permit {look}"
             )
@@ -173,7 +203,14 @@ pub(in crate::nats) fn read_headers(map: &HeaderMap) -> Headers {
 
 /// A body that the durable leaves out, with the size that the server states.
 fn omitted(headers: &Headers) -> Body {
-    let stated = headers.get("Nats-Msg-Size").map(|value| std::str::from_utf8(value).map(str::trim));
-    let size = stated.and_then(Result::ok).and_then(|text| text.parse().ok());
-    Body::Omitted { original_size: size, malformed: stated.is_some() && size.is_none() }
+    let stated = headers
+        .get("Nats-Msg-Size")
+        .map(|value| std::str::from_utf8(value).map(str::trim));
+    let size = stated
+        .and_then(Result::ok)
+        .and_then(|text| text.parse().ok());
+    Body::Omitted {
+        original_size: size,
+        malformed: stated.is_some() && size.is_none(),
+    }
 }

@@ -27,7 +27,11 @@ pub(super) struct Congestion {
 
 impl Congestion {
     pub(super) const fn new(now: Instant, traffic: Traffic) -> Self {
-        Self { sample: (now, traffic), busy_since: (now, traffic), last: None }
+        Self {
+            sample: (now, traffic),
+            busy_since: (now, traffic),
+            last: None,
+        }
     }
 
     /// Takes a sample if one is due. `oldest_pull`: when the oldest open pull was sent. Returns true while one large message arrives.
@@ -51,7 +55,8 @@ impl Congestion {
         };
         let (since, start) = self.busy_since;
         if now >= since.max(sent) + SUSTAINED {
-            let milliseconds = u64::try_from(now.duration_since(since).as_millis()).unwrap_or(u64::MAX);
+            let milliseconds =
+                u64::try_from(now.duration_since(since).as_millis()).unwrap_or(u64::MAX);
             let bytes = traffic.bytes.saturating_sub(start.bytes);
             self.last = Some((now, bytes.saturating_mul(1000) / milliseconds.max(1)));
         }
@@ -60,6 +65,9 @@ impl Congestion {
 
     /// The bytes per second of the link, if it was congested a moment ago. It is told once.
     pub(super) fn take_recent(&mut self, now: Instant) -> Option<u64> {
-        self.last.take().filter(|(at, _)| now < *at + EXPLAINS).map(|(_, rate)| rate)
+        self.last
+            .take()
+            .filter(|(at, _)| now < *at + EXPLAINS)
+            .map(|(_, rate)| rate)
     }
 }

@@ -36,10 +36,19 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    pub(super) async fn open(connection: &Connection, guard: &Arc<Guard>) -> Result<Self, NatsError> {
+    pub(super) async fn open(
+        connection: &Connection,
+        guard: &Arc<Guard>,
+    ) -> Result<Self, NatsError> {
         let (prefix, subscription) = subscribe(connection).await?;
         let (connection, guard) = (connection.clone(), Arc::clone(guard));
-        Ok(Self { connection, guard, prefix, subscription, kept: VecDeque::new() })
+        Ok(Self {
+            connection,
+            guard,
+            prefix,
+            subscription,
+            kept: VecDeque::new(),
+        })
     }
 
     pub(super) fn prefix(&self) -> Arc<str> {
@@ -49,7 +58,9 @@ impl Inbox {
     /// Waits for the next message of the server. Fails when the client is dead.
     pub(super) async fn next(&mut self) -> Result<Frame, SourceError> {
         let message = self.subscription.next().await;
-        message.map(|message| self.note(message)).ok_or_else(|| dead("the subscription has ended"))
+        message
+            .map(|message| self.note(message))
+            .ok_or_else(|| dead("the subscription has ended"))
     }
 
     /// The next message that is here already.
@@ -58,7 +69,11 @@ impl Inbox {
     }
 
     fn arrived(&mut self) -> Option<Frame> {
-        self.subscription.next().now_or_never().flatten().map(|message| self.note(message))
+        self.subscription
+            .next()
+            .now_or_never()
+            .flatten()
+            .map(|message| self.note(message))
     }
 
     /// The guard must know every delivery that is in memory, also one that is not read yet: it compares them with the durable.
@@ -70,7 +85,11 @@ impl Inbox {
                 cumulative.arrived(facts);
             }
         }
-        Frame { message, facts, is_confirmed: false }
+        Frame {
+            message,
+            facts,
+            is_confirmed: false,
+        }
     }
 
     /// Gives back a message, which becomes the next one.
@@ -105,13 +124,18 @@ impl Inbox {
 
     /// Marks the first kept messages as confirmed.
     pub(super) fn confirm(&mut self, count: usize) {
-        self.kept.iter_mut().take(count).for_each(|frame| frame.is_confirmed = true);
+        self.kept
+            .iter_mut()
+            .take(count)
+            .for_each(|frame| frame.is_confirmed = true);
     }
 
     /// Changes to a new inbox, which ends all open pulls: the server drops those whose inbox has no subscription. It delivers again
     /// what was on its way.
     pub(super) async fn change(&mut self) -> Result<(), SourceError> {
-        let changed = subscribe(&self.connection).await.map_err(|error| dead(&error.to_string()))?;
+        let changed = subscribe(&self.connection)
+            .await
+            .map_err(|error| dead(&error.to_string()))?;
         while let Some(frame) = self.arrived() {
             self.kept.push_back(frame);
         }
@@ -123,11 +147,14 @@ impl Inbox {
 async fn subscribe(connection: &Connection) -> Result<(Arc<str>, Subscriber), NatsError> {
     let prefix = format!("{}.", connection.client.new_inbox());
     let subscribed = timeout(SEND, connection.client.subscribe(format!("{prefix}*"))).await;
-    let subscribed = subscribed.map_err(|_| NatsError::Connect("the client takes no request".into()))?;
+    let subscribed =
+        subscribed.map_err(|_| NatsError::Connect("the client takes no request".into()))?;
     let subscription = subscribed.map_err(|error| NatsError::Connect(error.to_string()))?;
     Ok((prefix.into(), subscription))
 }
 
 pub(super) fn dead(detail: &str) -> SourceError {
-    SourceError::Disconnected { detail: detail.to_owned() }
+    SourceError::Disconnected {
+        detail: detail.to_owned(),
+    }
 }

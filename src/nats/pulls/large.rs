@@ -18,7 +18,11 @@ impl PullSource {
     pub(super) fn next_ask(&self, budget: Budget) -> Option<Ask> {
         if self.is_next_large {
             // It may exceed `batch_bytes`. Then nothing else may be in memory.
-            let room = self.bound.connection.largest_message().min(self.settings.bytes);
+            let room = self
+                .bound
+                .connection
+                .largest_message()
+                .min(self.settings.bytes);
             self.pulls.next_of_any_size(budget, room)
         } else {
             self.pulls.next(budget)
@@ -27,11 +31,14 @@ impl PullSource {
 
     /// Why a message that was pulled alone must be dead-lettered; `None` if it exceeds no limit that somebody has set.
     pub(super) fn too_large(&self, length: usize) -> Option<Rejection> {
-        let of_file =
-            (!self.settings.bytes_give_way).then_some((self.settings.bytes, "delivery.batch_bytes"));
+        let of_file = (!self.settings.bytes_give_way)
+            .then_some((self.settings.bytes, "delivery.batch_bytes"));
         let max_bytes = in_memory(self.bound.info.config.max_bytes);
         let of_durable = (max_bytes > 0).then_some((max_bytes, "max_bytes of the durable"));
-        let (limit, whose) = of_file.into_iter().chain(of_durable).min_by_key(|(limit, _)| *limit)?;
+        let (limit, whose) = of_file
+            .into_iter()
+            .chain(of_durable)
+            .min_by_key(|(limit, _)| *limit)?;
         let added = if self.pin.is_some() { PIN_HEADER } else { 0 };
         if length <= limit.saturating_add(added) {
             return None;

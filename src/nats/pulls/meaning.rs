@@ -25,11 +25,16 @@ impl PullSource {
     /// Takes out the header with which the server names the pin. The server's header is the last one of this name, since a
     /// publisher can write the same header. Without a priority group all of them are from the publisher.
     pub(super) fn take_pin(&mut self, mut headers: Headers) -> Headers {
-        let Some(pin) = &mut self.pin else { return headers };
+        let Some(pin) = &mut self.pin else {
+            return headers;
+        };
         let id = headers.remove_last("Nats-Pin-Id");
         if id.is_some_and(|id| pin.delivered(&String::from_utf8_lossy(&id))) {
             info!("pinned: this daemon gets the messages of the durable now");
-            self.bound.connection.observer.count(&|metrics| metrics.pinned.set(1));
+            self.bound
+                .connection
+                .observer
+                .count(&|metrics| metrics.pinned.set(1));
         }
         headers
     }
@@ -37,7 +42,9 @@ impl PullSource {
     /// Sends a pull that only renews the pin, if no other pull has done so for a while.
     pub(super) async fn renew_pin(&mut self) -> Result<(), SourceError> {
         let now = Instant::now();
-        let Some(pin) = &mut self.pin else { return Ok(()) };
+        let Some(pin) = &mut self.pin else {
+            return Ok(());
+        };
         match pin.renewal_due() {
             Some(due) if due <= now => {
                 pin.asked(now);
@@ -54,7 +61,11 @@ impl PullSource {
 
     /// The server gives the pin to another daemon when no pull came for the whole timeout.
     pub(super) fn give_up_lapsed_pin(&mut self) {
-        if self.pin.as_ref().is_some_and(|pin| pin.has_lapsed(Instant::now())) {
+        if self
+            .pin
+            .as_ref()
+            .is_some_and(|pin| pin.has_lapsed(Instant::now()))
+        {
             self.lose_pin();
         }
     }
@@ -62,8 +73,13 @@ impl PullSource {
     fn lose_pin(&mut self) {
         self.pace.moved();
         if self.pin.as_mut().is_some_and(GroupPin::refused) {
-            warn!("the pin is lost: another daemon may get the messages of the durable; standing by");
-            self.bound.connection.observer.count(&|metrics| metrics.pinned.set(0));
+            warn!(
+                "the pin is lost: another daemon may get the messages of the durable; standing by"
+            );
+            self.bound
+                .connection
+                .observer
+                .count(&|metrics| metrics.pinned.set(0));
         }
     }
 
@@ -73,25 +89,47 @@ impl PullSource {
             self.lose_pin();
             return Heard::Ended;
         }
-        if matches!(class, PullStatus::ConsumerDeleted | PullStatus::NoResponders) {
+        if matches!(
+            class,
+            PullStatus::ConsumerDeleted | PullStatus::NoResponders
+        ) {
             self.bound.guard.doubt();
         }
         Heard::Nothing
     }
 
-    pub(super) fn read_status(&mut self, class: PullStatus, message: &Message, description: &str) -> Heard {
+    pub(super) fn read_status(
+        &mut self,
+        class: PullStatus,
+        message: &Message,
+        description: &str,
+    ) -> Heard {
         if message.subject.rsplit('.').next() == Some(RENEWAL) {
             return self.read_renewal(class);
         }
-        self.bound.connection.observer.count(&|metrics| metrics.pull_statuses.increment(class));
+        self.bound
+            .connection
+            .observer
+            .count(&|metrics| metrics.pull_statuses.increment(class));
         let of_any_size = self.pulls.is_of_any_size();
         let mut end = End::Empty;
         if class.ends_pull() {
-            let number = message.subject.rsplit('.').next().and_then(|token| token.parse().ok()).unwrap_or(0);
-            let unused = message.headers.as_ref().and_then(|headers| headers.get("Nats-Pending-Messages"));
-            end = self.pulls.ended(number, unused.and_then(|count| count.as_str().parse().ok()));
+            let number = message
+                .subject
+                .rsplit('.')
+                .next()
+                .and_then(|token| token.parse().ok())
+                .unwrap_or(0);
+            let unused = message
+                .headers
+                .as_ref()
+                .and_then(|headers| headers.get("Nats-Pending-Messages"));
+            end = self
+                .pulls
+                .ended(number, unused.and_then(|count| count.as_str().parse().ok()));
         }
-        if end != End::Unknown && matches!(class, PullStatus::Expired | PullStatus::MessageTooLarge) {
+        if end != End::Unknown && matches!(class, PullStatus::Expired | PullStatus::MessageTooLarge)
+        {
             self.throughput.finish();
         }
         match class {
@@ -130,14 +168,18 @@ impl PullSource {
             }
             PullStatus::LeadershipChange | PullStatus::ServerShutdown => {
                 self.pace.moved();
-                Heard::Failed(SourceError::Again { detail: description.to_owned() })
+                Heard::Failed(SourceError::Again {
+                    detail: description.to_owned(),
+                })
             }
             PullStatus::PinMismatch if self.pin.is_some() => {
                 self.lose_pin();
                 Heard::Ended
             }
             PullStatus::PushBased | PullStatus::LimitExceeded => {
-                Heard::Failed(SourceError::Refused { detail: format!("pull refused: {description}") })
+                Heard::Failed(SourceError::Refused {
+                    detail: format!("pull refused: {description}"),
+                })
             }
             // Other daemons pull. This daemon stands by until they are gone (adr/0019).
             PullStatus::TooManyWaiting => self.fail(description, false),
@@ -157,7 +199,10 @@ impl PullSource {
     fn fail(&mut self, description: &str, is_refusal: bool) -> Heard {
         let in_a_row = self.pace.refused();
         if in_a_row < 5 {
-            warn!(description, "the server ended a pull; jetsink pulls again after a delay");
+            warn!(
+                description,
+                "the server ended a pull; jetsink pulls again after a delay"
+            );
         } else {
             debug!(description, "the server ended a pull");
         }
@@ -167,6 +212,8 @@ impl PullSource {
                  consumer info)"
             ));
         }
-        Heard::Failed(SourceError::Again { detail: format!("the server ended a pull: {description}") })
+        Heard::Failed(SourceError::Again {
+            detail: format!("the server ended a pull: {description}"),
+        })
     }
 }

@@ -79,7 +79,10 @@ impl OpenPulls {
             pulls: VecDeque::new(),
             limits,
             last_number: 0,
-            size: PullSize { messages: limits.messages, bytes: limits.bytes },
+            size: PullSize {
+                messages: limits.messages,
+                bytes: limits.bytes,
+            },
         }
     }
 
@@ -97,8 +100,14 @@ impl OpenPulls {
         if self.count() >= MOST_OPEN.min(self.limits.waiting.max(1)) {
             return None;
         }
-        let messages = budget.messages.saturating_sub(self.messages_left()).min(self.size.messages);
-        let bytes = budget.bytes.saturating_sub(self.bytes_left()).min(self.size.bytes);
+        let messages = budget
+            .messages
+            .saturating_sub(self.messages_left())
+            .min(self.size.messages);
+        let bytes = budget
+            .bytes
+            .saturating_sub(self.bytes_left())
+            .min(self.size.bytes);
         if messages == 0 || bytes < self.limits.largest_message {
             return None;
         }
@@ -109,13 +118,21 @@ impl OpenPulls {
                 return None;
             }
         }
-        Some(Ask { number: self.last_number + 1, messages, bytes })
+        Some(Ask {
+            number: self.last_number + 1,
+            messages,
+            bytes,
+        })
     }
 
     /// A pull for one message of any size, if `room` bytes are free and no other pull is open.
     pub(super) fn next_of_any_size(&self, budget: Budget, room: usize) -> Option<Ask> {
         let may_go_out = self.count() == 0 && budget.messages > 0 && budget.bytes >= room;
-        may_go_out.then_some(Ask { number: self.last_number + 1, messages: 1, bytes: ANY_SIZE })
+        may_go_out.then_some(Ask {
+            number: self.last_number + 1,
+            messages: 1,
+            bytes: ANY_SIZE,
+        })
     }
 
     /// Whether a pull for a message of any size is open.
@@ -154,16 +171,23 @@ impl OpenPulls {
     /// The server has announced the end of a pull. `unused` is the number of messages that it did not send, if it is known.
     pub(super) fn ended(&mut self, number: u64, unused: Option<usize>) -> End {
         let place = self.pulls.iter().position(|pull| pull.ask.number == number);
-        let Some(ended) = place.and_then(|place| self.pulls.remove(place)) else { return End::Unknown };
+        let Some(ended) = place.and_then(|place| self.pulls.remove(place)) else {
+            return End::Unknown;
+        };
         let (asked, counted) = (ended.ask.messages, ended.messages_left);
         let unused = unused.map(|unused| unused.min(asked));
         let other = self.pulls.iter_mut().find(|pull| pull.messages_left > 0);
         if let (Some(unused), Some(other)) = (unused, other) {
             // Messages that were counted for the wrong one of the two pulls.
-            other.messages_left =
-                (other.messages_left + counted).saturating_sub(unused).min(other.ask.messages);
+            other.messages_left = (other.messages_left + counted)
+                .saturating_sub(unused)
+                .min(other.ask.messages);
         }
-        if unused.unwrap_or(counted) < asked { End::Served } else { End::Empty }
+        if unused.unwrap_or(counted) < asked {
+            End::Served
+        } else {
+            End::Empty
+        }
     }
 
     /// Forgets all pulls, as the server does after a reconnect.
@@ -178,7 +202,9 @@ impl OpenPulls {
 
     /// Keeps the pulls at least until this time.
     pub(super) fn postpone(&mut self, until: Instant) {
-        self.pulls.iter_mut().for_each(|pull| pull.deadline = pull.deadline.max(until));
+        self.pulls
+            .iter_mut()
+            .for_each(|pull| pull.deadline = pull.deadline.max(until));
     }
 
     /// When the oldest open pull was sent.
@@ -217,9 +243,16 @@ mod tests {
 
     use super::*;
 
-    const LIMITS: PullLimits =
-        PullLimits { messages: 1000, bytes: 8 << 20, largest_message: 64 << 10, waiting: 512 };
-    const BUDGET: Budget = Budget { messages: 2000, bytes: 32 << 20 };
+    const LIMITS: PullLimits = PullLimits {
+        messages: 1000,
+        bytes: 8 << 20,
+        largest_message: 64 << 10,
+        waiting: 512,
+    };
+    const BUDGET: Budget = Budget {
+        messages: 2000,
+        bytes: 32 << 20,
+    };
 
     const LASTS: Duration = Duration::from_secs(7);
 
@@ -233,7 +266,10 @@ mod tests {
         for _ in 0..500 {
             pulls.arrived(600);
         }
-        let rest = Budget { messages: 1500, bytes: (32 << 20) - 500 * 600 };
+        let rest = Budget {
+            messages: 1500,
+            bytes: (32 << 20) - 500 * 600,
+        };
         let second = pulls.next(rest).unwrap();
         assert_eq!((second.number, second.messages), (2, 1000));
     }
@@ -241,8 +277,20 @@ mod tests {
     #[test]
     fn no_pull_goes_out_that_the_largest_message_would_not_fit() {
         let pulls = OpenPulls::new(LIMITS);
-        assert_eq!(pulls.next(Budget { messages: 10, bytes: (64 << 10) - 1 }), None);
-        assert_eq!(pulls.next(Budget { messages: 0, bytes: 32 << 20 }), None);
+        assert_eq!(
+            pulls.next(Budget {
+                messages: 10,
+                bytes: (64 << 10) - 1
+            }),
+            None
+        );
+        assert_eq!(
+            pulls.next(Budget {
+                messages: 0,
+                bytes: 32 << 20
+            }),
+            None
+        );
     }
 
     #[test]
@@ -251,7 +299,16 @@ mod tests {
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         assert_eq!(pulls.next_of_any_size(BUDGET, 1), None);
         assert_eq!(pulls.ended(1, Some(1000)), End::Empty);
-        assert_eq!(pulls.next_of_any_size(Budget { messages: 1, bytes: 9 }, 10), None);
+        assert_eq!(
+            pulls.next_of_any_size(
+                Budget {
+                    messages: 1,
+                    bytes: 9
+                },
+                10
+            ),
+            None
+        );
         let ask = pulls.next_of_any_size(BUDGET, 10).unwrap();
         assert_eq!((ask.number, ask.messages, ask.bytes), (2, 1, 0));
         pulls.sent(ask, Instant::now(), LASTS);
@@ -262,7 +319,10 @@ mod tests {
 
     #[test]
     fn what_an_ended_pull_did_not_use_corrects_the_other() {
-        let mut pulls = OpenPulls::new(PullLimits { messages: 10, ..LIMITS });
+        let mut pulls = OpenPulls::new(PullLimits {
+            messages: 10,
+            ..LIMITS
+        });
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         for _ in 0..5 {
             pulls.arrived(1);
@@ -281,7 +341,10 @@ mod tests {
 
     #[test]
     fn a_pull_that_is_full_by_our_count_is_still_believed_when_it_ends() {
-        let mut pulls = OpenPulls::new(PullLimits { messages: 4, ..LIMITS });
+        let mut pulls = OpenPulls::new(PullLimits {
+            messages: 4,
+            ..LIMITS
+        });
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         pulls.arrived(1);
         pulls.arrived(1);

@@ -34,7 +34,11 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(rng: Rng) -> Self {
-        Self { not_before: Instant::now(), refusals: 0, rng }
+        Self {
+            not_before: Instant::now(),
+            refusals: 0,
+            rng,
+        }
     }
 
     /// The earliest time for the next pull.
@@ -86,6 +90,9 @@ mod tests {
         assert_eq!(pace.refused(), 1);
         pace.moved();
         let wait = pace.not_before().duration_since(Instant::now());
-        assert!(wait >= Duration::from_millis(250) && wait <= Duration::from_millis(500), "{wait:?}");
+        assert!(
+            wait >= Duration::from_millis(250) && wait <= Duration::from_millis(500),
+            "{wait:?}"
+        );
     }
 }

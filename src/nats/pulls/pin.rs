@@ -83,7 +83,10 @@ impl GroupPin {
     /// The body of a pull that renews the pin. It asks for one byte, so it brings no message.
     pub(super) fn renewal(&self) -> String {
         let expires = RENEWAL_EXPIRES.as_nanos();
-        format!("{{\"batch\":1,\"max_bytes\":1,\"expires\":{expires}{}}}", self.members())
+        format!(
+            "{{\"batch\":1,\"max_bytes\":1,\"expires\":{expires}{}}}",
+            self.members()
+        )
     }
 
     /// What the body of a pull says about the pin, with a comma before it.
@@ -103,8 +106,14 @@ mod tests {
     #[test]
     fn a_pin_is_gained_kept_and_lost() {
         let mut pin = GroupPin::new("g".into(), Duration::from_secs(3));
-        assert_eq!((pin.members().as_str(), pin.refused()), (r#","group":"g""#, false));
-        assert_eq!([pin.delivered("a"), pin.delivered("a"), pin.delivered("b")], [true, false, false]);
+        assert_eq!(
+            (pin.members().as_str(), pin.refused()),
+            (r#","group":"g""#, false)
+        );
+        assert_eq!(
+            [pin.delivered("a"), pin.delivered("a"), pin.delivered("b")],
+            [true, false, false]
+        );
         assert_eq!(pin.members(), r#","group":"g","id":"b""#);
         assert_eq!((pin.refused(), pin.is_ours()), (true, false));
     }
@@ -117,6 +126,9 @@ mod tests {
         let now = Instant::now();
         pin.asked(now);
         assert_eq!(pin.renewal_due(), Some(now + Duration::from_secs(1)));
-        assert_eq!(pin.renewal(), r#"{"batch":1,"max_bytes":1,"expires":100000000,"group":"g","id":"a"}"#);
+        assert_eq!(
+            pin.renewal(),
+            r#"{"batch":1,"max_bytes":1,"expires":100000000,"group":"g","id":"a"}"#
+        );
     }
 }

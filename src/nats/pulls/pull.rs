@@ -100,9 +100,18 @@ impl PullSource {
     ) -> Result<Self, NatsError> {
         let (connection, config) = (&bound.connection, &bound.info.config);
         let inbox = Inbox::open(connection, &bound.guard).await?;
-        let operation = format!("CONSUMER.MSG.NEXT.{}.{}", bound.names.stream, bound.names.consumer);
+        let operation = format!(
+            "CONSUMER.MSG.NEXT.{}.{}",
+            bound.names.stream, bound.names.consumer
+        );
         // 0 stands for no limit.
-        let at_most = |limit: u64| if limit == 0 { usize::MAX } else { in_memory(limit) };
+        let at_most = |limit: u64| {
+            if limit == 0 {
+                usize::MAX
+            } else {
+                in_memory(limit)
+            }
+        };
         let expires = match config.max_expires {
             0 => settings.expires,
             limit => settings.expires.min(Duration::from_nanos(limit)),
@@ -118,7 +127,10 @@ impl PullSource {
         let pin_timeout = Duration::from_nanos(config.priority_timeout);
         Ok(Self {
             bound: bound.clone(),
-            settings: PullSettings { expires, ..settings },
+            settings: PullSettings {
+                expires,
+                ..settings
+            },
             subject: connection.api.subject(&operation),
             pace: Pace::new(Rng::random()),
             inbox,
@@ -127,7 +139,10 @@ impl PullSource {
             congestion: Congestion::new(Instant::now(), connection.link.traffic()),
             answers: Answers::default(),
             is_next_large: false,
-            pin: config.priority_groups.first().map(|group| GroupPin::new(group.clone(), pin_timeout)),
+            pin: config
+                .priority_groups
+                .first()
+                .map(|group| GroupPin::new(group.clone(), pin_timeout)),
             has_doubt: false,
             given_up,
             heard: Instant::now(),
@@ -212,7 +227,9 @@ impl PullSource {
     /// With `ack_policy = "all"`, returns an error if a delivery is missing or repeated. It also does so after each
     /// reconnect, since a reconnect can lose deliveries. jetsink then binds again and resets the durable.
     fn check_sequence(&mut self) -> Result<(), SourceError> {
-        let Some(cumulative) = &self.bound.guard.cumulative else { return Ok(()) };
+        let Some(cumulative) = &self.bound.guard.cumulative else {
+            return Ok(());
+        };
         if self.connects != self.bound.connection.connects() {
             cumulative.end();
         }
@@ -222,7 +239,9 @@ impl PullSource {
         self.pulls.forget();
         let detail = "the connection is new, or a delivery was lost or repeated, so jetsink resets the durable to the last acknowledged \
                       message (ack_policy = \"all\"); if this repeats, read docs/guides/consumers.md#a-malformed-message-stops-the-pipeline";
-        Err(SourceError::Changed { detail: detail.into() })
+        Err(SourceError::Changed {
+            detail: detail.into(),
+        })
     }
 
     /// Verifies the durable: on a new connection, after a silence, and when a delivery does not fit its configuration. On a new
@@ -282,7 +301,9 @@ impl PullSource {
         self.denials_seen = self.bound.connection.denied.count();
         self.pulls.forget();
         self.pace.refused();
-        SourceError::Again { detail: "the server denies the pulls or their answers".into() }
+        SourceError::Again {
+            detail: "the server denies the pulls or their answers".into(),
+        }
     }
 
     async fn send_pulls(&mut self, budget: Budget) -> Result<(), SourceError> {
@@ -308,7 +329,8 @@ impl PullSource {
             }
             self.answers.asked(self.pulls.count());
             self.pulls.sent(ask, now, self.settings.expires + GRACE);
-            self.throughput.sent(self.pulls.messages_left(), is_alone, now);
+            self.throughput
+                .sent(self.pulls.messages_left(), is_alone, now);
         }
         Ok(())
     }
@@ -318,8 +340,15 @@ impl PullSource {
         let (link, now) = (&self.bound.connection.link, Instant::now());
         self.throughput.set_round_trip(link.round_trip());
         let has_backlog = self.throughput.has_backlog();
-        link.set_backlog(if has_backlog { self.pulls.bytes_left() } else { 0 });
-        if self.congestion.sample(now, link.traffic(), self.pulls.oldest(), has_backlog) {
+        link.set_backlog(if has_backlog {
+            self.pulls.bytes_left()
+        } else {
+            0
+        });
+        if self
+            .congestion
+            .sample(now, link.traffic(), self.pulls.oldest(), has_backlog)
+        {
             self.heard = now;
             self.pulls.postpone(now + GRACE);
         }
@@ -328,10 +357,16 @@ impl PullSource {
     /// Sends a pull request. `token` is the last token of the subject of the answers.
     pub(super) async fn request(&mut self, token: &str, body: Bytes) -> Result<(), SourceError> {
         let reply = format!("{}{token}", self.inbox.prefix());
-        let request = self.bound.connection.client.publish_with_reply(self.subject.clone(), reply, body);
+        let request =
+            self.bound
+                .connection
+                .client
+                .publish_with_reply(self.subject.clone(), reply, body);
         match timeout(SEND, request).await {
             Ok(sent) => sent.map_err(|error| dead(&error.to_string())),
-            Err(_) => Err(SourceError::Again { detail: "the client takes no request".into() }),
+            Err(_) => Err(SourceError::Again {
+                detail: "the client takes no request".into(),
+            }),
         }
     }
 
@@ -340,7 +375,11 @@ impl PullSource {
             "{{\"batch\":{},\"expires\":{},\"idle_heartbeat\":{},\"max_bytes\":{}{}}}",
             ask.messages,
             self.settings.expires.as_nanos(),
-            if self.settings.expires < SHORT { 0 } else { self.heartbeat().as_nanos() },
+            if self.settings.expires < SHORT {
+                0
+            } else {
+                self.heartbeat().as_nanos()
+            },
             ask.bytes,
             self.pin.as_ref().map(GroupPin::members).unwrap_or_default()
         ))
@@ -362,7 +401,11 @@ impl PullSource {
 
     /// How long the server may be silent while a pull is open.
     fn patience(&self) -> Duration {
-        if self.settings.expires < SHORT { SHORT } else { 2 * self.heartbeat() }
+        if self.settings.expires < SHORT {
+            SHORT
+        } else {
+            2 * self.heartbeat()
+        }
     }
 
     fn take_silence(&mut self) -> Option<Result<Vec<Received>, SourceError>> {
@@ -371,7 +414,10 @@ impl PullSource {
         let before = self.pulls.count();
         self.pulls.expire(now);
         if self.pulls.count() > 0 && now >= self.heard + self.patience() {
-            self.bound.connection.observer.count(&|metrics| metrics.missed_heartbeats.increment());
+            self.bound
+                .connection
+                .observer
+                .count(&|metrics| metrics.missed_heartbeats.increment());
             if self.answers.fell_silent() {
                 self.single_answers.raise(&answered_once().text());
             }

@@ -29,7 +29,10 @@ impl PullStatus {
             ("exceeded maxrequest", PullStatus::LimitExceeded),
             ("message size exceeds maxbytes", PullStatus::MessageTooLarge),
         ];
-        TEXTS.iter().find(|(text, _)| description.contains(text)).map_or(Self::Other, |(_, class)| *class)
+        TEXTS
+            .iter()
+            .find(|(text, _)| description.contains(text))
+            .map_or(Self::Other, |(_, class)| *class)
     }
 
     /// Whether the pull has ended.
@@ -52,18 +55,42 @@ mod tests {
             (409, "Leadership Change", PullStatus::LeadershipChange),
             (409, "Server Shutdown", PullStatus::ServerShutdown),
             (409, "Consumer Deleted", PullStatus::ConsumerDeleted),
-            (409, "Exceeded MaxRequestBatch of 5", PullStatus::LimitExceeded),
-            (409, "Exceeded MaxRequestExpires of 2s", PullStatus::LimitExceeded),
-            (409, "Exceeded MaxRequestMaxBytes of 1000", PullStatus::LimitExceeded),
+            (
+                409,
+                "Exceeded MaxRequestBatch of 5",
+                PullStatus::LimitExceeded,
+            ),
+            (
+                409,
+                "Exceeded MaxRequestExpires of 2s",
+                PullStatus::LimitExceeded,
+            ),
+            (
+                409,
+                "Exceeded MaxRequestMaxBytes of 1000",
+                PullStatus::LimitExceeded,
+            ),
             (409, "Consumer is push based", PullStatus::PushBased),
             (409, "Exceeded MaxWaiting", PullStatus::TooManyWaiting),
-            (409, "Message Size Exceeds MaxBytes", PullStatus::MessageTooLarge),
-            (400, "Bad Request - heartbeat value too large", PullStatus::BadRequest),
+            (
+                409,
+                "Message Size Exceeds MaxBytes",
+                PullStatus::MessageTooLarge,
+            ),
+            (
+                400,
+                "Bad Request - heartbeat value too large",
+                PullStatus::BadRequest,
+            ),
             (423, "Nats-Pin-Id mismatch", PullStatus::PinMismatch),
             (503, "", PullStatus::NoResponders),
             (409, "something new", PullStatus::Other),
         ] {
-            assert_eq!(PullStatus::of(code, description), class, "{code} {description}");
+            assert_eq!(
+                PullStatus::of(code, description),
+                class,
+                "{code} {description}"
+            );
         }
     }
 }

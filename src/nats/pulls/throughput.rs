@@ -65,7 +65,9 @@ impl Throughput {
     /// The number of messages sizes a pull. Its limit in bytes matters only when messages suddenly become larger.
     pub(super) fn pull_size(&self) -> PullSize {
         PullSize {
-            messages: self.mean_size.map_or(usize::MAX, |size| (self.pull_bytes / size.max(1)).max(1)),
+            messages: self
+                .mean_size
+                .map_or(usize::MAX, |size| (self.pull_bytes / size.max(1)).max(1)),
             bytes: self.pull_bytes.saturating_mul(2),
         }
     }
@@ -95,10 +97,14 @@ impl Throughput {
 
     /// A message has arrived. `pending` more wait at the server.
     pub(super) fn arrived(&mut self, bytes: usize, pending: u64, now: Instant) {
-        let mean = self.mean_size.map_or(bytes, |mean| mean - mean / SMOOTHING + bytes / SMOOTHING);
+        let mean = self
+            .mean_size
+            .map_or(bytes, |mean| mean - mean / SMOOTHING + bytes / SMOOTHING);
         self.mean_size = Some(mean);
         let had_backlog = std::mem::replace(&mut self.has_backlog, pending > 0);
-        let Some(measurement) = &mut self.measurement else { return };
+        let Some(measurement) = &mut self.measurement else {
+            return;
+        };
         let pause = now.saturating_duration_since(measurement.last_arrival);
         measurement.had_backlog &= had_backlog;
         measurement.longest_pause = measurement.longest_pause.max(pause);
@@ -112,15 +118,25 @@ impl Throughput {
 
     /// Ends the measurement with what has arrived, since a pull has ended before it was filled.
     pub(super) fn finish(&mut self) {
-        let Some(measured) = self.measurement.take().filter(|measured| measured.bytes > 0) else { return };
-        let elapsed = measured.last_arrival.saturating_duration_since(measured.began);
+        let Some(measured) = self
+            .measurement
+            .take()
+            .filter(|measured| measured.bytes > 0)
+        else {
+            return;
+        };
+        let elapsed = measured
+            .last_arrival
+            .saturating_duration_since(measured.began);
         let horizon = self.round_trip * 2 + QUEUE;
         let bytes = u128::try_from(measured.bytes).unwrap_or(u128::MAX);
         let carried = bytes.saturating_mul(horizon.as_micros()) / elapsed.as_micros().max(1);
         let carried = usize::try_from(carried).unwrap_or(usize::MAX);
         let before = self.pull_bytes;
         self.pull_bytes = if carried >= before {
-            carried.min(measured.bytes.saturating_mul(GROWTH)).max(before)
+            carried
+                .min(measured.bytes.saturating_mul(GROWTH))
+                .max(before)
         } else if !measured.had_backlog {
             before
         } else if measured.longest_pause > elapsed / 2 {
@@ -141,7 +157,9 @@ mod tests {
 
     /// Serves one pull over a link with this rate (bytes per second) and round trip (ms). Returns its number of messages.
     fn serve(throughput: &mut Throughput, rate: u32, round_trip: u64, pending: u64) -> usize {
-        let messages = throughput.mean_size.map_or(1, |_| throughput.pull_size().messages.min(MOST_MESSAGES));
+        let messages = throughput
+            .mean_size
+            .map_or(1, |_| throughput.pull_size().messages.min(MOST_MESSAGES));
         let mut now = Instant::now();
         throughput.set_round_trip(Duration::from_millis(round_trip));
         throughput.sent(messages, true, now);
@@ -154,7 +172,10 @@ mod tests {
     }
 
     fn after(pulls: usize, throughput: &mut Throughput, rate: u32, round_trip: u64) -> usize {
-        (0..pulls).map(|_| serve(throughput, rate, round_trip, 1)).last().unwrap()
+        (0..pulls)
+            .map(|_| serve(throughput, rate, round_trip, 1))
+            .last()
+            .unwrap()
     }
 
     #[test]

@@ -63,10 +63,17 @@ impl StreamPages {
     ///
     /// # Errors
     /// The stream does not exist, or the user may not ask for it.
-    pub async fn open(connection: &Connection, stream: &str) -> Result<(Self, StreamState), NatsError> {
+    pub async fn open(
+        connection: &Connection,
+        stream: &str,
+    ) -> Result<(Self, StreamState), NatsError> {
         let reader = StreamReader::new(connection, stream);
-        let mut pages =
-            Self { connection: connection.clone(), stream: stream.to_owned(), reader, at_once: 1 };
+        let mut pages = Self {
+            connection: connection.clone(),
+            stream: stream.to_owned(),
+            reader,
+            at_once: 1,
+        };
         let state = pages.state().await?;
         Ok((pages, state))
     }
@@ -86,8 +93,14 @@ impl StreamPages {
             Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&self.stream)),
             info => info?,
         };
-        let limit = usize::try_from(info.config.max_msg_size).ok().filter(|limit| *limit > 0);
-        self.at_once = at_once(limit.unwrap_or(usize::MAX).min(self.connection.max_payload()));
+        let limit = usize::try_from(info.config.max_msg_size)
+            .ok()
+            .filter(|limit| *limit > 0);
+        self.at_once = at_once(
+            limit
+                .unwrap_or(usize::MAX)
+                .min(self.connection.max_payload()),
+        );
         Ok(StreamState {
             messages: info.state.messages,
             first: info.state.first_seq,
@@ -109,7 +122,10 @@ impl StreamPages {
         while let Some(message) = messages.next().await {
             let message = message?;
             bytes += message.weight();
-            let next = message.sequence.checked_add(1).filter(|next| *next <= up_to);
+            let next = message
+                .sequence
+                .checked_add(1)
+                .filter(|next| *next <= up_to);
             page.messages.push(message);
             if bytes >= PAGE_BYTES || page.messages.len() >= limit {
                 page.next = next;
@@ -131,8 +147,16 @@ impl StreamPages {
     ///
     /// # Errors
     /// The request fails.
-    pub async fn get_from(&self, stream: &str, sequence: u64) -> Result<Option<StreamMessage>, NatsError> {
-        Ok(found(StreamReader::new(&self.connection, stream).get(sequence).await)?)
+    pub async fn get_from(
+        &self,
+        stream: &str,
+        sequence: u64,
+    ) -> Result<Option<StreamMessage>, NatsError> {
+        Ok(found(
+            StreamReader::new(&self.connection, stream)
+                .get(sequence)
+                .await,
+        )?)
     }
 
     /// A sequence shortly before the first message that was stored at this time or later. Messages are in the order in which they
@@ -170,6 +194,9 @@ mod tests {
 
     #[test]
     fn answers_under_way_are_bounded_by_bytes() {
-        assert_eq!([at_once(1000), at_once(1 << 20), at_once(64 << 20)], [AT_ONCE, 35, 1]);
+        assert_eq!(
+            [at_once(1000), at_once(1 << 20), at_once(64 << 20)],
+            [AT_ONCE, 35, 1]
+        );
     }
 }

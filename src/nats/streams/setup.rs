@@ -9,8 +9,15 @@ use crate::nats::error::{ApiError, NatsError};
 ///
 /// # Errors
 /// The request fails.
-pub async fn stream_configuration(connection: &Connection, stream: &str) -> Result<Option<Value>, NatsError> {
-    match connection.api.call::<Value>(&format!("STREAM.INFO.{stream}"), &Value::Null).await {
+pub async fn stream_configuration(
+    connection: &Connection,
+    stream: &str,
+) -> Result<Option<Value>, NatsError> {
+    match connection
+        .api
+        .call::<Value>(&format!("STREAM.INFO.{stream}"), &Value::Null)
+        .await
+    {
         Ok(mut info) => Ok(info.get_mut("config").map(Value::take)),
         Err(ApiError::StreamNotFound) => Ok(None),
         Err(error) => Err(error.into()),
@@ -21,7 +28,14 @@ pub async fn stream_configuration(connection: &Connection, stream: &str) -> Resu
 ///
 /// # Errors
 /// The server refuses, for instance since another stream captures one of the subjects.
-pub async fn create_stream(connection: &Connection, stream: &str, config: &Value) -> Result<(), NatsError> {
-    connection.api.call::<Value>(&format!("STREAM.CREATE.{stream}"), config).await?;
+pub async fn create_stream(
+    connection: &Connection,
+    stream: &str,
+    config: &Value,
+) -> Result<(), NatsError> {
+    connection
+        .api
+        .call::<Value>(&format!("STREAM.CREATE.{stream}"), config)
+        .await?;
     Ok(())
 }

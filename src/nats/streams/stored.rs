@@ -97,13 +97,18 @@ impl StreamMessage {
     /// # Errors
     /// The header block is malformed, so no client can receive the message.
     pub fn readable_headers(&self) -> Result<Headers, HeaderBlockError> {
-        self.headers.raw_block().map_or_else(|| Ok(self.headers.clone()), |block| Headers::parse_block(block))
+        self.headers.raw_block().map_or_else(
+            || Ok(self.headers.clone()),
+            |block| Headers::parse_block(block),
+        )
     }
 
     /// The first value of a header, if it is text.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).and_then(|value| std::str::from_utf8(value).ok())
+        self.headers
+            .get(name)
+            .and_then(|value| std::str::from_utf8(value).ok())
     }
 
     /// Its size in memory, in bytes.
@@ -113,7 +118,11 @@ impl StreamMessage {
     }
 
     /// The same message as a delivery with this count.
-    pub(in crate::nats) fn into_envelope(self, source: &Arc<SourceNames>, delivery_count: u64) -> Envelope {
+    pub(in crate::nats) fn into_envelope(
+        self,
+        source: &Arc<SourceNames>,
+        delivery_count: u64,
+    ) -> Envelope {
         Envelope {
             subject: self.subject,
             headers: self.headers,
@@ -134,7 +143,10 @@ impl StreamReader {
     /// A reader of this stream.
     #[must_use]
     pub fn new(connection: &Connection, stream: &str) -> Self {
-        Self { connection: Arc::new(connection.clone()), stream: stream.into() }
+        Self {
+            connection: Arc::new(connection.clone()),
+            stream: stream.into(),
+        }
     }
 
     /// The message with this sequence.
@@ -173,11 +185,15 @@ impl StreamReader {
         stream::try_unfold(Some(*range.start()), move |next| {
             let reader = reader.clone();
             async move {
-                let Some(from) = next.filter(|from| *from <= up_to) else { return Ok(None) };
+                let Some(from) = next.filter(|from| *from <= up_to) else {
+                    return Ok(None);
+                };
                 let last = up_to.min(from.saturating_add(more));
                 let answers: Vec<_> = (from..=last).map(|sequence| reader.get(sequence)).collect();
                 let answers: Vec<_> = stream::iter(answers).buffered(at_once).collect().await;
-                let messages = answers.into_iter().filter_map(|answer| found(answer).transpose());
+                let messages = answers
+                    .into_iter()
+                    .filter_map(|answer| found(answer).transpose());
                 let messages = messages.collect::<Result<Vec<_>, _>>()?;
                 let next = match last.checked_add(1) {
                     // One request finds the end of a gap.
@@ -198,7 +214,11 @@ impl StreamReader {
         filters: Vec<String>,
         range: RangeInclusive<u64>,
     ) -> impl Stream<Item = Result<StreamMessage, ApiError>> + Send + use<> {
-        let filters = if filters.is_empty() { vec![">".to_owned()] } else { filters };
+        let filters = if filters.is_empty() {
+            vec![">".to_owned()]
+        } else {
+            filters
+        };
         let (reader, up_to) = (self.clone(), *range.end());
         stream::iter(filters).flat_map(move |filter| {
             let first = (reader.clone(), filter, *range.start());
@@ -228,23 +248,35 @@ impl StreamReader {
 
     /// The subject that a user must be permitted to publish to.
     pub(in crate::nats) fn subject(&self) -> String {
-        self.connection.api.subject(&format!("STREAM.MSG.GET.{}", self.stream))
+        self.connection
+            .api
+            .subject(&format!("STREAM.MSG.GET.{}", self.stream))
     }
 
     async fn ask(&self, query: Query<'_>) -> Result<StreamMessage, ApiError> {
         let (connection, leaf) = (&*self.connection, &self.connection.leaf_reads);
         if leaf.may_cross_leaf(connection)
-            && let Read::Done(message) = Box::pin(leaf.read(connection, &self.stream, query)).await?
+            && let Read::Done(message) =
+                Box::pin(leaf.read(connection, &self.stream, query)).await?
         {
             return Ok(message);
         }
         let operation = format!("STREAM.MSG.GET.{}", self.stream);
         let answer = connection.api.ask(&operation, &query.body()).await?;
-        let malformed = |source| ApiError::Malformed { subject: self.subject(), source };
+        let malformed = |source| ApiError::Malformed {
+            subject: self.subject(),
+            source,
+        };
         let answer: Answer<'_> = serde_json::from_slice(&answer).map_err(malformed)?;
         match answer {
-            Answer { error: Some(failure), .. } => Err(failure.into()),
-            Answer { message: Some(message), .. } => read(message).map_err(malformed),
+            Answer {
+                error: Some(failure),
+                ..
+            } => Err(failure.into()),
+            Answer {
+                message: Some(message),
+                ..
+            } => read(message).map_err(malformed),
             Answer { message: None, .. } => Err(ApiError::MessageNotFound),
         }
     }
@@ -264,7 +296,9 @@ pub(in crate::nats) fn found(
 fn read(message: Message<'_>) -> Result<StreamMessage, serde_json::Error> {
     let decoded = |text: Option<&str>| {
         let bytes = STANDARD.decode(text.unwrap_or_default());
-        bytes.map(Bytes::from).map_err(<serde_json::Error as serde::de::Error>::custom)
+        bytes
+            .map(Bytes::from)
+            .map_err(<serde_json::Error as serde::de::Error>::custom)
     };
     let block = decoded(message.hdrs)?;
     let has_header_block = !block.is_empty();
@@ -309,7 +343,10 @@ mod tests {
             r#"{"type":"io.nats.jetstream.api.v1.stream_msg_get_response","message":{"subject":"src.a","seq":7,
                 "hdrs":"TkFUUy8xLjANClg6IP/+DQoNCg==","data":"aGk=","time":"2026-12-01T00:00:00.000000009Z"}}"#,
         );
-        assert_eq!(message.headers.raw_block().unwrap(), &b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n"[..]);
+        assert_eq!(
+            message.headers.raw_block().unwrap(),
+            &b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n"[..]
+        );
         assert!(message.readable_headers().is_err());
         assert_eq!((message.body.as_ref(), message.sequence), (&b"hi"[..], 7));
         assert_eq!(message.stored_at.0 % 1_000_000_000, 9);
@@ -324,8 +361,9 @@ mod tests {
 
     #[test]
     fn debug_shows_no_content() {
-        let message =
-            answer(r#"{"message":{"subject":"CANARY","seq":1,"data":"Q0FOQVJZ","hdrs":"Q0FOQVJZ"}}"#);
+        let message = answer(
+            r#"{"message":{"subject":"CANARY","seq":1,"data":"Q0FOQVJZ","hdrs":"Q0FOQVJZ"}}"#,
+        );
         assert!(!format!("{message:?}").contains("CANARY"));
     }
 }

@@ -16,15 +16,28 @@ pub(crate) struct PostgresUrl<'url> {
 impl<'url> PostgresUrl<'url> {
     /// `None` for another scheme.
     pub(crate) fn split(text: &'url str) -> Option<Self> {
-        let rest = text.strip_prefix("postgres://").or_else(|| text.strip_prefix("postgresql://"))?;
-        let (user_info, rest) = split_user_info(rest).map_or((None, rest), |(info, rest)| (Some(info), rest));
+        let rest = text
+            .strip_prefix("postgres://")
+            .or_else(|| text.strip_prefix("postgresql://"))?;
+        let (user_info, rest) =
+            split_user_info(rest).map_or((None, rest), |(info, rest)| (Some(info), rest));
         let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (hosts, database) = location.split_once('/').unwrap_or((location, ""));
-        Some(Self { user_info, hosts, database, query })
+        Some(Self {
+            user_info,
+            hosts,
+            database,
+            query,
+        })
     }
 
     pub(super) fn shown(self) -> Option<Shown<'url>> {
-        let Self { user_info, hosts, database, query } = self;
+        let Self {
+            user_info,
+            hosts,
+            database,
+            query,
+        } = self;
         let address = addresses(hosts)?;
         let has_later_at = database.contains('@') || query.contains('@');
         // User information with these signs can as well be a mistyped URL with an `@` in its query.
@@ -33,9 +46,16 @@ impl<'url> PostgresUrl<'url> {
         {
             return None;
         }
-        let is_name = database.chars().all(|sign| sign.is_alphanumeric() || "-._%$".contains(sign));
+        let is_name = database
+            .chars()
+            .all(|sign| sign.is_alphanumeric() || "-._%$".contains(sign));
         let path = if is_name { database } else { REDACTED };
-        Some(Shown { has_user_info: user_info.is_some(), address, path, has_query: !query.is_empty() })
+        Some(Shown {
+            has_user_info: user_info.is_some(),
+            address,
+            path,
+            has_query: !query.is_empty(),
+        })
     }
 }
 
@@ -59,6 +79,8 @@ fn addresses(hosts: &str) -> Option<String> {
     if hosts.is_empty() {
         return Some(String::new());
     }
-    let parsed = hosts.split(',').map(|host| address(&url::Url::parse(&format!("postgres://{host}")).ok()?));
+    let parsed = hosts
+        .split(',')
+        .map(|host| address(&url::Url::parse(&format!("postgres://{host}")).ok()?));
     Some(parsed.collect::<Option<Vec<_>>>()?.join(","))
 }

@@ -33,10 +33,15 @@ impl From<Fault> for Failure {
 impl Failure {
     /// The failure for an answer that is no success. `code`: the value of its header `X-ClickHouse-Exception-Code`.
     pub(super) fn of(status: StatusCode, code: Option<u32>, text: &str, names: &Names) -> Self {
-        let Some(code) = code else { return without_code(status).into() };
+        let Some(code) = code else {
+            return without_code(status).into();
+        };
         let line = number_after(text, "at row ").and_then(|row| row.checked_sub(1));
         let mut detail = format!("{} (code {code}, table {}", in_words(code), names.table);
-        for (name, value) in [("column", column(code, text, names)), ("constraint", constraint(code, text))] {
+        for (name, value) in [
+            ("column", column(code, text, names)),
+            ("constraint", constraint(code, text)),
+        ] {
             if let Some(value) = value {
                 detail.push_str(&format!(", {name} {value}"));
             }
@@ -45,17 +50,22 @@ impl Failure {
         if code == AUTHENTICATION_FAILED {
             detail.push_str(names.password_hint);
         }
-        if let Some((_, grant)) =
-            text.split_once("necessary to have the grant ").filter(|_| code == ACCESS_DENIED)
+        if let Some((_, grant)) = text
+            .split_once("necessary to have the grant ")
+            .filter(|_| code == ACCESS_DENIED)
         {
-            detail.push_str(&format!(": GRANT {}", grant.split(". (").next().unwrap_or_default()));
+            detail.push_str(&format!(
+                ": GRANT {}",
+                grant.split(". (").next().unwrap_or_default()
+            ));
         }
         let fault = match code {
             code if DOWN.contains(&code) => Fault::sink_down(detail),
             code if BUSY.contains(&code) => Fault::throttled(detail),
-            code if line.is_some() || VALUES.contains(&code) => {
-                Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail })
-            }
+            code if line.is_some() || VALUES.contains(&code) => Fault::Refused(Refusal {
+                reason: ReasonCode::SinkRefused,
+                detail,
+            }),
             _ => Fault::transient(detail),
         };
         Self { line, fault }
@@ -83,16 +93,31 @@ const AUTHENTICATION_FAILED: u32 = 516;
 
 /// Errors about values. Other rows can be stored.
 const VALUES: [u32; 25] = [
-    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 321, 349, 376, 407, 441, 467, 469, 675,
-    676, 691,
+    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 321, 349, 376, 407, 441, 467,
+    469, 675, 676, 691,
 ];
 
 /// The server has too much work: a quota, too many queries, too little memory, too many parts, replicas that are behind, a lock.
 const BUSY: [u32; 10] = [201, 202, 203, 241, 252, 285, 286, 364, 439, 473];
 
 /// Errors about the table, the user or the disk.
-const DOWN: [u32; 15] =
-    [16, 47, 60, 81, 115, 164, 192, 193, 194, 195, 242, 243, 291, ACCESS_DENIED, AUTHENTICATION_FAILED];
+const DOWN: [u32; 15] = [
+    16,
+    47,
+    60,
+    81,
+    115,
+    164,
+    192,
+    193,
+    194,
+    195,
+    242,
+    243,
+    291,
+    ACCESS_DENIED,
+    AUTHENTICATION_FAILED,
+];
 
 fn in_words(code: u32) -> &'static str {
     match code {
@@ -135,19 +160,31 @@ fn column<'names>(code: u32, text: &str, names: &'names Names) -> Option<&'names
     if code == VIOLATED_CONSTRAINT {
         return None;
     }
-    let mut named = text.rsplit("(while reading the value of key ").filter_map(|rest| rest.split_once(')'));
-    named.find_map(|(name, _)| names.columns.iter().map(String::as_str).find(|column| *column == name))
+    let mut named = text
+        .rsplit("(while reading the value of key ")
+        .filter_map(|rest| rest.split_once(')'));
+    named.find_map(|(name, _)| {
+        names
+            .columns
+            .iter()
+            .map(String::as_str)
+            .find(|column| *column == name)
+    })
 }
 
 /// The constraint that refuses a row. Only this error begins with its name, before any quoted value.
 fn constraint(code: u32, text: &str) -> Option<&str> {
-    let (_, rest) = text.split_once("DB::Exception: Constraint `").filter(|_| code == VIOLATED_CONSTRAINT)?;
+    let (_, rest) = text
+        .split_once("DB::Exception: Constraint `")
+        .filter(|_| code == VIOLATED_CONSTRAINT)?;
     rest.split('`').next()
 }
 
 fn number_after(text: &str, words: &str) -> Option<usize> {
     let (_, rest) = text.split_once(words)?;
-    let end = rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len());
+    let end = rest
+        .find(|sign: char| !sign.is_ascii_digit())
+        .unwrap_or(rest.len());
     rest.get(..end)?.parse().ok()
 }
 
@@ -156,11 +193,20 @@ mod tests {
     use super::*;
 
     fn names() -> Names {
-        Names { table: "t".into(), columns: vec!["u8".into()], password_hint: "" }
+        Names {
+            table: "t".into(),
+            columns: vec!["u8".into()],
+            password_hint: "",
+        }
     }
 
     fn failure(code: u32, text: &str) -> Failure {
-        Failure::of(StatusCode::INTERNAL_SERVER_ERROR, Some(code), text, &names())
+        Failure::of(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            Some(code),
+            text,
+            &names(),
+        )
     }
 
     #[test]
@@ -208,13 +254,27 @@ mod tests {
                     (ACCESS_DENIED)";
         assert_eq!(
             failure(497, text).into_fault(),
-            Fault::sink_down("the user lacks a privilege (code 497, table t): GRANT INSERT(a) ON d.t")
+            Fault::sink_down(
+                "the user lacks a privilege (code 497, table t): GRANT INSERT(a) ON d.t"
+            )
         );
-        assert!(matches!(failure(252, "").into_fault(), Fault::Throttled { .. }));
+        assert!(matches!(
+            failure(252, "").into_fault(),
+            Fault::Throttled { .. }
+        ));
         assert!(failure(9999, "").into_fault().is_unclear());
-        assert!(matches!(failure(60, "").into_fault(), Fault::SinkDown { .. }));
+        assert!(matches!(
+            failure(60, "").into_fault(),
+            Fault::SinkDown { .. }
+        ));
         let other = |status| Failure::of(status, None, "", &names()).into_fault();
-        assert!(matches!(other(StatusCode::BAD_GATEWAY), Fault::Transient { .. }));
-        assert!(matches!(other(StatusCode::NOT_FOUND), Fault::SinkDown { .. }));
+        assert!(matches!(
+            other(StatusCode::BAD_GATEWAY),
+            Fault::Transient { .. }
+        ));
+        assert!(matches!(
+            other(StatusCode::NOT_FOUND),
+            Fault::SinkDown { .. }
+        ));
     }
 }

@@ -42,7 +42,10 @@ impl Known {
     ) -> Result<impl Fn(usize) -> bool + Send + use<>, Failure> {
         // With `key`, the table keeps the newest of several rows.
         let messages: Vec<_> = match session.layout.identity() {
-            Some(places) => numbers.clone().map(|row| Message::of(rows, row, places)).collect(),
+            Some(places) => numbers
+                .clone()
+                .map(|row| Message::of(rows, row, places))
+                .collect(),
             None => Vec::new(),
         };
         let known = match self.batch(session, &messages, rows.may_be_stored()).await? {
@@ -52,8 +55,16 @@ impl Known {
             }
             false => HashSet::new(),
         };
-        let is_known: Vec<_> = messages.iter().map(|message| known.contains(&message.sequence)).collect();
-        Ok(move |row: usize| is_known.get(row.wrapping_sub(numbers.start)).copied().unwrap_or_default())
+        let is_known: Vec<_> = messages
+            .iter()
+            .map(|message| known.contains(&message.sequence))
+            .collect();
+        Ok(move |row: usize| {
+            is_known
+                .get(row.wrapping_sub(numbers.start))
+                .copied()
+                .unwrap_or_default()
+        })
     }
 
     /// Notes the sequences of a batch before its insert. Returns whether the table can have some of them.
@@ -64,7 +75,9 @@ impl Known {
         is_redelivered: bool,
     ) -> Result<bool, Failure> {
         let sequences = messages.iter().map(|message| message.sequence);
-        let (Some(first), Some(last)) = (sequences.clone().min(), sequences.max()) else { return Ok(false) };
+        let (Some(first), Some(last)) = (sequences.clone().min(), sequences.max()) else {
+            return Ok(false);
+        };
         let known = *self.highest.lock();
         let highest = match (known, messages.first()) {
             (None, Some(message)) => highest_stored(session, message.stream).await?,
@@ -84,28 +97,43 @@ struct Message<'a> {
 
 impl<'a> Message<'a> {
     fn of(rows: &'a Rows, row: usize, places: [usize; 3]) -> Self {
-        let value =
-            |place| rows.row(row).nth(place).flatten().and_then(|value| std::str::from_utf8(value).ok());
+        let value = |place| {
+            rows.row(row)
+                .nth(place)
+                .flatten()
+                .and_then(|value| std::str::from_utf8(value).ok())
+        };
         let [stream, sequence, time] = places.map(|place| value(place).unwrap_or_default());
-        Self { stream, sequence: sequence.parse().unwrap_or_default(), time }
+        Self {
+            stream,
+            sequence: sequence.parse().unwrap_or_default(),
+            time,
+        }
     }
 }
 
 async fn highest_stored(session: &Session, stream: &str) -> Result<u64, Failure> {
     let [own, sequence, _] = columns(&session.layout);
-    let sql =
-        format!("SELECT ifNull(max({sequence}), 0) FROM {} WHERE {own} = {}", session.table, literal(stream));
+    let sql = format!(
+        "SELECT ifNull(max({sequence}), 0) FROM {} WHERE {own} = {}",
+        session.table,
+        literal(stream)
+    );
     session.number(&sql).await
 }
 
 /// The sequences that the table has. A stream of the same name that was deleted had other times.
 async fn find(session: &Session, messages: &[Message<'_>]) -> Result<HashSet<u64>, Failure> {
     let times = || messages.iter().map(|message| message.time);
-    let (Some(message), Some(first), Some(last)) = (messages.first(), times().min(), times().max()) else {
+    let (Some(message), Some(first), Some(last)) = (messages.first(), times().min(), times().max())
+    else {
         return Ok(HashSet::new());
     };
     let [stream, sequence, time] = columns(&session.layout);
-    let sequences: Vec<_> = messages.iter().map(|message| message.sequence.to_string()).collect();
+    let sequences: Vec<_> = messages
+        .iter()
+        .map(|message| message.sequence.to_string())
+        .collect();
     let sql = format!(
         "SELECT {sequence} FROM {} WHERE {stream} = {} AND {time} BETWEEN {} AND {} AND {sequence} IN ({})",
         session.table,
@@ -115,7 +143,10 @@ async fn find(session: &Session, messages: &[Message<'_>]) -> Result<HashSet<u64
         sequences.join(",")
     );
     let answer = session.ask(sql).await?;
-    Ok(answer.lines().filter_map(|line| line.parse().ok()).collect())
+    Ok(answer
+        .lines()
+        .filter_map(|line| line.parse().ok())
+        .collect())
 }
 
 fn columns(layout: &Layout) -> [String; 3] {

@@ -39,7 +39,11 @@ struct Clickhouse {
 
 impl Clickhouse {
     fn new(settings: &ClickhouseSettings) -> Self {
-        Self { settings: settings.clone(), session: Mutex::default(), known: Known::default() }
+        Self {
+            settings: settings.clone(),
+            session: Mutex::default(),
+            known: Known::default(),
+        }
     }
 
     /// Looks at the table, and creates it if jetsink knows its columns.
@@ -72,8 +76,11 @@ impl Clickhouse {
     /// Inserts the rows that the table does not have.
     async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<(), Fault> {
         let session = self.session().await?;
-        let is_known =
-            self.known.of(&session, rows, call.positions()).await.map_err(|failure| self.fault(failure))?;
+        let is_known = self
+            .known
+            .of(&session, rows, call.positions())
+            .await
+            .map_err(|failure| self.fault(failure))?;
         let mut new = Vec::new();
         for row in call.positions().filter(|row| !is_known(*row)) {
             match session.refuses(rows.row(row)) {
@@ -84,7 +91,9 @@ impl Clickhouse {
         if new.is_empty() {
             return Ok(());
         }
-        let Err(failure) = self.send(&session, session.lines(rows, &new)).await else { return Ok(()) };
+        let Err(failure) = self.send(&session, session.lines(rows, &new)).await else {
+            return Ok(());
+        };
         if let [only] = new.as_slice() {
             if failure.is_refusal() {
                 call.aborted_by(*only);
@@ -117,7 +126,9 @@ impl Clickhouse {
         });
         match answer.await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) | Err(_) => Err(Fault::transient("ClickHouse did not answer an insert").into()),
+            Ok(Err(_)) | Err(_) => {
+                Err(Fault::transient("ClickHouse did not answer an insert").into())
+            }
         }
     }
 }
@@ -126,7 +137,11 @@ impl Database for Clickhouse {
     const NAME: &'static str = "clickhouse";
     const CONCURRENCY: usize = usize::MAX;
 
-    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(self.insert(rows, call))
     }
 
@@ -141,8 +156,10 @@ impl Database for Clickhouse {
     fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
         Box::pin(async move {
             let session = self.session().await?;
-            let response =
-                session.ask(query.sql(&session.table)).await.map_err(|failure| self.fault(failure))?;
+            let response = session
+                .ask(query.sql(&session.table))
+                .await
+                .map_err(|failure| self.fault(failure))?;
             Ok(response
                 .lines()
                 .map(|row| row.split('\t').map(|value| value.parse().ok()).collect())
@@ -153,7 +170,10 @@ impl Database for Clickhouse {
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
         Box::pin(async move {
             let session = self.session().await?;
-            session.count(&condition).await.map_err(|failure| self.fault(failure))
+            session
+                .count(&condition)
+                .await
+                .map_err(|failure| self.fault(failure))
         })
     }
 

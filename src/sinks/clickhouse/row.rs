@@ -19,8 +19,9 @@ pub(super) enum Form {
 
 /// The type inside `Nullable(…)` and `LowCardinality(…)`.
 pub(super) fn inner_type(mut kind: &str) -> &str {
-    while let Some(inner) =
-        ["Nullable(", "LowCardinality("].iter().find_map(|outer| kind.strip_prefix(outer)?.strip_suffix(')'))
+    while let Some(inner) = ["Nullable(", "LowCardinality("]
+        .iter()
+        .find_map(|outer| kind.strip_prefix(outer)?.strip_suffix(')'))
     {
         kind = inner;
     }
@@ -33,9 +34,8 @@ impl Form {
         let kind = inner_type(kind);
         let name = kind.split('(').next().unwrap_or(kind);
         match name {
-            "Bool" | "Array" | "Map" | "Tuple" | "Nested" | "JSON" | "Object" | "Variant" | "Dynamic" => {
-                Self::Json
-            }
+            "Bool" | "Array" | "Map" | "Tuple" | "Nested" | "JSON" | "Object" | "Variant"
+            | "Dynamic" => Self::Json,
             "UInt8" => Self::Whole(0..=u8::MAX.into()),
             "UInt16" => Self::Whole(0..=u16::MAX.into()),
             "UInt32" => Self::Whole(0..=u32::MAX.into()),
@@ -50,7 +50,9 @@ impl Form {
 
     /// Whether ClickHouse would store another number than this one.
     fn changes(&self, value: &str) -> bool {
-        let Self::Whole(range) = self else { return false };
+        let Self::Whole(range) = self else {
+            return false;
+        };
         let digits = value.strip_prefix(['-', '+']).unwrap_or(value);
         let is_whole = digits.bytes().all(|digit| digit.is_ascii_digit());
         is_whole && !value.parse().is_ok_and(|number| range.contains(&number))
@@ -69,22 +71,36 @@ pub(super) fn refuses<'a>(
     columns: &[Column],
 ) -> Option<Refusal> {
     let changes = |value: Option<&[u8]>, form: &Form| {
-        value.and_then(|value| std::str::from_utf8(value).ok()).is_some_and(|value| form.changes(value))
+        value
+            .and_then(|value| std::str::from_utf8(value).ok())
+            .is_some_and(|value| form.changes(value))
     };
-    let (_, column) = row.zip(columns).find(|(value, column)| changes(*value, &column.form))?;
+    let (_, column) = row
+        .zip(columns)
+        .find(|(value, column)| changes(*value, &column.form))?;
     let detail = format!("a number does not fit into column {}", column.name);
-    Some(Refusal { reason: ReasonCode::SinkRefused, detail })
+    Some(Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail,
+    })
 }
 
 /// Appends the line of a row.
-pub(super) fn write<'a>(row: impl Iterator<Item = Option<&'a [u8]>>, columns: &[Column], text: &mut Vec<u8>) {
+pub(super) fn write<'a>(
+    row: impl Iterator<Item = Option<&'a [u8]>>,
+    columns: &[Column],
+    text: &mut Vec<u8>,
+) {
     let mut sign = b'{';
     for (value, column) in row.zip(columns) {
         let Some(value) = value else { continue };
         text.push(std::mem::replace(&mut sign, b','));
         json::write_string(&column.name, text);
         text.push(b':');
-        match Some(value).filter(|_| column.form == Form::Json).and_then(json::strict) {
+        match Some(value)
+            .filter(|_| column.form == Form::Json)
+            .and_then(json::strict)
+        {
             Some(json) => json::write_on_one_line(json, text),
             None => json::write_string(&String::from_utf8_lossy(value), text),
         }
@@ -103,7 +119,10 @@ mod tests {
             (
                 "Nullable(Int64)",
                 ["-9223372036854775808", "9223372036854775807"],
-                ["9223372036854775808", "1000000000000000000000000000000000000000000"],
+                [
+                    "9223372036854775808",
+                    "1000000000000000000000000000000000000000000",
+                ],
             ),
             (
                 "LowCardinality(Nullable(UInt64))",
@@ -121,11 +140,23 @@ mod tests {
 
     #[test]
     fn a_row_is_a_json_object_on_one_line() {
-        let kinds = ["String", "Array(String)", "Array(String)", "UInt8", "Bool", "String"];
+        let kinds = [
+            "String",
+            "Array(String)",
+            "Array(String)",
+            "UInt8",
+            "Bool",
+            "String",
+        ];
         let columns = ["a", "b", "c", "d", "e", "f"].iter().zip(kinds);
-        let columns: Vec<_> =
-            columns.map(|(name, kind)| Column { name: (*name).into(), form: Form::of(kind) }).collect();
-        let row = ["a\"\nb", "[\"x\",\n1]", "no list", "7", "true"].map(|value| Some(value.as_bytes()));
+        let columns: Vec<_> = columns
+            .map(|(name, kind)| Column {
+                name: (*name).into(),
+                form: Form::of(kind),
+            })
+            .collect();
+        let row =
+            ["a\"\nb", "[\"x\",\n1]", "no list", "7", "true"].map(|value| Some(value.as_bytes()));
         let mut text = Vec::new();
         write(row.into_iter().chain([None]), &columns, &mut text);
         write([None].into_iter(), &columns, &mut text);

@@ -7,7 +7,9 @@ use super::row::inner_type;
 use super::session::Server;
 use crate::disposition::Fault;
 use crate::preflight::{Code, Finding};
-use crate::sinks::table::{Dialect, Layout, Missing, Table, TableColumn, list, literal, qualified, quoted};
+use crate::sinks::table::{
+    Dialect, Layout, Missing, Table, TableColumn, list, literal, qualified, quoted,
+};
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
 const DURABLE: &str = "fsync_after_insert = 1, fsync_part_directory = 1";
@@ -25,7 +27,11 @@ pub(super) struct Schema {
 
 impl Schema {
     /// Reads the table.
-    pub(super) async fn read(server: &Server, name: &str, layout: &Layout) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        server: &Server,
+        name: &str,
+        layout: &Layout,
+    ) -> Result<Self, Failure> {
         #[derive(Deserialize)]
         struct Row([String; 3]);
 
@@ -33,7 +39,8 @@ impl Schema {
             Some((database, table)) => (literal(database), table),
             None => ("currentDatabase()".into(), name),
         };
-        let place = |own: &str| format!("WHERE database = {database} AND {own} = {}", literal(table));
+        let place =
+            |own: &str| format!("WHERE database = {database} AND {own} = {}", literal(table));
         let sql = format!(
             "SELECT 'table', engine_full, sorting_key FROM system.tables {} UNION ALL \
              SELECT 'column', name, type FROM system.columns {} FORMAT JSONCompactEachRow",
@@ -48,10 +55,16 @@ impl Schema {
             let table = schema.table.get_or_insert_default();
             if what == "table" {
                 // jetsink recognizes messages itself, and a table with `key` is sorted by it.
-                table.unique.push(layout.unique().into_iter().map(str::to_owned).collect());
+                table
+                    .unique
+                    .push(layout.unique().into_iter().map(str::to_owned).collect());
                 (schema.engine, schema.sorting_key) = (name, more);
             } else {
-                table.columns.push(TableColumn { name, kind: more, needs_value: false });
+                table.columns.push(TableColumn {
+                    name,
+                    kind: more,
+                    needs_value: false,
+                });
             }
         }
         Ok(schema)
@@ -62,7 +75,10 @@ impl Schema {
         let missing = match &self.table {
             None => {
                 let what = format!("table {name} does not exist");
-                Some(Missing { what, sql: create(name, layout, None) })
+                Some(Missing {
+                    what,
+                    sql: create(name, layout, None),
+                })
             }
             Some(table) if !self.can_replace(layout) => {
                 let key = layout.unique().join(", ");
@@ -93,9 +109,16 @@ impl Schema {
 
     /// A warning if the table may lose or double rows. `syncs`: whether the server syncs inserts unless a table says otherwise.
     pub(super) fn warning(&self, name: &str, syncs: bool) -> Option<Finding> {
-        let engine = self.engine.split(['(', ' ']).next().unwrap_or_default().trim_matches('`');
-        let of_table =
-            self.engine.split_once("fsync_after_insert = ").map(|(_, value)| value.starts_with('1'));
+        let engine = self
+            .engine
+            .split(['(', ' '])
+            .next()
+            .unwrap_or_default()
+            .trim_matches('`');
+        let of_table = self
+            .engine
+            .split_once("fsync_after_insert = ")
+            .map(|(_, value)| value.starts_with('1'));
         let use_merge_tree = "let jetsink write into a MergeTree table";
         let (seen, remedy) = match engine {
             "Null" => (
@@ -116,9 +139,14 @@ impl Schema {
                     "ClickHouse confirms rows of table {name} before its disk has them: a power cut loses messages that jetsink has acknowledged"
                 ),
                 if engine.ends_with("MergeTree") {
-                    format!("run: ALTER TABLE {} MODIFY SETTING {DURABLE};", qualified(name))
+                    format!(
+                        "run: ALTER TABLE {} MODIFY SETTING {DURABLE};",
+                        qualified(name)
+                    )
                 } else {
-                    format!("{use_merge_tree}, or see that the tables behind this one have {DURABLE}")
+                    format!(
+                        "{use_merge_tree}, or see that the tables behind this one have {DURABLE}"
+                    )
                 },
             ),
         };
@@ -132,13 +160,23 @@ pub(super) fn create(name: &str, layout: &Layout, old: Option<&Table>) -> String
         // `ReplacingMergeTree` compares one column: the time at which the stream was created, and then the sequence.
         ([created, sequence], _) if !layout.key.is_empty() => {
             let created = format!("toUInt128(toUnixTimestamp64Micro({}))", quoted(created));
-            let version = format!("bitOr(bitShiftLeft({created}, 64), toUInt128({}))", quoted(sequence));
+            let version = format!(
+                "bitOr(bitShiftLeft({created}, 64), toUInt128({}))",
+                quoted(sequence)
+            );
             let column = format!(", \"jetsink_version\" UInt128 MATERIALIZED {version}");
             (column, "ReplacingMergeTree(\"jetsink_version\")".to_owned())
         }
-        (_, time) => (String::new(), format!("ReplacingMergeTree PARTITION BY toYYYYMM({})", list(time))),
+        (_, time) => (
+            String::new(),
+            format!("ReplacingMergeTree PARTITION BY toYYYYMM({})", list(time)),
+        ),
     };
-    dialect(&version, &format!(" ENGINE = {engine} SETTINGS {DURABLE}")).create(&qualified(name), layout, old)
+    dialect(&version, &format!(" ENGINE = {engine} SETTINGS {DURABLE}")).create(
+        &qualified(name),
+        layout,
+        old,
+    )
 }
 
 fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
@@ -153,7 +191,9 @@ fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
                 .iter()
                 .any(|bits| inner_type(kind).trim_start_matches('U') == format!("Int{bits}"))
         },
-        is_time: |kind| (6..=9).any(|digits| inner_type(kind).starts_with(&format!("DateTime64({digits}"))),
+        is_time: |kind| {
+            (6..=9).any(|digits| inner_type(kind).starts_with(&format!("DateTime64({digits}")))
+        },
         can_change_types: true,
         is_case_sensitive: true,
     }

@@ -33,7 +33,10 @@ const INSERT: [(&str, &str); 8] = [
 ];
 
 /// Settings of each query that decides whether the table has a row. It must see all inserts, also on another replica.
-const READ: [(&str, &str); 2] = [("select_sequential_consistency", "1"), ("use_query_cache", "0")];
+const READ: [(&str, &str); 2] = [
+    ("select_sequential_consistency", "1"),
+    ("use_query_cache", "0"),
+];
 
 /// jetsink reads the table again after this time.
 const FRESH: Duration = Duration::from_secs(10);
@@ -47,7 +50,8 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn new(settings: &ClickhouseSettings) -> Result<Self, String> {
-        let mut url = Url::parse(settings.current_url()?.expose()).map_err(|error| error.to_string())?;
+        let mut url =
+            Url::parse(settings.current_url()?.expose()).map_err(|error| error.to_string())?;
         if let Some(source) = settings.password.source() {
             let password = source.read().map_err(|error| chain(&error))?;
             if url.username().is_empty() {
@@ -61,8 +65,14 @@ impl Server {
         let client = web::client("clickhouse", &settings.tls, None)?;
         let names = Names {
             table: settings.table.table.clone(),
-            columns: Layout::new(&settings.table).names().map(str::to_owned).collect(),
-            password_hint: settings.password.source().map_or("", |password| password.refusal_hint()),
+            columns: Layout::new(&settings.table)
+                .names()
+                .map(str::to_owned)
+                .collect(),
+            password_hint: settings
+                .password
+                .source()
+                .map_or("", |password| password.refusal_hint()),
         };
         Ok(Self { client, url, names })
     }
@@ -74,14 +84,26 @@ impl Server {
 
     /// The URL with these settings, instead of those that it has under the same names.
     fn url_with(&self, settings: &[(&str, &str)]) -> Url {
-        let kept = self.url.query_pairs().filter(|(name, _)| settings.iter().all(|(set, _)| set != name));
+        let kept = self
+            .url
+            .query_pairs()
+            .filter(|(name, _)| settings.iter().all(|(set, _)| set != name));
         let mut url = self.url.clone();
-        url.query_pairs_mut().clear().extend_pairs(kept).extend_pairs(settings);
+        url.query_pairs_mut()
+            .clear()
+            .extend_pairs(kept)
+            .extend_pairs(settings);
         url
     }
 
     async fn send(&self, url: Url, body: Bytes) -> Result<String, Failure> {
-        let answer = self.client.post(url).body(body).send().await.map_err(web::no_answer)?;
+        let answer = self
+            .client
+            .post(url)
+            .body(body)
+            .send()
+            .await
+            .map_err(web::no_answer)?;
         let status = answer.status();
         let code = answer
             .headers()
@@ -111,21 +133,46 @@ pub(super) struct Session {
 
 impl Session {
     /// Looks at the table. `creates`: a table that does not exist is created if jetsink knows its columns.
-    pub(super) async fn connect(settings: &ClickhouseSettings, creates: bool) -> Result<Self, Fault> {
+    pub(super) async fn connect(
+        settings: &ClickhouseSettings,
+        creates: bool,
+    ) -> Result<Self, Fault> {
         let cannot_use = |failure: Failure| settings.cannot_use(failure.into_fault().detail());
         let server = Server::new(settings).map_err(|wrong| settings.cannot_use(&wrong))?;
         let (name, layout) = (&settings.table.table, Layout::new(&settings.table));
-        let mut schema = Schema::read(&server, name, &layout).await.map_err(cannot_use)?;
+        let mut schema = Schema::read(&server, name, &layout)
+            .await
+            .map_err(cannot_use)?;
         if creates && schema.table.is_none() && layout.is_own {
-            server.ask(create(name, &layout, None)).await.map_err(cannot_use)?;
-            schema = Schema::read(&server, name, &layout).await.map_err(cannot_use)?;
+            server
+                .ask(create(name, &layout, None))
+                .await
+                .map_err(cannot_use)?;
+            schema = Schema::read(&server, name, &layout)
+                .await
+                .map_err(cannot_use)?;
         }
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));
         }
-        let kind = |name| schema.table.as_ref().and_then(|table| table.type_of(name)).unwrap_or_default();
-        let columns = layout.names().map(|name| Column { name: name.to_owned(), form: Form::of(kind(name)) });
-        Ok(Self { server, table: qualified(name), columns: columns.collect(), layout, since: Instant::now() })
+        let kind = |name| {
+            schema
+                .table
+                .as_ref()
+                .and_then(|table| table.type_of(name))
+                .unwrap_or_default()
+        };
+        let columns = layout.names().map(|name| Column {
+            name: name.to_owned(),
+            form: Form::of(kind(name)),
+        });
+        Ok(Self {
+            server,
+            table: qualified(name),
+            columns: columns.collect(),
+            layout,
+            since: Instant::now(),
+        })
     }
 
     /// Whether the types of the columns are probably still the same. ClickHouse would store a number that does not fit as another one.
@@ -146,11 +193,16 @@ impl Session {
         if self.server.send(url, lines).await?.trim().is_empty() {
             return Ok(());
         }
-        Err(Fault::transient("the response to an insert is not empty, so its outcome is unknown").into())
+        Err(
+            Fault::transient("the response to an insert is not empty, so its outcome is unknown")
+                .into(),
+        )
     }
 
     pub(super) async fn ask(&self, sql: String) -> Result<String, Failure> {
-        self.server.send(self.server.url_with(&READ), sql.into()).await
+        self.server
+            .send(self.server.url_with(&READ), sql.into())
+            .await
     }
 
     /// Runs a query that returns a number.
@@ -164,18 +216,27 @@ impl Session {
 
     /// How many rows match the condition.
     pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
-        self.number(&format!("SELECT count() FROM {} WHERE {condition}", self.table)).await
+        self.number(&format!(
+            "SELECT count() FROM {} WHERE {condition}",
+            self.table
+        ))
+        .await
     }
 
     /// Why ClickHouse would not keep the row as it is.
-    pub(super) fn refuses<'a>(&self, row: impl Iterator<Item = Option<&'a [u8]>>) -> Option<Refusal> {
+    pub(super) fn refuses<'a>(
+        &self,
+        row: impl Iterator<Item = Option<&'a [u8]>>,
+    ) -> Option<Refusal> {
         row::refuses(row, &self.columns)
     }
 
     /// The lines of these rows.
     pub(super) fn lines(&self, rows: &Rows, numbers: &[usize]) -> Bytes {
         let mut text = Vec::new();
-        numbers.iter().for_each(|number| row::write(rows.row(*number), &self.columns, &mut text));
+        numbers
+            .iter()
+            .for_each(|number| row::write(rows.row(*number), &self.columns, &mut text));
         text.into()
     }
 }

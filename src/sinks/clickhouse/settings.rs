@@ -46,16 +46,26 @@ impl ClickhouseSettings {
     /// ClickHouse takes the database from the query, which is otherwise not shown.
     fn database_in_url(&self) -> Option<String> {
         let url = url::Url::parse(self.current_url().ok()?.expose()).ok()?;
-        let (_, name) = url.query_pairs().find(|(parameter, _)| parameter == "database")?;
-        name.chars().all(|sign| sign.is_alphanumeric() || "-_".contains(sign)).then(|| name.into_owned())
+        let (_, name) = url
+            .query_pairs()
+            .find(|(parameter, _)| parameter == "database")?;
+        name.chars()
+            .all(|sign| sign.is_alphanumeric() || "-_".contains(sign))
+            .then(|| name.into_owned())
     }
 
     async fn look(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let server = Server::new(self).map_err(Fault::sink_down)?;
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
-        let schema = Schema::read(&server, name, &layout).await.map_err(super::Failure::into_fault)?;
-        let mut check =
-            DestinationCheck { past: Past::New { empty_directory: None }, ..DestinationCheck::default() };
+        let schema = Schema::read(&server, name, &layout)
+            .await
+            .map_err(super::Failure::into_fault)?;
+        let mut check = DestinationCheck {
+            past: Past::New {
+                empty_directory: None,
+            },
+            ..DestinationCheck::default()
+        };
         if schema.table.is_none() && layout.is_own {
             return Ok(check);
         }
@@ -64,10 +74,16 @@ impl ClickhouseSettings {
             return Ok(check);
         }
         // The user may lack the privilege for this table.
-        let default = "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
-        let is_durable = server.ask(default.into()).await.is_ok_and(|value| value.trim() == "1");
+        let default =
+            "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
+        let is_durable = server
+            .ask(default.into())
+            .await
+            .is_ok_and(|value| value.trim() == "1");
         check.findings.extend(schema.warning(name, is_durable));
-        let has_rows = server.ask(layout.has_rows(&qualified(name), &source.stream)).await;
+        let has_rows = server
+            .ask(layout.has_rows(&qualified(name), &source.stream))
+            .await;
         if has_rows.map_err(super::Failure::into_fault)?.trim() != "0" {
             check.past = Past::Unknown;
         }
@@ -130,16 +146,27 @@ impl SinkSettings for ClickhouseSettings {
         self.table.refuses(envelope)
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            self.look(source).await.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+            self.look(source)
+                .await
+                .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let database = Clickhouse::new(self);
-            database.open().await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+            database
+                .open()
+                .await
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
         })
     }

@@ -38,7 +38,9 @@ impl Crew {
             std::thread::Builder::new()
                 .name("jetsink-sync".into())
                 .spawn(move || work(&queue, &sender))
-                .map_err(|cause| FileFailure::new("start a thread for", Path::new("the file sink"), cause))?;
+                .map_err(|cause| {
+                    FileFailure::new("start a thread for", Path::new("the file sink"), cause)
+                })?;
         }
         Ok(Self { jobs, answers })
     }
@@ -52,7 +54,9 @@ impl Crew {
         for job in jobs {
             match self.jobs.try_send(job) {
                 Ok(()) => outstanding += 1,
-                Err(TrySendError::Full((index, job)) | TrySendError::Disconnected((index, job))) => {
+                Err(
+                    TrySendError::Full((index, job)) | TrySendError::Disconnected((index, job)),
+                ) => {
                     keep(&mut results, (index, perform(job)));
                     // The queue is full. Take answers out, so that the threads never wait to send them.
                     while let Ok(answer) = self.answers.try_recv() {
@@ -78,7 +82,10 @@ impl Crew {
 const THREADS: usize = 16;
 
 /// Calls `work` for all items on a few threads. Returns the results in order.
-pub(in crate::sinks) fn side_by_side<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+pub(in crate::sinks) fn side_by_side<T: Sync, R: Send>(
+    items: &[T],
+    work: impl Fn(&T) -> R + Sync,
+) -> Vec<R> {
     let share = items.len().div_ceil(THREADS);
     if share == 0 || items.len() == 1 {
         return items.iter().map(work).collect();
@@ -87,7 +94,10 @@ pub(in crate::sinks) fn side_by_side<T: Sync, R: Send>(items: &[T], work: impl F
     std::thread::scope(|scope| {
         let begin = |items| {
             let thread = std::thread::Builder::new().name("jetsink-sync".into());
-            (items, thread.spawn_scoped(scope, move || do_all(items, work)))
+            (
+                items,
+                thread.spawn_scoped(scope, move || do_all(items, work)),
+            )
         };
         let threads: Vec<_> = items.chunks(share).map(begin).collect();
         let join = |(items, thread): (_, io::Result<ScopedJoinHandle<'_, _>>)| match thread {
@@ -156,7 +166,10 @@ mod tests {
             let results = crew.run(jobs);
             assert_eq!(done.load(Ordering::SeqCst), count);
             let expected: Vec<_> = (0..count).map(|number| number % 5 < 3).collect();
-            assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), expected);
+            assert_eq!(
+                results.iter().map(Result::is_ok).collect::<Vec<_>>(),
+                expected
+            );
         }
     }
 }

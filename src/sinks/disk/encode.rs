@@ -38,7 +38,10 @@ pub(in crate::sinks) struct EncodedBatch {
 
 impl Part {
     /// Removes the records that are stored already. Returns their indexes in the batch.
-    pub(in crate::sinks) fn take_out(&mut self, is_committed: impl Fn(Identity) -> bool) -> Vec<usize> {
+    pub(in crate::sinks) fn take_out(
+        &mut self,
+        is_committed: impl Fn(Identity) -> bool,
+    ) -> Vec<usize> {
         if !self.lines.iter().any(|line| is_committed(line.identity)) {
             return Vec::new();
         }
@@ -50,7 +53,10 @@ impl Part {
                 taken.push(line.record);
             } else {
                 data.extend_from_slice(self.data.get(start..line.end).unwrap_or_default());
-                lines.push(Line { end: data.len(), ..*line });
+                lines.push(Line {
+                    end: data.len(),
+                    ..*line
+                });
             }
             start = line.end;
         }
@@ -80,13 +86,19 @@ impl<'a> BatchEncoder<'a> {
     /// An encoder for these messages.
     pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Envelope]) -> Self {
         let rising = messages.is_sorted_by(|one, next| one.stream_sequence < next.stream_sequence);
-        let sizes = messages.iter().map(|message| message.weight() + BYTES_PER_RECORD);
+        let sizes = messages
+            .iter()
+            .map(|message| message.weight() + BYTES_PER_RECORD);
         Self {
             directory,
             encoder: RecordEncoder::new(directory.record, directory.payload_mode),
             batch: EncodedBatch::default(),
             places: HashMap::new(),
-            reserve: if directory.partition.is_none() { sizes.sum() } else { 0 },
+            reserve: if directory.partition.is_none() {
+                sizes.sum()
+            } else {
+                0
+            },
             records: 0,
             firsts: (!rising).then(HashMap::new),
             destinations: Vec::new(),
@@ -96,7 +108,11 @@ impl<'a> BatchEncoder<'a> {
     /// Appends a record. Returns its partition as a destination.
     pub(super) fn add(&mut self, envelope: &Envelope) -> Result<Destination, Refusal> {
         let (record, identity) = (self.records, envelope.identity());
-        let part = match self.firsts.as_ref().and_then(|firsts| firsts.get(&identity)) {
+        let part = match self
+            .firsts
+            .as_ref()
+            .and_then(|firsts| firsts.get(&identity))
+        {
             Some(&(first, part)) => {
                 self.batch.copies.push((record, first));
                 part
@@ -119,13 +135,19 @@ impl<'a> BatchEncoder<'a> {
     /// Returns the index of the record's part.
     fn encode(&mut self, record: usize, envelope: &Envelope) -> Result<usize, Refusal> {
         let place = self.place(envelope)?;
-        let Some(part) = self.batch.parts.get_mut(place) else { return Ok(place) };
+        let Some(part) = self.batch.parts.get_mut(place) else {
+            return Ok(place);
+        };
         let data = Arc::make_mut(&mut part.data);
         match self.directory.layout {
             Layout::Segments => self.encoder.write_line(envelope, data)?,
             Layout::OneFilePerMessage => self.encoder.write_alone(envelope, data)?,
         }
-        part.lines.push(Line { record, identity: envelope.identity(), end: data.len() });
+        part.lines.push(Line {
+            record,
+            identity: envelope.identity(),
+            end: data.len(),
+        });
         Ok(place)
     }
 
@@ -139,7 +161,11 @@ impl<'a> BatchEncoder<'a> {
         }
         let (place, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
         let data = Arc::new(Vec::with_capacity(self.reserve));
-        self.batch.parts.push(Part { partition: Arc::clone(&partition), data, lines: Vec::new() });
+        self.batch.parts.push(Part {
+            partition: Arc::clone(&partition),
+            data,
+            lines: Vec::new(),
+        });
         let is_separate = self.directory.partition.separates_messages();
         self.destinations.push(if is_separate {
             Destination::named(&partition)

@@ -23,14 +23,24 @@ pub(in crate::sinks) struct FileFailure {
 }
 
 impl FileFailure {
-    pub(in crate::sinks) fn new(operation: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
-        Self { operation, path: path.into(), cause: cause.into() }
+    pub(in crate::sinks) fn new(
+        operation: &'static str,
+        path: &Path,
+        cause: impl Into<io::Error>,
+    ) -> Self {
+        Self {
+            operation,
+            path: path.into(),
+            cause: cause.into(),
+        }
     }
 
     /// A file that somebody moved, removed or truncated while jetsink wrote to it.
     pub(in crate::sinks) fn moved(path: &Path) -> Self {
-        let cause =
-            io::Error::new(io::ErrorKind::NotFound, "somebody moved, removed or cut the file meanwhile");
+        let cause = io::Error::new(
+            io::ErrorKind::NotFound,
+            "somebody moved, removed or cut the file meanwhile",
+        );
         Self::new("finish writing", path, cause)
     }
 
@@ -44,7 +54,10 @@ impl FileFailure {
 
     /// Whether the file was removed or moved away. A link or an archive perhaps has its name now.
     pub(in crate::sinks) fn is_gone(&self) -> bool {
-        matches!(self.errno(), Some(Errno::NOENT | Errno::LOOP | Errno::NOTDIR))
+        matches!(
+            self.errno(),
+            Some(Errno::NOENT | Errno::LOOP | Errno::NOTDIR)
+        )
     }
 
     /// The fault of the records that could not be stored.
@@ -53,7 +66,11 @@ impl FileFailure {
         match self.errno() {
             Some(errno) if is_down(errno) => Fault::sink_down(self.to_string()),
             // The file ended too early, or a write wrote nothing. These errors have no number.
-            None if matches!(self.cause.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::WriteZero) => {
+            None if matches!(
+                self.cause.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::WriteZero
+            ) =>
+            {
                 Fault::sink_down(self.to_string())
             }
             _ => Fault::transient(self.to_string()),
@@ -65,11 +82,15 @@ impl FileFailure {
     pub(in crate::sinks) fn fault_of_partition(&self, by: &Partition, partition: &str) -> Fault {
         match self.errno() {
             Some(Errno::LOOP | Errno::NOTDIR | Errno::MLINK) if by.separates_messages() => {
-                Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail: self.to_string() })
+                Fault::Refused(Refusal {
+                    reason: ReasonCode::SinkRefused,
+                    detail: self.to_string(),
+                })
             }
-            Some(Errno::NAMETOOLONG) => {
-                Fault::Refused(Refusal { reason: ReasonCode::NameTooLong, detail: self.to_string() })
-            }
+            Some(Errno::NAMETOOLONG) => Fault::Refused(Refusal {
+                reason: ReasonCode::NameTooLong,
+                detail: self.to_string(),
+            }),
             _ => self.fault_within(by, partition),
         }
     }
@@ -78,7 +99,10 @@ impl FileFailure {
     pub(in crate::sinks) fn fault_within(&self, by: &Partition, partition: &str) -> Fault {
         let fault = self.fault();
         if by.separates_messages() && matches!(fault, Fault::SinkDown { .. }) {
-            Fault::PlaceDown { place: partition.to_owned(), detail: fault.detail().to_owned() }
+            Fault::PlaceDown {
+                place: partition.to_owned(),
+                detail: fault.detail().to_owned(),
+            }
         } else {
             fault
         }
@@ -118,8 +142,12 @@ const fn remedy(errno: Errno) -> &'static str {
         Errno::ACCESS | Errno::PERM => {
             "; the user of the daemon must own the directory and everything in it (chown -R)"
         }
-        Errno::LOOP | Errno::NOTDIR => "; put a real folder or file there: jetsink follows no links",
-        Errno::NOENT | Errno::STALE => "; bring the directory back, or restart jetsink to begin a new one",
+        Errno::LOOP | Errno::NOTDIR => {
+            "; put a real folder or file there: jetsink follows no links"
+        }
+        Errno::NOENT | Errno::STALE => {
+            "; bring the directory back, or restart jetsink to begin a new one"
+        }
         Errno::IO => "; check the disk",
         Errno::FBIG => "; raise the limit on file size",
         Errno::MFILE => {
@@ -143,17 +171,32 @@ mod tests {
 
     #[test]
     fn a_disk_that_fails_is_down_and_a_shortage_of_this_process_is_transient() {
-        for errno in
-            [Errno::NOSPC, Errno::DQUOT, Errno::ROFS, Errno::ACCESS, Errno::IO, Errno::NOENT, Errno::FBIG]
-        {
+        for errno in [
+            Errno::NOSPC,
+            Errno::DQUOT,
+            Errno::ROFS,
+            Errno::ACCESS,
+            Errno::IO,
+            Errno::NOENT,
+            Errno::FBIG,
+        ] {
             let fault = failure(errno).fault();
             assert!(
                 matches!(&fault, Fault::SinkDown { detail } if detail.contains("/data/x.ndjson.open")),
                 "{fault:?}"
             );
         }
-        for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::INTR, Errno::AGAIN] {
-            assert!(matches!(failure(errno).fault(), Fault::Transient { .. }), "{errno:?}");
+        for errno in [
+            Errno::MFILE,
+            Errno::NFILE,
+            Errno::NOMEM,
+            Errno::INTR,
+            Errno::AGAIN,
+        ] {
+            assert!(
+                matches!(failure(errno).fault(), Fault::Transient { .. }),
+                "{errno:?}"
+            );
         }
     }
 
@@ -161,10 +204,16 @@ mod tests {
     fn a_link_in_place_of_a_partition_is_the_fault_of_its_records_only() {
         let [by_subject, by_day] = ["subject", "day"].map(|text| Partition::parse(text).unwrap());
         for errno in [Errno::LOOP, Errno::NOTDIR, Errno::NAMETOOLONG, Errno::MLINK] {
-            assert!(matches!(failure(errno).fault_of_partition(&by_subject, "a"), Fault::Refused(_)));
+            assert!(matches!(
+                failure(errno).fault_of_partition(&by_subject, "a"),
+                Fault::Refused(_)
+            ));
         }
         for errno in [Errno::NOSPC, Errno::LOOP, Errno::NOTDIR] {
-            assert!(matches!(failure(errno).fault_of_partition(&by_day, "a"), Fault::SinkDown { .. }));
+            assert!(matches!(
+                failure(errno).fault_of_partition(&by_day, "a"),
+                Fault::SinkDown { .. }
+            ));
         }
         let fault = failure(Errno::PERM).fault_of_partition(&by_subject, "a");
         assert!(matches!(fault, Fault::PlaceDown { place, .. } if place == "a"));

@@ -18,9 +18,13 @@ const FILE_MODE: Mode = Mode::from_raw_mode(0o640);
 const FOLDER_MODE: Mode = Mode::from_raw_mode(0o750);
 const TEMPORARY_START: &str = ".jetsink-";
 const TEMPORARY_END: &str = ".tmp";
-const FOLDER_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+const FOLDER_FLAGS: OFlags = OFlags::RDONLY
+    .union(OFlags::DIRECTORY)
+    .union(OFlags::CLOEXEC);
 /// With `NONBLOCK` a named pipe cannot block the open. It has no effect on regular files.
-const FILE_FLAGS: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
+const FILE_FLAGS: OFlags = OFlags::NOFOLLOW
+    .union(OFlags::CLOEXEC)
+    .union(OFlags::NONBLOCK);
 
 /// The name of an unfinished file. It is hidden from readers, and the next start removes it.
 pub(in crate::sinks) fn temporary_name(name: &str) -> String {
@@ -29,8 +33,12 @@ pub(in crate::sinks) fn temporary_name(name: &str) -> String {
 
 /// The paths of the base directory (empty), of each folder on the way to a partition, and of the partition.
 pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
-    let parents = path.match_indices('/').filter_map(|(end, _)| path.get(..end));
-    std::iter::once("").chain(parents).chain(std::iter::once(path))
+    let parents = path
+        .match_indices('/')
+        .filter_map(|(end, _)| path.get(..end));
+    std::iter::once("")
+        .chain(parents)
+        .chain(std::iter::once(path))
 }
 
 /// A folder that is held open.
@@ -50,8 +58,12 @@ struct Inode {
 impl Folder {
     /// Opens the base directory, and creates it if it is missing. Its path can contain links.
     pub(in crate::sinks) fn open_base(path: &Path) -> Result<Self, FileFailure> {
-        let absolute = std::path::absolute(path).map_err(|cause| FileFailure::new("resolve", path, cause))?;
-        let missing: Vec<&Path> = absolute.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
+        let absolute =
+            std::path::absolute(path).map_err(|cause| FileFailure::new("resolve", path, cause))?;
+        let missing: Vec<&Path> = absolute
+            .ancestors()
+            .take_while(|ancestor| !ancestor.exists())
+            .collect();
         for folder in missing.into_iter().rev() {
             match fs::mkdir(folder, FOLDER_MODE) {
                 Ok(()) | Err(Errno::EXIST) => {}
@@ -67,7 +79,10 @@ impl Folder {
     fn open_path(path: &Path) -> Result<Self, FileFailure> {
         let fd = fs::open(path, FOLDER_FLAGS, Mode::empty())
             .map_err(|errno| FileFailure::new("open", path, errno))?;
-        Ok(Self { fd, path: path.into() })
+        Ok(Self {
+            fd,
+            path: path.into(),
+        })
     }
 
     /// Locks the folder while this value keeps it open. Returns false if another process has the lock.
@@ -85,9 +100,17 @@ impl Folder {
 
     /// Opens the folder `name` in this one.
     pub(in crate::sinks) fn folder(&self, name: &str) -> Result<Self, FileFailure> {
-        let fd = fs::openat(&self.fd, name, FOLDER_FLAGS | OFlags::NOFOLLOW, Mode::empty())
-            .map_err(|errno| self.failure("open", name, errno))?;
-        Ok(Self { fd, path: self.path.join(name) })
+        let fd = fs::openat(
+            &self.fd,
+            name,
+            FOLDER_FLAGS | OFlags::NOFOLLOW,
+            Mode::empty(),
+        )
+        .map_err(|errno| self.failure("open", name, errno))?;
+        Ok(Self {
+            fd,
+            path: self.path.join(name),
+        })
     }
 
     /// Opens or creates the folder `name`. Returns true if it is new; then the caller must sync this folder.
@@ -101,9 +124,14 @@ impl Folder {
     }
 
     /// The folder at a path below this one, with `/` between names. An empty path is this folder.
-    pub(in crate::sinks) fn partition(self: &Arc<Self>, path: &str) -> Result<Arc<Self>, FileFailure> {
+    pub(in crate::sinks) fn partition(
+        self: &Arc<Self>,
+        path: &str,
+    ) -> Result<Arc<Self>, FileFailure> {
         let mut names = path.split('/').filter(|name| !name.is_empty());
-        names.try_fold(Arc::clone(self), |folder, name| folder.folder(name).map(Arc::new))
+        names.try_fold(Arc::clone(self), |folder, name| {
+            folder.folder(name).map(Arc::new)
+        })
     }
 
     /// Like [`Folder::partition`], but creates missing folders, up to `most` in one folder. Returns true if a folder is new.
@@ -150,7 +178,9 @@ impl Folder {
             if depth > 1 {
                 let inner = match self.folder(&name) {
                     // The operator moved the folder away, or took jetsink's right to read it.
-                    Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => Vec::new(),
+                    Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => {
+                        Vec::new()
+                    }
                     folder => folder?.partitions(depth - 1)?,
                 };
                 found.extend(inner.into_iter().map(|path| format!("{name}/{path}")));
@@ -208,7 +238,9 @@ impl Folder {
         &self,
         names: impl IntoIterator<Item = String>,
     ) -> Result<bool, FileFailure> {
-        names.into_iter().try_fold(false, |any, name| Ok(any || self.holds(&name)?))
+        names
+            .into_iter()
+            .try_fold(false, |any, name| Ok(any || self.holds(&name)?))
     }
 
     /// Whether a regular file has this name. Links and pipes do not count.
@@ -220,8 +252,14 @@ impl Folder {
         }
     }
 
-    pub(in crate::sinks) fn rename(&self, from: &str, target: &Self, to: &str) -> Result<(), FileFailure> {
-        fs::renameat(&self.fd, from, &target.fd, to).map_err(|errno| self.failure("rename", from, errno))
+    pub(in crate::sinks) fn rename(
+        &self,
+        from: &str,
+        target: &Self,
+        to: &str,
+    ) -> Result<(), FileFailure> {
+        fs::renameat(&self.fd, from, &target.fd, to)
+            .map_err(|errno| self.failure("rename", from, errno))
     }
 
     /// Like [`Folder::rename`], but fails if the new name exists.
@@ -254,9 +292,9 @@ impl Folder {
     /// Removes unfinished files of an earlier run. Returns the names of the other regular files.
     pub(in crate::sinks) fn finished_files(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.files()?;
-        for name in
-            names.extract_if(.., |name| name.starts_with(TEMPORARY_START) && name.ends_with(TEMPORARY_END))
-        {
+        for name in names.extract_if(.., |name| {
+            name.starts_with(TEMPORARY_START) && name.ends_with(TEMPORARY_END)
+        }) {
             self.remove(&name)?;
         }
         Ok(names)
@@ -285,10 +323,13 @@ impl Folder {
         let mut names = Vec::new();
         for entry in Dir::read_from(&self.fd).map_err(failure)? {
             let entry = entry.map_err(failure)?;
-            let Ok(name) = entry.file_name().to_str() else { continue };
+            let Ok(name) = entry.file_name().to_str() else {
+                continue;
+            };
             let mut kind = entry.file_type();
             if kind == FileType::Unknown {
-                let stat = fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW).map_err(failure)?;
+                let stat =
+                    fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW).map_err(failure)?;
                 kind = FileType::from_raw_mode(stat.st_mode);
             }
             if kind == wanted {
@@ -301,8 +342,8 @@ impl Folder {
     /// Whether both folders are on one file system.
     pub(in crate::sinks) fn shares_disk_with(&self, other: &Self) -> Result<bool, FileFailure> {
         let device = |folder: &Self| {
-            let stat =
-                fs::fstat(&folder.fd).map_err(|errno| FileFailure::new("inspect", &folder.path, errno))?;
+            let stat = fs::fstat(&folder.fd)
+                .map_err(|errno| FileFailure::new("inspect", &folder.path, errno))?;
             Ok::<_, FileFailure>(inode(&stat).device)
         };
         Ok(device(self)? == device(other)?)
@@ -310,21 +351,29 @@ impl Folder {
 
     /// Fails if the path leads to another folder now.
     pub(in crate::sinks) fn check_is_in_place(&self) -> Result<(), FileFailure> {
-        let held =
-            fs::fstat(self.fd.as_fd()).map_err(|errno| FileFailure::new("inspect", &self.path, errno))?;
-        let found = fs::stat(&self.path).map_err(|errno| FileFailure::new("find", &self.path, errno))?;
+        let held = fs::fstat(self.fd.as_fd())
+            .map_err(|errno| FileFailure::new("inspect", &self.path, errno))?;
+        let found =
+            fs::stat(&self.path).map_err(|errno| FileFailure::new("find", &self.path, errno))?;
         let (held, found) = (inode(&held), inode(&found));
         if held == found {
             return Ok(());
         }
         let same_disk = held.device == found.device;
-        let operation = if same_disk { "find the same directory at" } else { "find the same disk at" };
+        let operation = if same_disk {
+            "find the same directory at"
+        } else {
+            "find the same disk at"
+        };
         Err(FileFailure::new(operation, &self.path, Errno::STALE))
     }
 
     /// Whether the name still leads to this open file.
     pub(in crate::sinks) fn leads_to(&self, name: &str, file: &File) -> bool {
-        match (fs::fstat(file), fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW)) {
+        match (
+            fs::fstat(file),
+            fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW),
+        ) {
             (Ok(held), Ok(found)) => inode(&held) == inode(&found),
             _ => false,
         }
@@ -339,7 +388,8 @@ impl Folder {
         match (last_path(self.fd.as_fd()), last_path(file.as_fd())) {
             (Ok(folder), Ok(last)) => {
                 let lost = folder.join(name);
-                last.as_os_str().as_bytes().strip_suffix(b" (deleted)") == Some(lost.as_os_str().as_bytes())
+                last.as_os_str().as_bytes().strip_suffix(b" (deleted)")
+                    == Some(lost.as_os_str().as_bytes())
             }
             // Unknown, so jetsink writes the records again.
             _ => true,
@@ -352,7 +402,10 @@ impl Folder {
 }
 
 const fn inode(stat: &fs::Stat) -> Inode {
-    Inode { device: stat.st_dev, number: stat.st_ino }
+    Inode {
+        device: stat.st_dev,
+        number: stat.st_ino,
+    }
 }
 
 /// The last path of an open file, from `/proc`.

@@ -68,26 +68,41 @@ impl Owner {
     }
 
     fn describe(&self) -> String {
-        let Self { stream, consumer, record, layout } = self;
-        format!("stream {stream:?}, consumer {consumer:?}, record = {record:?}, layout = {layout:?}")
+        let Self {
+            stream,
+            consumer,
+            record,
+            layout,
+        } = self;
+        format!(
+            "stream {stream:?}, consumer {consumer:?}, record = {record:?}, layout = {layout:?}"
+        )
     }
 }
 
 /// The error if the directory belongs to another pipeline. Takes no lock and changes nothing.
-pub(in crate::sinks) fn belongs_to_another(directory: &Directory, source: &SourceNames) -> Option<OpenError> {
+pub(in crate::sinks) fn belongs_to_another(
+    directory: &Directory,
+    source: &SourceNames,
+) -> Option<OpenError> {
     if !directory.path.join(STATE_FOLDER).is_dir() {
         return None;
     }
     let base = Folder::open_base(&directory.path).ok()?;
     let state = base.folder(STATE_FOLDER).ok()?;
-    let owner: Owner = serde_json::from_reader(state.open_to_read(NAME).ok()?.take(MAX_OWNER_BYTES)).ok()?;
+    let owner: Owner =
+        serde_json::from_reader(state.open_to_read(NAME).ok()?.take(MAX_OWNER_BYTES)).ok()?;
     let own = Owner::new(source, directory);
     (owner != own && !is_bare(&base, &state)).then(|| owner.refuses(&own, &base))
 }
 
 impl Lock {
     /// Takes the lock in `state`, the `.jetsink` folder of `base`.
-    pub(in crate::sinks) fn take(base: &Folder, state: &Folder, own: &Owner) -> Result<Self, OpenError> {
+    pub(in crate::sinks) fn take(
+        base: &Folder,
+        state: &Folder,
+        own: &Owner,
+    ) -> Result<Self, OpenError> {
         refuse_root(base, state)?;
         loop {
             let mut file = state.open_or_create(NAME)?;
@@ -124,14 +139,20 @@ impl Lock {
                 write_owner(&state.open(NAME)?, own)
                     .map_err(|cause| FileFailure::new("write", &path, cause))?;
             }
-            return Ok(Self { file, is_new: !is_own });
+            return Ok(Self {
+                file,
+                is_new: !is_own,
+            });
         }
     }
 }
 
 /// Refuses a command that root runs in the directory of another user: the daemon could not open the files that it leaves there.
 fn refuse_root(base: &Folder, state: &Folder) -> Result<(), OpenError> {
-    let lock = state.open_to_read(NAME).ok().and_then(|file| file.metadata().ok());
+    let lock = state
+        .open_to_read(NAME)
+        .ok()
+        .and_then(|file| file.metadata().ok());
     let user = lock.map_or(0, |lock| lock.uid());
     if geteuid().is_root() && user != 0 {
         let text = format!(
@@ -148,7 +169,9 @@ fn is_bare(base: &Folder, state: &Folder) -> bool {
     let holds_only = |folder: &Folder, only: &str| {
         std::fs::read_dir(folder.path())
             .and_then(|entries| {
-                entries.map(|entry| Ok(entry?.file_name() == only)).collect::<io::Result<Vec<_>>>()
+                entries
+                    .map(|entry| Ok(entry?.file_name() == only))
+                    .collect::<io::Result<Vec<_>>>()
             })
             .is_ok_and(|entries| entries.into_iter().all(|is_it| is_it))
     };

@@ -41,12 +41,19 @@ pub(in crate::sinks) fn escape(name: &str) -> String {
 
 /// The name from which [`escape`] made this one.
 pub(super) fn unescape(name: &str) -> String {
-    if name == "%" { String::new() } else { percent_decode_str(name).decode_utf8_lossy().into_owned() }
+    if name == "%" {
+        String::new()
+    } else {
+        percent_decode_str(name).decode_utf8_lossy().into_owned()
+    }
 }
 
 /// The name of a segment without its ending: stream, first sequence, and when that message was stored.
 pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> String {
-    let stored_at = first.stored_at.strftime("%Y%m%dT%H%M%SZ").unwrap_or_default();
+    let stored_at = first
+        .stored_at
+        .strftime("%Y%m%dT%H%M%SZ")
+        .unwrap_or_default();
     let mut stem = format!("{}-{:020}-{stored_at}", stream_part(stream), first.sequence);
     if attempt > 0 {
         let _written = write!(stem, "-{attempt}");
@@ -55,8 +62,15 @@ pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> Str
 }
 
 /// The name of the file of one message. It depends only on the identity of the message, so a second delivery finds the file.
-pub(in crate::sinks) fn message_file(stream_part: &str, identity: Identity, ending: &str) -> String {
-    format!("{stream_part}-{:020}-{}.{ending}", identity.sequence, identity.stored_at.0)
+pub(in crate::sinks) fn message_file(
+    stream_part: &str,
+    identity: Identity,
+    ending: &str,
+) -> String {
+    format!(
+        "{stream_part}-{:020}-{}.{ending}",
+        identity.sequence, identity.stored_at.0
+    )
 }
 
 /// The name of the stream as part of file names. A long name is cut and gets a checksum.
@@ -103,9 +117,18 @@ mod tests {
 
     #[test]
     fn a_segment_says_where_it_begins() {
-        let first = Identity { sequence: 42, stored_at: Timestamp(1_796_078_187_322_511_484) };
-        assert_eq!(stem("ORDERS", first, 0), "ORDERS-00000000000000000042-20261130T223627Z");
-        assert_eq!(stem("ORDERS", first, 2), "ORDERS-00000000000000000042-20261130T223627Z-2");
+        let first = Identity {
+            sequence: 42,
+            stored_at: Timestamp(1_796_078_187_322_511_484),
+        };
+        assert_eq!(
+            stem("ORDERS", first, 0),
+            "ORDERS-00000000000000000042-20261130T223627Z"
+        );
+        assert_eq!(
+            stem("ORDERS", first, 2),
+            "ORDERS-00000000000000000042-20261130T223627Z-2"
+        );
         assert!(stem(&"\u{1}".repeat(300), first, 0).len() < 180);
         assert_ne!(stream_part(&"a".repeat(300)), stream_part(&"a".repeat(301)));
         assert_eq!(

@@ -23,9 +23,17 @@ pub(in crate::sinks) fn known_stream(directory: &Path) -> Option<i64> {
     if !directory.join(STATE_FOLDER).is_dir() {
         return None;
     }
-    let state = Folder::open_base(directory).ok()?.folder(STATE_FOLDER).ok()?;
+    let state = Folder::open_base(directory)
+        .ok()?
+        .folder(STATE_FOLDER)
+        .ok()?;
     let mut text = String::new();
-    state.open_to_read(NAME).ok()?.take(MAX_BYTES).read_to_string(&mut text).ok()?;
+    state
+        .open_to_read(NAME)
+        .ok()?
+        .take(MAX_BYTES)
+        .read_to_string(&mut text)
+        .ok()?;
     text.trim().parse().ok()
 }
 

@@ -15,8 +15,13 @@ impl Outcome {
         self.committed.extend(records);
     }
 
-    pub(in crate::sinks) fn fail(&mut self, records: impl IntoIterator<Item = usize>, fault: &Fault) {
-        self.failed.extend(records.into_iter().map(|record| (record, fault.clone())));
+    pub(in crate::sinks) fn fail(
+        &mut self,
+        records: impl IntoIterator<Item = usize>,
+        fault: &Fault,
+    ) {
+        self.failed
+            .extend(records.into_iter().map(|record| (record, fault.clone())));
     }
 }
 
@@ -46,7 +51,9 @@ impl Outcome {
                 call.report(record, Err(fault));
             }
         }
-        self.committed.into_iter().for_each(|record| call.report(record, Ok(())));
+        self.committed
+            .into_iter()
+            .for_each(|record| call.report(record, Ok(())));
         Err(shared.unwrap_or_else(|| Fault::transient("the sink gave no answer for this record")))
     }
 
@@ -55,7 +62,8 @@ impl Outcome {
         for (copy, first) in copies {
             if self.committed.contains(first) {
                 self.committed.push(*copy);
-            } else if let Some((_, fault)) = self.failed.iter().find(|(record, _)| record == first) {
+            } else if let Some((_, fault)) = self.failed.iter().find(|(record, _)| record == first)
+            {
                 self.failed.push((*copy, fault.clone()));
             }
         }

@@ -17,7 +17,11 @@ use crate::record::{Template, TemplateError};
 use crate::setting::Checks;
 
 /// Short names for frequent templates.
-const SHORT: [(&str, &str); 3] = [("none", ""), ("subject", "{subject}"), ("day", "{timestamp:%Y-%m-%d}")];
+const SHORT: [(&str, &str); 3] = [
+    ("none", ""),
+    ("subject", "{subject}"),
+    ("day", "{timestamp:%Y-%m-%d}"),
+];
 
 /// How many folders a template can create in one folder. Without this limit, a template with a new value for each message
 /// would fill the file system.
@@ -35,7 +39,11 @@ pub struct Partition {
 
 impl Default for Partition {
     fn default() -> Self {
-        Self { text: "none".into(), levels: Vec::new(), former_levels: Vec::new() }
+        Self {
+            text: "none".into(),
+            levels: Vec::new(),
+            former_levels: Vec::new(),
+        }
     }
 }
 
@@ -45,11 +53,21 @@ impl Partition {
     /// # Errors
     /// See [`TemplateError`].
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
-        let template = SHORT.iter().find(|(name, _)| *name == text).map_or(text, |(_, template)| template);
-        let former_levels =
-            if template.is_empty() { Vec::new() } else { Template::parse(template)?.split('/') };
+        let template = SHORT
+            .iter()
+            .find(|(name, _)| *name == text)
+            .map_or(text, |(_, template)| template);
+        let former_levels = if template.is_empty() {
+            Vec::new()
+        } else {
+            Template::parse(template)?.split('/')
+        };
         let levels = former_levels.iter().flat_map(split_dates).collect();
-        Ok(Self { text: text.to_owned(), levels, former_levels })
+        Ok(Self {
+            text: text.to_owned(),
+            levels,
+            former_levels,
+        })
     }
 
     /// Refuses a text that names no folders.
@@ -82,7 +100,11 @@ impl Partition {
 
     /// How many folders jetsink can create in one folder.
     pub(in crate::sinks) fn most_folders(&self) -> usize {
-        if SHORT.iter().any(|(name, _)| *name == self.text) { usize::MAX } else { MOST_FOLDERS }
+        if SHORT.iter().any(|(name, _)| *name == self.text) {
+            usize::MAX
+        } else {
+            MOST_FOLDERS
+        }
     }
 
     /// The path of the folder for a message, below the base directory.
@@ -100,7 +122,13 @@ impl Partition {
         }
         let mut texts = path.split('/').map(unescape);
         let names = self.former_levels.iter().map(|level| {
-            let name = escape(&texts.by_ref().take(split_dates(level).len()).collect::<Vec<_>>().join("/"));
+            let name = escape(
+                &texts
+                    .by_ref()
+                    .take(split_dates(level).len())
+                    .collect::<Vec<_>>()
+                    .join("/"),
+            );
             (name.len() <= MAX_NAME_BYTES).then_some(name)
         });
         Some(names.collect::<Option<Vec<_>>>()?.join("/"))
@@ -108,7 +136,10 @@ impl Partition {
 
     /// The folders that can have a message of this time, each with whether the message is in a folder below it.
     pub(in crate::sinks) fn folders_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
-        let mut folders = vec![folder_at(&self.levels, stored_at), folder_at(&self.former_levels, stored_at)];
+        let mut folders = vec![
+            folder_at(&self.levels, stored_at),
+            folder_at(&self.former_levels, stored_at),
+        ];
         folders.dedup();
         folders
     }
@@ -124,10 +155,12 @@ impl Partition {
         let mut level_text = String::new();
         for level in levels {
             level_text.clear();
-            level.write(envelope, &mut level_text).map_err(|missing| Refusal {
-                reason: ReasonCode::SinkRefused,
-                detail: format!("{missing}, which partition = {:?} needs", self.text),
-            })?;
+            level
+                .write(envelope, &mut level_text)
+                .map_err(|missing| Refusal {
+                    reason: ReasonCode::SinkRefused,
+                    detail: format!("{missing}, which partition = {:?} needs", self.text),
+                })?;
             let name = name_of(level, &level_text);
             if name.len() > MAX_NAME_BYTES {
                 return Err(Refusal {
@@ -153,20 +186,33 @@ fn split_dates(level: &Template) -> Vec<Template> {
     let levels = level.split_with_time_formats('/');
     let is_column = |level: &Template| level.to_string().contains('=');
     let is_one_value = levels.first().is_some_and(is_column) && !levels.iter().all(is_column);
-    if is_one_value || levels.iter().any(Template::is_empty) { vec![level.clone()] } else { levels }
+    if is_one_value || levels.iter().any(Template::is_empty) {
+        vec![level.clone()]
+    } else {
+        levels
+    }
 }
 
 /// Escapes the text of a level, and each `=` that can come from a message.
 #[cfg(feature = "object_store")]
 fn escape_for_table(level: &Template, text: &str) -> String {
-    let kept = if level.names_messages() { level.prefix() } else { text }.matches('=').count();
+    let kept = if level.names_messages() {
+        level.prefix()
+    } else {
+        text
+    }
+    .matches('=')
+    .count();
     escape(text).replace('=', "%3D").replacen("%3D", "=", kept)
 }
 
 /// The folders for messages of this time, up to the first one that needs more than the time. Says whether others follow.
 fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
-    let names: Vec<_> =
-        levels.iter().map_while(|level| level.at(stored_at)).map(|name| escape(&name)).collect();
+    let names: Vec<_> = levels
+        .iter()
+        .map_while(|level| level.at(stored_at))
+        .map(|name| escape(&name))
+        .collect();
     (names.join("/"), names.len() < levels.len())
 }
 
@@ -178,7 +224,9 @@ impl Partition {
         self.path_of(&self.levels, envelope, |level, text| {
             let name = escape_for_table(level, text);
             match name.strip_prefix('_') {
-                Some(rest) if level.names_messages() && level.prefix().is_empty() => format!("%5F{rest}"),
+                Some(rest) if level.names_messages() && level.prefix().is_empty() => {
+                    format!("%5F{rest}")
+                }
                 Some(_) | None => name,
             }
         })
@@ -186,17 +234,21 @@ impl Partition {
 
     /// The former folder of a table for a message. Mostly it is the same as today.
     pub(in crate::sinks) fn former_table_folder_of(&self, envelope: &Envelope) -> Option<String> {
-        self.path_of(&self.former_levels, envelope, escape_for_table).ok()
+        self.path_of(&self.former_levels, envelope, escape_for_table)
+            .ok()
     }
 
     /// The names of the levels with the form `name=value`.
     pub(in crate::sinks) fn columns(&self) -> impl Iterator<Item = &str> {
-        self.levels.iter().filter_map(|level| Some(level.prefix().split_once('=')?.0))
+        self.levels
+            .iter()
+            .filter_map(|level| Some(level.prefix().split_once('=')?.0))
     }
 
     /// Whether all messages of one second have the same folder.
     pub(in crate::sinks) fn keeps_seconds_together(&self) -> bool {
-        !self.separates_messages() && self.folders_at(Timestamp(0)) == self.folders_at(Timestamp(999_999_999))
+        !self.separates_messages()
+            && self.folders_at(Timestamp(0)) == self.folders_at(Timestamp(999_999_999))
     }
 }
 
@@ -234,14 +286,26 @@ mod tests {
     #[test]
     fn no_message_chooses_a_folder_outside() {
         let folder = |partition: &str, subject: &str| {
-            let message = envelope(1).subject(subject).payload(r#"{"region":"../../etc"}"#).build();
-            Partition::parse(partition).unwrap().folder_of(&message).map_err(|refusal| refusal.reason)
+            let message = envelope(1)
+                .subject(subject)
+                .payload(r#"{"region":"../../etc"}"#)
+                .build();
+            Partition::parse(partition)
+                .unwrap()
+                .folder_of(&message)
+                .map_err(|refusal| refusal.reason)
         };
         assert_eq!(folder("none", "a"), Ok(String::new()));
         assert_eq!(folder("subject", "a/b.c"), Ok("a%2Fb.c".into()));
-        assert_eq!(folder("{tokens[0]}/region={payload.region}", ".a"), Ok("%/region=..%2F..%2Fetc".into()));
+        assert_eq!(
+            folder("{tokens[0]}/region={payload.region}", ".a"),
+            Ok("%/region=..%2F..%2Fetc".into())
+        );
         assert_eq!(folder("{payload.zone}", "a"), Err(ReasonCode::SinkRefused));
-        assert_eq!(folder("{subject}", &"a".repeat(300)), Err(ReasonCode::NameTooLong));
+        assert_eq!(
+            folder("{subject}", &"a".repeat(300)),
+            Err(ReasonCode::NameTooLong)
+        );
     }
 
     #[test]
@@ -255,15 +319,27 @@ mod tests {
                 "%2Ea%2Fb/2026/%2E12.a%2Fb",
                 Some("%2Ea%2Fb/2026%2F.12.a%2Fb"),
             ),
-            ("{timestamp:y=%Y/m=%m}", "y=2026/m=12", Some("y=2026%2Fm=12")),
-            ("{timestamp:%Y/../..}", "2026/%2E./%2E.", Some("2026%2F..%2F..")),
+            (
+                "{timestamp:y=%Y/m=%m}",
+                "y=2026/m=12",
+                Some("y=2026%2Fm=12"),
+            ),
+            (
+                "{timestamp:%Y/../..}",
+                "2026/%2E./%2E.",
+                Some("2026%2F..%2F.."),
+            ),
             ("dt={timestamp:%Y/%m/%d}", "dt=2026%2F12%2F26", None),
             ("{timestamp:%Y/}", "2026%2F", None),
             ("{timestamp:%Y}/{timestamp:%m}", "2026/12", None),
         ] {
             let partition = Partition::parse(template).unwrap();
             assert_eq!(partition.folder_of(&message).unwrap(), folder);
-            assert_eq!(partition.former_folder(folder).as_deref(), former, "{template}");
+            assert_eq!(
+                partition.former_folder(folder).as_deref(),
+                former,
+                "{template}"
+            );
             let mut checks = Checks::default();
             partition.check(&mut checks);
             assert_eq!(checks.into_findings().0, [], "{template}");
@@ -272,9 +348,14 @@ mod tests {
 
     #[test]
     fn a_text_that_names_no_folders_is_refused() {
-        for (text, mistakes) in
-            [("none", 0), ("day", 0), ("{subject}", 0), ("dya", 1), ("/{subject}", 1), ("{subject}/", 1)]
-        {
+        for (text, mistakes) in [
+            ("none", 0),
+            ("day", 0),
+            ("{subject}", 0),
+            ("dya", 1),
+            ("/{subject}", 1),
+            ("{subject}/", 1),
+        ] {
             let mut checks = Checks::default();
             Partition::parse(text).unwrap().check(&mut checks);
             assert_eq!(checks.into_findings().0.len(), mistakes, "{text}");

@@ -84,15 +84,24 @@ pub(in crate::sinks) struct DiskSink<S> {
 }
 
 /// Checks the directory without taking its lock.
-pub(in crate::sinks) fn check_directory(directory: &Directory, source: &SourceNames) -> DestinationCheck {
+pub(in crate::sinks) fn check_directory(
+    directory: &Directory,
+    source: &SourceNames,
+) -> DestinationCheck {
     let path = &directory.path;
     let past = match known_stream(path) {
         Some(stream_created) => Past::FedBy { stream_created },
-        None => Past::New { empty_directory: is_unused(path).then(|| path.clone()) },
+        None => Past::New {
+            empty_directory: is_unused(path).then(|| path.clone()),
+        },
     };
     let refused = belongs_to_another(directory, source);
     let findings = refused.map(|error| Finding::refusal(Code::CannotStart, error.to_string(), ""));
-    DestinationCheck { past, findings: findings.into_iter().collect(), remembers_for: None }
+    DestinationCheck {
+        past,
+        findings: findings.into_iter().collect(),
+        remembers_for: None,
+    }
 }
 
 /// Opens a sink on the blocking pool.
@@ -119,8 +128,18 @@ impl<S: Store> DiskSink<S> {
         }
         let state = Arc::new(state);
         let lock = Lock::take(&base, &state, &Owner::new(source, &directory))?;
-        let store = store(Opened { base: Arc::clone(&base), state, lock, stream: source.stream.clone() })?;
-        Ok(Self { directory, base, is_proven: AtomicBool::new(false), store: Arc::new(Mutex::new(store)) })
+        let store = store(Opened {
+            base: Arc::clone(&base),
+            state,
+            lock,
+            stream: source.stream.clone(),
+        })?;
+        Ok(Self {
+            directory,
+            base,
+            is_proven: AtomicBool::new(false),
+            store: Arc::new(Mutex::new(store)),
+        })
     }
 
     /// Lets the store work on the blocking pool.
@@ -136,7 +155,9 @@ impl<S: Store> DiskSink<S> {
             drop(sender.send(work(&mut store)));
             afterwards(&mut store);
         });
-        receiver.await.map_err(|_| Fault::transient("the write thread ended without a result"))
+        receiver
+            .await
+            .map_err(|_| Fault::transient("the write thread ended without a result"))
     }
 }
 
@@ -151,7 +172,11 @@ impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
         BatchEncoder::new(&self.directory, messages)
     }
 
-    fn encode(&self, request: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
+    fn encode(
+        &self,
+        request: &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
         request.add(envelope)
     }
 
@@ -164,8 +189,11 @@ impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
         let copies = std::mem::take(&mut encoded.copies);
         Box::pin(async move {
             let was_proven = self.is_proven.swap(false, Ordering::Relaxed);
-            let mut outcome = self.with_store(|store| store.commit(encoded), S::after_commit).await?;
-            self.is_proven.store(was_proven && outcome.failed.is_empty(), Ordering::Relaxed);
+            let mut outcome = self
+                .with_store(|store| store.commit(encoded), S::after_commit)
+                .await?;
+            self.is_proven
+                .store(was_proven && outcome.failed.is_empty(), Ordering::Relaxed);
             outcome.share(&copies);
             outcome.report(call)
         })
@@ -190,11 +218,21 @@ impl<S: Store> Sink for DiskSink<S> {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        let (base, was_proven) = (Arc::clone(&self.base), self.is_proven.swap(false, Ordering::Relaxed));
-        let probe =
-            move |store: &mut S| if was_proven && looks_writable(&base) { Ok(()) } else { store.probe() };
+        let (base, was_proven) = (
+            Arc::clone(&self.base),
+            self.is_proven.swap(false, Ordering::Relaxed),
+        );
+        let probe = move |store: &mut S| {
+            if was_proven && looks_writable(&base) {
+                Ok(())
+            } else {
+                store.probe()
+            }
+        };
         Box::pin(async move {
-            self.with_store(probe, |_| ()).await?.map_err(|failure| failure.fault())?;
+            self.with_store(probe, |_| ())
+                .await?
+                .map_err(|failure| failure.fault())?;
             self.is_proven.store(true, Ordering::Relaxed);
             Ok(())
         })
@@ -202,7 +240,10 @@ impl<S: Store> Sink for DiskSink<S> {
 
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
-            self.with_store(move |store| store.remembers(identity), |_| ()).await.ok().flatten()
+            self.with_store(move |store| store.remembers(identity), |_| ())
+                .await
+                .ok()
+                .flatten()
         })
     }
 
@@ -230,11 +271,16 @@ impl<S: Store> Sink for DiskSink<S> {
 
     fn note_ack_floor(&self, sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let _done = self.with_store(move |store| store.note_ack_floor(sequence), |_| ()).await;
+            let _done = self
+                .with_store(move |store| store.note_ack_floor(sequence), |_| ())
+                .await;
         })
     }
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move { self.with_store(move |store| store.close(deadline), |_| ()).await? })
+        Box::pin(async move {
+            self.with_store(move |store| store.close(deadline), |_| ())
+                .await?
+        })
     }
 }

@@ -51,22 +51,34 @@ impl Trouble {
     pub(in crate::sinks) fn joined_with(mut self, earlier: Option<&Self>) -> Self {
         if let Some(earlier) = earlier {
             self.bytes = self.bytes.max(earlier.bytes);
-            let known: Vec<_> =
-                earlier.partitions.iter().filter(|own| !self.partitions.contains(own)).cloned().collect();
+            let known: Vec<_> = earlier
+                .partitions
+                .iter()
+                .filter(|own| !self.partitions.contains(own))
+                .cloned()
+                .collect();
             self.partitions.extend(known);
         }
         self
     }
 
     /// Writes and syncs as many bytes as failed, and creates and removes a file in every folder that failed.
-    pub(in crate::sinks) fn probe(&self, base: &Arc<Folder>, state: &Folder) -> Result<(), FileFailure> {
+    pub(in crate::sinks) fn probe(
+        &self,
+        base: &Arc<Folder>,
+        state: &Folder,
+    ) -> Result<(), FileFailure> {
         base.check_is_in_place()?;
         try_write(state, PROBE_NAME, self.bytes + PROBE_SLACK_BYTES)?;
         if self.partitions.is_empty() {
             try_write(base, HIDDEN_PROBE_NAME, 1)?;
         }
         for partition in &self.partitions {
-            try_write(&*base.durable_partition(partition, usize::MAX)?, HIDDEN_PROBE_NAME, 1)?;
+            try_write(
+                &*base.durable_partition(partition, usize::MAX)?,
+                HIDDEN_PROBE_NAME,
+                1,
+            )?;
         }
         Ok(())
     }
@@ -99,13 +111,18 @@ fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure>
     let mut at = 0;
     let mut result = Ok(());
     while at < bytes && result.is_ok() {
-        let left = usize::try_from(bytes - at).unwrap_or(usize::MAX).min(chunk.len());
+        let left = usize::try_from(bytes - at)
+            .unwrap_or(usize::MAX)
+            .min(chunk.len());
         result = file.write_all_at(chunk.get(..left).unwrap_or_default(), at);
         at += u64::try_from(left).unwrap_or(u64::MAX);
     }
     let result = result
         .map_err(|cause| FileFailure::new("write", &path, cause))
-        .and_then(|()| file.sync_data().map_err(|cause| FileFailure::new("sync", &path, cause)));
+        .and_then(|()| {
+            file.sync_data()
+                .map_err(|cause| FileFailure::new("sync", &path, cause))
+        });
     folder.remove(name)?;
     result
 }

@@ -24,12 +24,19 @@ pub(super) struct Results {
     pub(super) quotes: BTreeMap<usize, Quote>,
 }
 
-#[cfg_attr(not(all(feature = "http", feature = "postgres")), allow(dead_code, reason = "sinks are optional"))]
+#[cfg_attr(
+    not(all(feature = "http", feature = "postgres")),
+    allow(dead_code, reason = "sinks are optional")
+)]
 impl<'a> Call<'a> {
     /// `messages`: all messages of the request.
     pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Envelope]) -> Self {
         let messages = messages.get(positions.clone()).unwrap_or_default();
-        Self { positions, messages, results: Mutex::default() }
+        Self {
+            positions,
+            messages,
+            results: Mutex::default(),
+        }
     }
 
     /// The positions in the request of the messages to store. Never empty.
@@ -55,7 +62,8 @@ impl<'a> Call<'a> {
     /// Notes that the message at this position caused the fault which the call returns, and that the call stored nothing. The driver
     /// sends the other messages again.
     pub(in crate::sinks) fn aborted_by(&self, position: usize) {
-        self.results.lock().culprit = Some(position).filter(|position| self.positions.contains(position));
+        self.results.lock().culprit =
+            Some(position).filter(|position| self.positions.contains(position));
     }
 
     /// Notes how the destination explains the failure of the call. Words about several messages are dropped, since they could quote

@@ -18,7 +18,10 @@ use crate::disposition::{Destination, Fault, Refusal};
 use crate::envelope::Envelope;
 
 /// The limits of one write that suit most sinks.
-pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits { max_records: 10_000, max_bytes: 256 << 20 };
+pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits {
+    max_records: 10_000,
+    max_bytes: 256 << 20,
+};
 
 /// Which messages of a batch share a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +67,11 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     fn begin(&self, messages: &[&Envelope]) -> Self::Request;
 
     /// Appends a message to the request, at the next position. A refused message gets no position, and must leave the request as it was.
-    fn encode(&self, request: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal>;
+    fn encode(
+        &self,
+        request: &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal>;
 
     /// Stores the messages at the positions of `call`. These are all positions of the request, except in a pipeline and after
     /// [`Call::aborted_by`]. The result applies to each message for which the call got no result of its own.
@@ -76,7 +83,11 @@ pub(in crate::sinks) trait Writer: Send + Sync {
 }
 
 /// Implements [`Sink::write`](crate::delivery::Sink::write).
-pub(in crate::sinks) async fn write(writer: &impl Writer, batch: &WriteBatch, turn: Turn) -> WriteReport {
+pub(in crate::sinks) async fn write(
+    writer: &impl Writer,
+    batch: &WriteBatch,
+    turn: Turn,
+) -> WriteReport {
     batch.pacing().use_request_deadlines();
     let mut report = WriteReport::new(batch);
     let requests = encode(writer, batch, &mut report).await;

@@ -62,21 +62,35 @@ pub(super) async fn encode<'a, W: Writer>(
     requests
 }
 
-fn groups<'a>(writer: &impl Writer, batch: &'a WriteBatch, report: &mut WriteReport) -> Vec<Group<'a>> {
+fn groups<'a>(
+    writer: &impl Writer,
+    batch: &'a WriteBatch,
+    report: &mut WriteReport,
+) -> Vec<Group<'a>> {
     match writer.grouping() {
         Grouping::Message => {
-            let alone = |(index, envelope)| Group { messages: vec![envelope], indexes: vec![index] };
+            let alone = |(index, envelope)| Group {
+                messages: vec![envelope],
+                indexes: vec![index],
+            };
             batch.envelopes().enumerate().map(alone).collect()
         }
         Grouping::Batch | Grouping::Pipeline => {
-            vec![Group { messages: batch.envelopes().collect(), indexes: (0..batch.len()).collect() }]
+            vec![Group {
+                messages: batch.envelopes().collect(),
+                indexes: (0..batch.len()).collect(),
+            }]
         }
         Grouping::Partition => partitions(writer, batch, report),
     }
 }
 
 /// One group for each partition, in the order of their first messages.
-fn partitions<'a>(writer: &impl Writer, batch: &'a WriteBatch, report: &mut WriteReport) -> Vec<Group<'a>> {
+fn partitions<'a>(
+    writer: &impl Writer,
+    batch: &'a WriteBatch,
+    report: &mut WriteReport,
+) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = Vec::new();
     let mut numbers: HashMap<Arc<str>, usize> = HashMap::new();
     let mut previous: Option<(&Envelope, usize)> = None;

@@ -56,13 +56,24 @@ impl<'a, W: Writer> Sending<'a, W> {
             batch,
             pacing,
             slice_end: pacing.slice.map(|slice| Instant::now() + slice),
-            state: Mutex::new(State { report, failures_in_a_row: 0, halted_by: None }),
+            state: Mutex::new(State {
+                report,
+                failures_in_a_row: 0,
+                halted_by: None,
+            }),
         }
     }
 
     pub(super) async fn send(self, requests: Vec<Request<'_, W::Request>>) -> WriteReport {
-        let window = if self.batch.keeps_order() { 1 } else { self.writer.concurrency().max(1) };
-        let sends: Vec<_> = requests.into_iter().map(|request| self.send_request(request)).collect();
+        let window = if self.batch.keeps_order() {
+            1
+        } else {
+            self.writer.concurrency().max(1)
+        };
+        let sends: Vec<_> = requests
+            .into_iter()
+            .map(|request| self.send_request(request))
+            .collect();
         stream::iter(sends).buffer_unordered(window).count().await;
         self.state.into_inner().report
     }
@@ -71,32 +82,48 @@ impl<'a, W: Writer> Sending<'a, W> {
         let is_pipeline = self.writer.grouping() == Grouping::Pipeline;
         // The next positions are at the end. A fault stands for a message that aborted a call: it counts when the messages before
         // it are done.
-        let mut pending: Vec<(Range<usize>, Option<Fault>)> = vec![(0..request.messages.len(), None)];
+        let mut pending: Vec<(Range<usize>, Option<Fault>)> =
+            vec![(0..request.messages.len(), None)];
         while let Some((positions, known_fault)) = pending.pop() {
             if positions.is_empty() {
                 continue;
             }
             if let Some(fault) = known_fault {
-                let summary = self.record(&request.indexes, positions, Results::default(), Err(fault));
+                let summary =
+                    self.record(&request.indexes, positions, Results::default(), Err(fault));
                 self.halt_if_needed(summary);
                 continue;
             }
             // With `strict` a message must not be in flight before the previous one is stored.
-            let wanted =
-                if is_pipeline && !self.batch.stops_at_first_failure() { positions.len() } else { 1 };
-            let acquired =
-                self.before_slice_ends(self.pacing.pacer.acquire(wanted, self.writer.concurrency())).await;
+            let wanted = if is_pipeline && !self.batch.stops_at_first_failure() {
+                positions.len()
+            } else {
+                1
+            };
+            let acquired = self
+                .before_slice_ends(self.pacing.pacer.acquire(wanted, self.writer.concurrency()))
+                .await;
             let Some(permit) = acquired else {
                 self.defer(&request.indexes, positions);
                 continue;
             };
-            let end = if is_pipeline { positions.start + permit.requests() } else { positions.end };
+            let end = if is_pipeline {
+                positions.start + permit.requests()
+            } else {
+                positions.end
+            };
             pending.push((end..positions.end, None));
             let positions = positions.start..end;
             let call = Call::new(positions.clone(), &request.messages);
             let result = self.store(&mut request.encoded, &call).await;
             match (call.into_results(), result) {
-                (Results { culprit: Some(culprit), .. }, Err(fault)) if positions.len() > 1 => {
+                (
+                    Results {
+                        culprit: Some(culprit),
+                        ..
+                    },
+                    Err(fault),
+                ) if positions.len() > 1 => {
                     pending.push((culprit + 1..positions.end, None));
                     pending.push((culprit..culprit + 1, Some(fault)));
                     pending.push((positions.start..culprit, None));
@@ -164,25 +191,47 @@ impl<'a, W: Writer> Sending<'a, W> {
         let mut individual = individual.into_iter().peekable();
         let mut summary = Summary::default();
         let report = &mut self.state.lock().report;
-        for (position, index) in positions.clone().zip(indexes.get(positions).unwrap_or_default()) {
-            let (result, is_individual) = match individual.next_if(|(reported, _)| *reported == position) {
-                Some((_, result)) => (result, true),
-                None => (shared.clone(), is_alone),
-            };
+        for (position, index) in positions
+            .clone()
+            .zip(indexes.get(positions).unwrap_or_default())
+        {
+            let (result, is_individual) =
+                match individual.next_if(|(reported, _)| *reported == position) {
+                    Some((_, result)) => (result, true),
+                    None => (shared.clone(), is_alone),
+                };
             summary.add(&result);
-            note(report, *index, result, is_individual, results.quotes.get(&position));
+            note(
+                report,
+                *index,
+                result,
+                is_individual,
+                results.quotes.get(&position),
+            );
         }
         summary
     }
 
     fn feedback(&self, summary: &Summary) -> Feedback {
         let responded = summary.stored + summary.refused;
-        let throttled = if self.pacing.adapts { summary.throttled } else { 0 };
+        let throttled = if self.pacing.adapts {
+            summary.throttled
+        } else {
+            0
+        };
         let retry_after = summary.retry_after.filter(|_| self.pacing.adapts);
         if self.writer.grouping() == Grouping::Pipeline {
-            return Feedback { accepted: responded, throttled, retry_after };
+            return Feedback {
+                accepted: responded,
+                throttled,
+                retry_after,
+            };
         }
-        Feedback { accepted: responded.min(1), throttled: throttled.min(1), retry_after }
+        Feedback {
+            accepted: responded.min(1),
+            throttled: throttled.min(1),
+            retry_after,
+        }
     }
 
     /// Ends the write if the sink seems to be down, and at the first failure with `delivery.strict`.
@@ -191,11 +240,16 @@ impl<'a, W: Writer> Sending<'a, W> {
         if summary.stored > 0 {
             state.failures_in_a_row = 0;
         }
-        let Some(fault) = summary.unsettled_by else { return };
-        if summary.stored == 0 && !matches!(fault, Fault::PlaceDown { .. } | Fault::RefusedSomewhere(_)) {
+        let Some(fault) = summary.unsettled_by else {
+            return;
+        };
+        if summary.stored == 0
+            && !matches!(fault, Fault::PlaceDown { .. } | Fault::RefusedSomewhere(_))
+        {
             state.failures_in_a_row += 1;
         }
-        let is_down = matches!(fault, Fault::SinkDown { .. }) || state.failures_in_a_row >= MOST_FAILURES;
+        let is_down =
+            matches!(fault, Fault::SinkDown { .. }) || state.failures_in_a_row >= MOST_FAILURES;
         if is_down || self.batch.stops_at_first_failure() {
             state.halted_by.get_or_insert(fault);
         }
@@ -207,7 +261,9 @@ impl<'a, W: Writer> Sending<'a, W> {
         // A caller that cannot continue the write needs to know why it ended.
         let cause = state.halted_by.clone().filter(|_| self.slice_end.is_none());
         for index in indexes.get(positions).unwrap_or_default() {
-            state.report.fail(*index, cause.clone().unwrap_or(Fault::Deferred));
+            state
+                .report
+                .fail(*index, cause.clone().unwrap_or(Fault::Deferred));
         }
     }
 }

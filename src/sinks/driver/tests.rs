@@ -22,14 +22,26 @@ struct Model {
 
 impl Model {
     fn new(grouping: Grouping, fault_of: fn(u64) -> Option<Fault>) -> Self {
-        Self { grouping, latency: Duration::ZERO, fault_of, stored: Mutex::default() }
+        Self {
+            grouping,
+            latency: Duration::ZERO,
+            fault_of,
+            stored: Mutex::default(),
+        }
     }
 
     async fn write(&self, count: u64, order: BatchOrder, pacing: Pacing) -> WriteOutcome {
         let pacing = Arc::new(pacing);
         let end = pacing.write_deadline(TIMEOUT);
-        delivery::write_paced(admit(messages(1..=count)), self, Turn::now(), end, order, Arc::clone(&pacing))
-            .await
+        delivery::write_paced(
+            admit(messages(1..=count)),
+            self,
+            Turn::now(),
+            end,
+            order,
+            Arc::clone(&pacing),
+        )
+        .await
     }
 }
 
@@ -106,7 +118,10 @@ fn sliced(ceiling: Option<f64>, slice: Duration) -> Pacing {
 
 fn second_is_refused_and_fourth_fails(sequence: u64) -> Option<Fault> {
     match sequence {
-        2 => Some(Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail: "wrong".into() })),
+        2 => Some(Fault::Refused(Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail: "wrong".into(),
+        })),
         4 => Some(Fault::transient("unknown")),
         _ => None,
     }
@@ -115,16 +130,32 @@ fn second_is_refused_and_fourth_fails(sequence: u64) -> Option<Fault> {
 #[tokio::test(start_paused = true)]
 async fn a_failure_stops_the_messages_behind_it_only_with_strict() {
     for grouping in [Grouping::Message, Grouping::Batch, Grouping::Pipeline] {
-        for (order, expected) in [(BatchOrder::Strict, vec![1, 3]), (BatchOrder::Kept, vec![1, 3, 5, 6])] {
+        for (order, expected) in [
+            (BatchOrder::Strict, vec![1, 3]),
+            (BatchOrder::Kept, vec![1, 3, 5, 6]),
+        ] {
             let model = Model::new(grouping, second_is_refused_and_fourth_fails);
             let outcome = model.write(6, order, sliced(None, TIMEOUT)).await;
             assert_eq!(*model.stored.lock(), expected, "{grouping:?}, {order:?}");
-            assert!(outcome.committed.iter().map(|record| record.identity().sequence).eq(expected));
-            let [(_, Fault::Refused(_)), (fourth, Fault::Transient { .. }), rest @ ..] = &outcome.failed[..]
+            assert!(
+                outcome
+                    .committed
+                    .iter()
+                    .map(|record| record.identity().sequence)
+                    .eq(expected)
+            );
+            let [
+                (_, Fault::Refused(_)),
+                (fourth, Fault::Transient { .. }),
+                rest @ ..,
+            ] = &outcome.failed[..]
             else {
                 panic!("{:?}", outcome.failed)
             };
-            assert!(fourth.failed_individually() && rest.iter().all(|(_, fault)| *fault == Fault::Deferred));
+            assert!(
+                fourth.failed_individually()
+                    && rest.iter().all(|(_, fault)| *fault == Fault::Deferred)
+            );
         }
     }
 }
@@ -132,18 +163,44 @@ async fn a_failure_stops_the_messages_behind_it_only_with_strict() {
 #[tokio::test(start_paused = true)]
 async fn each_partition_is_one_request() {
     let model = Model::new(Grouping::Partition, |_| None);
-    assert!(model.write(7, BatchOrder::Kept, Pacing::standalone(TIMEOUT)).await.failed.is_empty());
+    assert!(
+        model
+            .write(7, BatchOrder::Kept, Pacing::standalone(TIMEOUT))
+            .await
+            .failed
+            .is_empty()
+    );
     assert_eq!(*model.stored.lock(), [1, 4, 7, 2, 5, 3, 6]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_deadline_is_for_one_request_and_not_for_the_batch() {
     for grouping in [Grouping::Message, Grouping::Pipeline] {
-        let slow = Model { latency: TIMEOUT.mul_f64(0.7), ..Model::new(grouping, |_| None) };
-        assert!(slow.write(10, BatchOrder::Kept, Pacing::standalone(TIMEOUT)).await.failed.is_empty());
-        let too_slow = Model { latency: 2 * TIMEOUT, ..Model::new(grouping, |_| None) };
-        let outcome = too_slow.write(2, BatchOrder::Kept, Pacing::standalone(TIMEOUT)).await;
-        assert_eq!(outcome.failed.iter().filter(|(_, fault)| fault.is_unclear()).count(), 2);
+        let slow = Model {
+            latency: TIMEOUT.mul_f64(0.7),
+            ..Model::new(grouping, |_| None)
+        };
+        assert!(
+            slow.write(10, BatchOrder::Kept, Pacing::standalone(TIMEOUT))
+                .await
+                .failed
+                .is_empty()
+        );
+        let too_slow = Model {
+            latency: 2 * TIMEOUT,
+            ..Model::new(grouping, |_| None)
+        };
+        let outcome = too_slow
+            .write(2, BatchOrder::Kept, Pacing::standalone(TIMEOUT))
+            .await;
+        assert_eq!(
+            outcome
+                .failed
+                .iter()
+                .filter(|(_, fault)| fault.is_unclear())
+                .count(),
+            2
+        );
     }
 }
 
@@ -151,20 +208,44 @@ async fn the_deadline_is_for_one_request_and_not_for_the_batch() {
 async fn a_write_ends_with_its_slice_and_keeps_the_rate() {
     for grouping in [Grouping::Message, Grouping::Pipeline] {
         let (model, began) = (Model::new(grouping, |_| None), Instant::now());
-        let outcome = model.write(1000, BatchOrder::Kept, sliced(Some(200.0), Duration::from_secs(2))).await;
-        assert!((396..=404).contains(&outcome.committed.len()), "{}", outcome.committed.len());
-        assert!(outcome.failed.iter().all(|(_, fault)| *fault == Fault::Deferred));
+        let outcome = model
+            .write(
+                1000,
+                BatchOrder::Kept,
+                sliced(Some(200.0), Duration::from_secs(2)),
+            )
+            .await;
+        assert!(
+            (396..=404).contains(&outcome.committed.len()),
+            "{}",
+            outcome.committed.len()
+        );
+        assert!(
+            outcome
+                .failed
+                .iter()
+                .all(|(_, fault)| *fault == Fault::Deferred)
+        );
         assert!(began.elapsed() < Duration::from_millis(2100));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_destination_that_fails_for_all_gets_few_requests() {
-    for (fault_of, requests) in
-        [((|_| Some(Fault::transient("500"))) as fn(u64) -> _, 8), (|_| Some(Fault::sink_down("401")), 1)]
-    {
-        let outcome =
-            Model::new(Grouping::Message, fault_of).write(100, BatchOrder::Kept, sliced(None, TIMEOUT)).await;
-        assert_eq!(outcome.failed.iter().filter(|(_, fault)| *fault != Fault::Deferred).count(), requests);
+    for (fault_of, requests) in [
+        ((|_| Some(Fault::transient("500"))) as fn(u64) -> _, 8),
+        (|_| Some(Fault::sink_down("401")), 1),
+    ] {
+        let outcome = Model::new(Grouping::Message, fault_of)
+            .write(100, BatchOrder::Kept, sliced(None, TIMEOUT))
+            .await;
+        assert_eq!(
+            outcome
+                .failed
+                .iter()
+                .filter(|(_, fault)| *fault != Fault::Deferred)
+                .count(),
+            requests
+        );
     }
 }

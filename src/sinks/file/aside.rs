@@ -17,14 +17,19 @@ const FOLDER: &str = "orphans";
 const MAX_COPIES: u32 = 10_000;
 
 /// Moves a file to `.jetsink/orphans/`, syncs the folder and returns the new path.
-pub(super) fn put_file_aside(folder: &Folder, name: &str, state: &Folder) -> Result<PathBuf, FileFailure> {
+pub(super) fn put_file_aside(
+    folder: &Folder,
+    name: &str,
+    state: &Folder,
+) -> Result<PathBuf, FileFailure> {
     let (orphans, _) = state.folder_or_new(FOLDER)?;
     for free in names_like(name) {
         match folder.rename_new(name, &orphans, &free) {
             Err(failure) if failure.errno() == Some(Errno::EXIST) => {}
             Err(failure) if failure.errno() == Some(Errno::XDEV) => {
                 let file = folder.open_to_read(name)?;
-                let copy = put_ranges_aside(&file, std::slice::from_ref(&(0..u64::MAX)), name, state)?;
+                let copy =
+                    put_ranges_aside(&file, std::slice::from_ref(&(0..u64::MAX)), name, state)?;
                 folder.remove(name)?;
                 return Ok(copy);
             }
@@ -36,7 +41,11 @@ pub(super) fn put_file_aside(folder: &Folder, name: &str, state: &Folder) -> Res
             }
         }
     }
-    Err(FileFailure::new("find a free name like", &orphans.path().join(name), Errno::EXIST))
+    Err(FileFailure::new(
+        "find a free name like",
+        &orphans.path().join(name),
+        Errno::EXIST,
+    ))
 }
 
 /// Copies parts of a file to `.jetsink/orphans/`, syncs the copy and returns its path. A second call changes nothing, since
@@ -57,7 +66,11 @@ pub(super) fn put_ranges_aside(
     });
     if let Err(cause) = copied.and_then(|()| copy.sync_all()) {
         orphans.remove(&temporary)?;
-        return Err(FileFailure::new("write", &orphans.path().join(temporary), cause));
+        return Err(FileFailure::new(
+            "write",
+            &orphans.path().join(temporary),
+            cause,
+        ));
     }
     for free in names_like(name) {
         match orphans.rename_new(&temporary, &orphans, &free) {
@@ -74,10 +87,15 @@ pub(super) fn put_ranges_aside(
         state.sync()?;
         return Ok(orphans.path().join(free));
     }
-    Err(FileFailure::new("find a free name like", &orphans.path().join(name), Errno::EXIST))
+    Err(FileFailure::new(
+        "find a free name like",
+        &orphans.path().join(name),
+        Errno::EXIST,
+    ))
 }
 
 /// `name`, `name.1`, `name.2`, …
 fn names_like(name: &str) -> impl Iterator<Item = String> {
-    std::iter::once(name.into()).chain((1..MAX_COPIES).map(move |number| format!("{name}.{number}")))
+    std::iter::once(name.into())
+        .chain((1..MAX_COPIES).map(move |number| format!("{name}.{number}")))
 }

@@ -49,7 +49,11 @@ pub(super) fn compressed_names(stem: &str) -> impl Iterator<Item = String> {
 pub(super) fn tell_of_copies(base: &Arc<Folder>, closed: &[Closed]) {
     let has_copy = |segment: &&Closed| {
         let folder = base.partition(&segment.partition);
-        folder.is_ok_and(|folder| folder.holds_any(compressed_names(&segment.stem)).unwrap_or(false))
+        folder.is_ok_and(|folder| {
+            folder
+                .holds_any(compressed_names(&segment.stem))
+                .unwrap_or(false)
+        })
     };
     let mut with_copy = closed.iter().filter(has_copy);
     if let Some(first) = with_copy.next() {
@@ -91,7 +95,11 @@ impl Compressor {
         lock: Arc<Lock>,
     ) -> Result<Self, FileFailure> {
         let shared = Arc::new(Shared::default());
-        let work = Work { base, compression, shared: Arc::clone(&shared) };
+        let work = Work {
+            base,
+            compression,
+            shared: Arc::clone(&shared),
+        };
         let path = work.base.path().to_path_buf();
         std::thread::Builder::new()
             .name("jetsink-compress".into())
@@ -115,14 +123,23 @@ impl Compressor {
     /// Whether the segment is not compressed yet.
     pub(super) fn holds(&self, stem: &str) -> bool {
         let queue = self.shared.queue.lock();
-        queue.waiting.iter().chain(&queue.in_work).chain(&queue.failed).any(|segment| segment.stem == stem)
+        queue
+            .waiting
+            .iter()
+            .chain(&queue.in_work)
+            .chain(&queue.failed)
+            .any(|segment| segment.stem == stem)
     }
 
     /// Waits until the queue is empty, but not longer than `deadline`. Returns false if work is left.
     pub(super) fn finish(&self, deadline: Duration) -> bool {
         let mut queue = self.shared.queue.lock();
         let busy = |queue: &mut Queue| !queue.waiting.is_empty() || queue.in_work.is_some();
-        !self.shared.changed.wait_while_for(&mut queue, busy, deadline).timed_out()
+        !self
+            .shared
+            .changed
+            .wait_while_for(&mut queue, busy, deadline)
+            .timed_out()
     }
 }
 
@@ -169,7 +186,9 @@ impl Work {
     }
 
     fn compress(&self, segment: &Closed) -> Result<(), FileFailure> {
-        let Some(target) = compressed_name(&segment.stem, self.compression) else { return Ok(()) };
+        let Some(target) = compressed_name(&segment.stem, self.compression) else {
+            return Ok(());
+        };
         let raw = final_name(&segment.stem);
         let found = self.base.partition(&segment.partition);
         let (folder, input) =
@@ -181,8 +200,11 @@ impl Work {
         let path = folder.path().join(&raw);
         let before = facts(&input);
         let is_as_before = || folder.leads_to(&raw, &input) && facts(&input) == before;
-        let compressed =
-            || compressed_names(&segment.stem).filter(|name| folder.holds(name).unwrap_or(true)).count();
+        let compressed = || {
+            compressed_names(&segment.stem)
+                .filter(|name| folder.holds(name).unwrap_or(true))
+                .count()
+        };
         if !self.has_compressed(&segment.stem, &folder, &input)? {
             let others = compressed();
             let temporary = temporary_name(&target);
@@ -213,16 +235,25 @@ impl Work {
 
     /// Whether a compressed file on the disk contains the whole segment. The name alone proves nothing: an operator's compression
     /// may have been interrupted.
-    fn has_compressed(&self, stem: &str, folder: &Folder, input: &File) -> Result<bool, FileFailure> {
+    fn has_compressed(
+        &self,
+        stem: &str,
+        folder: &Folder,
+        input: &File,
+    ) -> Result<bool, FileFailure> {
         for compression in [Compression::Gzip, Compression::Zstd] {
-            let Some(name) = compressed_name(stem, compression) else { continue };
+            let Some(name) = compressed_name(stem, compression) else {
+                continue;
+            };
             if !folder.holds(&name)? {
                 continue;
             }
             let path = folder.path().join(&name);
             let compressed = folder.open_to_read(&name)?;
             if holds_same(input, &compressed, compression) {
-                compressed.sync_all().map_err(|cause| FileFailure::new("sync", &path, cause))?;
+                compressed
+                    .sync_all()
+                    .map_err(|cause| FileFailure::new("sync", &path, cause))?;
                 folder.sync()?;
                 return Ok(true);
             }
@@ -244,7 +275,9 @@ impl Work {
     ) -> Result<bool, FileFailure> {
         folder.remove(temporary)?;
         let output = folder.create(temporary)?;
-        let done = self.write_to(&output, input).and_then(|done| output.sync_all().map(|()| done));
+        let done = self
+            .write_to(&output, input)
+            .and_then(|done| output.sync_all().map(|()| done));
         if !matches!(done, Ok(true)) {
             folder.remove(temporary)?;
         }
@@ -256,7 +289,8 @@ impl Work {
         match self.compression {
             Compression::None => Ok(false),
             Compression::Gzip => {
-                let mut encoder = flate2::write::GzEncoder::new(output, flate2::Compression::default());
+                let mut encoder =
+                    flate2::write::GzEncoder::new(output, flate2::Compression::default());
                 match self.copy(input, &mut encoder) {
                     Ok(true) => encoder.finish().map(|_| true),
                     other => other,

@@ -26,7 +26,8 @@ impl Damaged {
             Err(failure) if failure.is_gone() => Arc::clone(base),
             found => found?,
         };
-        self.files.cut(self.ends, &folder.path().join(open_name(stem)))?;
+        self.files
+            .cut(self.ends, &folder.path().join(open_name(stem)))?;
         if self.ends.data > 0 {
             return Ok(false);
         }

@@ -94,24 +94,53 @@ impl Header {
                 index_end: decoder.varint()?,
             });
         }
-        Some(Self { created_at, partition, cuts })
+        Some(Self {
+            created_at,
+            partition,
+            cuts,
+        })
     }
 }
 
 /// Appends the frame of a batch of `data_length` > 0 bytes.
-pub(super) fn encode_batch(data_length: u64, data_crc: u32, identities: &[Identity], out: &mut Vec<u8>) {
-    let lowest = identities.iter().map(|identity| identity.sequence).min().unwrap_or(0);
-    let highest = identities.iter().map(|identity| identity.sequence).max().unwrap_or(0);
+pub(super) fn encode_batch(
+    data_length: u64,
+    data_crc: u32,
+    identities: &[Identity],
+    out: &mut Vec<u8>,
+) {
+    let lowest = identities
+        .iter()
+        .map(|identity| identity.sequence)
+        .min()
+        .unwrap_or(0);
+    let highest = identities
+        .iter()
+        .map(|identity| identity.sequence)
+        .max()
+        .unwrap_or(0);
     let mut body = Vec::with_capacity(32 + identities.len() * 6);
     push_varint(data_length, &mut body);
     body.extend_from_slice(&data_crc.to_le_bytes());
     push_varint(lowest, &mut body);
     push_varint(highest - lowest, &mut body);
     push_varint(length(identities.len()), &mut body);
-    let mut previous = Identity { sequence: lowest, stored_at: Timestamp(0) };
+    let mut previous = Identity {
+        sequence: lowest,
+        stored_at: Timestamp(0),
+    };
     for identity in identities {
-        push_zigzag(identity.sequence.wrapping_sub(previous.sequence).cast_signed(), &mut body);
-        push_zigzag(identity.stored_at.0.wrapping_sub(previous.stored_at.0), &mut body);
+        push_zigzag(
+            identity
+                .sequence
+                .wrapping_sub(previous.sequence)
+                .cast_signed(),
+            &mut body,
+        );
+        push_zigzag(
+            identity.stored_at.0.wrapping_sub(previous.stored_at.0),
+            &mut body,
+        );
         previous = *identity;
     }
     push_frame(&body, out);
@@ -132,9 +161,25 @@ pub(super) fn decode_frame(body: &[u8]) -> Option<Frame<'_>> {
     let lowest = decoder.varint()?;
     let highest = lowest.checked_add(decoder.varint()?)?;
     let count = decoder.varint()?;
-    let facts = BatchFacts { data_length, data_crc, lowest, highest, count };
-    let previous = Identity { sequence: lowest, stored_at: Timestamp(0) };
-    Some(Frame::Batch(facts, Identities { rest: decoder, left: count, previous }))
+    let facts = BatchFacts {
+        data_length,
+        data_crc,
+        lowest,
+        highest,
+        count,
+    };
+    let previous = Identity {
+        sequence: lowest,
+        stored_at: Timestamp(0),
+    };
+    Some(Frame::Batch(
+        facts,
+        Identities {
+            rest: decoder,
+            left: count,
+            previous,
+        },
+    ))
 }
 
 impl Iterator for Identities<'_> {
@@ -142,9 +187,15 @@ impl Iterator for Identities<'_> {
 
     fn next(&mut self) -> Option<Identity> {
         self.left = self.left.checked_sub(1)?;
-        let sequence = self.previous.sequence.wrapping_add(self.rest.zigzag()?.cast_unsigned());
+        let sequence = self
+            .previous
+            .sequence
+            .wrapping_add(self.rest.zigzag()?.cast_unsigned());
         let stored_at = Timestamp(self.previous.stored_at.0.wrapping_add(self.rest.zigzag()?));
-        self.previous = Identity { sequence, stored_at };
+        self.previous = Identity {
+            sequence,
+            stored_at,
+        };
         Some(self.previous)
     }
 }
@@ -229,7 +280,9 @@ mod tests {
         let identities: Vec<_> = (0..500)
             .map(|n| Identity {
                 sequence: 1_000_000 + n,
-                stored_at: Timestamp(1_796_078_187_322_511_484 + i64::try_from(n).unwrap() * 51_234),
+                stored_at: Timestamp(
+                    1_796_078_187_322_511_484 + i64::try_from(n).unwrap() * 51_234,
+                ),
             })
             .collect();
         let mut out = Vec::new();

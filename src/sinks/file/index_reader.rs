@@ -31,7 +31,14 @@ enum Found {
 impl<R: BufRead> IndexReader<R> {
     /// Reads the header of an index of `limit` bytes; `None` if the header is not complete.
     pub(super) fn new(input: R, limit: u64) -> io::Result<Option<(Header, Self)>> {
-        let mut reader = Self { input, size: limit, end: 0, limit, has_gap: false, body: Vec::new() };
+        let mut reader = Self {
+            input,
+            size: limit,
+            end: 0,
+            limit,
+            has_gap: false,
+            body: Vec::new(),
+        };
         let mut magic = [0; MAGIC.len()];
         if limit < length(MAGIC.len()) {
             return Ok(None);
@@ -45,7 +52,9 @@ impl<R: BufRead> IndexReader<R> {
         if magic != *MAGIC {
             return Ok(None);
         }
-        let Found::Whole { end } = reader.read_frame(length(MAGIC.len()))? else { return Ok(None) };
+        let Found::Whole { end } = reader.read_frame(length(MAGIC.len()))? else {
+            return Ok(None);
+        };
         reader.end = end;
         Ok(Header::decode(&reader.body).map(|header| (header, reader)))
     }
@@ -125,14 +134,19 @@ impl<R: BufRead> IndexReader<R> {
         self.body.resize(usize::try_from(size).unwrap_or(0), 0);
         self.input.read_exact(&mut self.body)?;
         let is_whole = crc32fast::hash(&self.body) == u32::from_le_bytes(crc);
-        Ok(if is_whole { Found::Whole { end } } else { Found::Damaged { end } })
+        Ok(if is_whole {
+            Found::Whole { end }
+        } else {
+            Found::Damaged { end }
+        })
     }
 }
 
 /// The version in the magic number of a later format. Such an index is not damaged, so the repair must leave it and its segment alone.
 fn newer_version(magic: [u8; MAGIC.len()]) -> Option<char> {
     let ([name @ .., version], [our_name @ .., our_version]) = (magic, *MAGIC);
-    (name == our_name && version.is_ascii_digit() && version > our_version).then_some(version.into())
+    (name == our_name && version.is_ascii_digit() && version > our_version)
+        .then_some(version.into())
 }
 
 fn length(length: usize) -> u64 {
@@ -149,7 +163,10 @@ pub(super) fn open_index(
 ) -> Result<Option<(Header, FileIndexReader)>, FileFailure> {
     let file = state.open_to_read(name)?;
     let path = state.path().join(name);
-    let size = file.metadata().map_err(|cause| FileFailure::new("inspect", &path, cause))?.len();
+    let size = file
+        .metadata()
+        .map_err(|cause| FileFailure::new("inspect", &path, cause))?
+        .len();
     IndexReader::new(BufReader::with_capacity(64 << 10, file.take(size)), size)
         .map_err(|cause| FileFailure::new("read", &path, cause))
 }

@@ -57,13 +57,26 @@ pub(super) struct Doubts {
 
 impl Indexed {
     /// Reads an index, up to `limit` if it was cut there after a failed write.
-    pub(super) fn read(state: &Folder, stem: &str, limit: Option<u64>) -> Result<Self, FileFailure> {
+    pub(super) fn read(
+        state: &Folder,
+        stem: &str,
+        limit: Option<u64>,
+    ) -> Result<Self, FileFailure> {
         let name = index_name(stem);
         let path = state.path().join(&name);
-        let Some((_, mut reader)) = open_index(state, &name)? else { return Ok(Self::default()) };
-        let mut indexed = Self { header_end: reader.end(), end: reader.end(), ..Self::default() };
+        let Some((_, mut reader)) = open_index(state, &name)? else {
+            return Ok(Self::default());
+        };
+        let mut indexed = Self {
+            header_end: reader.end(),
+            end: reader.end(),
+            ..Self::default()
+        };
         let (mut index_start, mut data_start) = (reader.end(), 0_u64);
-        while let Some(frame) = reader.next_frame().map_err(|cause| FileFailure::new("read", &path, cause))? {
+        while let Some(frame) = reader
+            .next_frame()
+            .map_err(|cause| FileFailure::new("read", &path, cause))?
+        {
             let Frame::Batch(facts, _) = frame else {
                 indexed.closed = true;
                 break;
@@ -76,7 +89,13 @@ impl Indexed {
             if !reader.has_gap() {
                 let data_end = data_start.saturating_add(facts.data_length);
                 let data_crc = facts.data_crc;
-                indexed.batches.push(IndexedBatch { data_start, data_end, data_crc, index_start, index_end });
+                indexed.batches.push(IndexedBatch {
+                    data_start,
+                    data_end,
+                    data_crc,
+                    index_start,
+                    index_end,
+                });
                 (index_start, data_start) = (index_end, data_end);
             }
         }
@@ -87,14 +106,23 @@ impl Indexed {
 
     /// Where the last remaining batch ends, in both files.
     pub(super) fn ends(&self) -> Ends {
-        let of_none = Ends { data: 0, index: self.header_end };
-        self.batches.last().map_or(of_none, |batch| Ends { data: batch.data_end, index: batch.index_end })
+        let of_none = Ends {
+            data: 0,
+            index: self.header_end,
+        };
+        self.batches.last().map_or(of_none, |batch| Ends {
+            data: batch.data_end,
+            index: batch.index_end,
+        })
     }
 
     /// Where the last remaining batch begins, in both files.
     pub(super) fn last_start(&self) -> Ends {
         let of_none = Ends { data: 0, index: 0 };
-        self.batches.last().map_or(of_none, |batch| Ends { data: batch.data_start, index: batch.index_start })
+        self.batches.last().map_or(of_none, |batch| Ends {
+            data: batch.data_start,
+            index: batch.index_start,
+        })
     }
 
     /// Whether the index contains no batch.
@@ -111,7 +139,11 @@ impl Indexed {
     /// Removes batches from the end of the list until one matches the data file of `length` bytes.
     pub(super) fn keep_proven(&mut self, data: &File, length: u64) -> io::Result<Doubts> {
         let told = self.batches.len();
-        while self.batches.last().is_some_and(|batch| batch.data_end > length) {
+        while self
+            .batches
+            .last()
+            .is_some_and(|batch| batch.data_end > length)
+        {
             self.batches.pop();
         }
         let (present, present_end) = (self.batches.len(), self.ends().index);
@@ -121,14 +153,21 @@ impl Indexed {
             }
             self.batches.pop();
         }
-        Ok(Doubts { missing: told - present, changed: present - self.batches.len(), present_end })
+        Ok(Doubts {
+            missing: told - present,
+            changed: present - self.batches.len(),
+            present_end,
+        })
     }
 
     /// Whether the data file can belong to this index.
     pub(super) fn fits(&self, data: &File) -> io::Result<bool> {
         let length = data.metadata()?.len();
-        let Some(last) = self.batches.last() else { return Ok(true) };
-        Ok(last.data_end <= length && checksum(data, last.data_start..last.data_end)? == last.data_crc)
+        let Some(last) = self.batches.last() else {
+            return Ok(true);
+        };
+        Ok(last.data_end <= length
+            && checksum(data, last.data_start..last.data_end)? == last.data_crc)
     }
 }
 

@@ -47,13 +47,19 @@ impl Lines {
         data.seek(SeekFrom::Start(range.start))?;
         let mut reader =
             BufReader::with_capacity(256 << 10, data.take(range.end.saturating_sub(range.start)));
-        let mut lines = Self { end: range.start, ..Self::default() };
+        let mut lines = Self {
+            end: range.start,
+            ..Self::default()
+        };
         let mut frame = Frame::default();
         let mut line = Vec::new();
         let mut at = range.start;
         loop {
             line.clear();
-            reader.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
+            reader
+                .by_ref()
+                .take(MAX_LINE_BYTES)
+                .read_until(b'\n', &mut line)?;
             if line.is_empty() {
                 break;
             }
@@ -68,8 +74,9 @@ impl Lines {
                 }
             } else if line.ends_with(b"\n") || at < range.end {
                 lines.others.push(start..at);
-                lines.others_say_something |=
-                    line.iter().any(|byte| !matches!(byte, 0 | b' ' | b'\r' | b'\n'));
+                lines.others_say_something |= line
+                    .iter()
+                    .any(|byte| !matches!(byte, 0 | b' ' | b'\r' | b'\n'));
             }
         }
         frame.end(&mut lines.frames);
@@ -98,7 +105,11 @@ impl Frame {
     }
 
     fn end(&mut self, frames: &mut Vec<u8>) {
-        let Self { length, checksum, identities } = std::mem::take(self);
+        let Self {
+            length,
+            checksum,
+            identities,
+        } = std::mem::take(self);
         if !identities.is_empty() {
             index::encode_batch(length, checksum.finalize(), &identities, frames);
         }
@@ -141,5 +152,8 @@ fn identity_of(line: &[u8], stream: &str) -> Option<Identity> {
     let text = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
     let told: Told<'_> = serde_json::from_str(text).ok()?;
     let stored_at = Timestamp::from_rfc3339(&told.timestamp)?;
-    (told.stream == stream).then_some(Identity { sequence: told.stream_sequence, stored_at })
+    (told.stream == stream).then_some(Identity {
+        sequence: told.stream_sequence,
+        stored_at,
+    })
 }

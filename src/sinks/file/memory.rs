@@ -52,7 +52,13 @@ impl Memory {
     pub(super) fn add_segment(&mut self, stem: String) -> SegmentKey {
         let key = self.next_key;
         self.next_key += 1;
-        let facts = SegmentFacts { stem, lowest: u64::MAX, highest: 0, closed: false, passed_at: None };
+        let facts = SegmentFacts {
+            stem,
+            lowest: u64::MAX,
+            highest: 0,
+            closed: false,
+            passed_at: None,
+        };
         self.segments.insert(key, facts);
         key
     }
@@ -67,9 +73,14 @@ impl Memory {
         let key = self.add_segment(stem.into());
         let name = index_name(stem);
         let path = state.path().join(&name);
-        let Some((_, mut reader)) = open_index(state, &name)? else { return Ok(key) };
+        let Some((_, mut reader)) = open_index(state, &name)? else {
+            return Ok(key);
+        };
         while reader.end() < end {
-            match reader.next_frame().map_err(|cause| FileFailure::new("read", &path, cause))? {
+            match reader
+                .next_frame()
+                .map_err(|cause| FileFailure::new("read", &path, cause))?
+            {
                 Some(Frame::Batch(_, identities)) => self.insert(key, identities),
                 Some(Frame::Close) | None => break,
             }
@@ -94,14 +105,18 @@ impl Memory {
 
     /// Notes which messages a segment file has, so that the sink does not write them again when the server redelivers them.
     pub(super) fn insert(&mut self, key: SegmentKey, identities: impl Iterator<Item = Identity>) {
-        let Some(facts) = self.segments.get_mut(&key) else { return };
+        let Some(facts) = self.segments.get_mut(&key) else {
+            return;
+        };
         let mut run: Option<(u64, u64)> = None;
         for Identity { sequence, .. } in identities {
             facts.lowest = facts.lowest.min(sequence);
             facts.highest = facts.highest.max(sequence);
             self.inserts += 1;
             run = match run {
-                Some((first, last)) if last.checked_add(1) == Some(sequence) => Some((first, sequence)),
+                Some((first, last)) if last.checked_add(1) == Some(sequence) => {
+                    Some((first, sequence))
+                }
                 Some((first, last)) => {
                     self.sequences.insert_range(first..=last);
                     Some((sequence, sequence))
@@ -125,15 +140,17 @@ impl Memory {
         identities: impl Iterator<Item = Identity>,
         state: &Folder,
     ) -> Result<HashSet<Identity>, FileFailure> {
-        let mut wanted: HashSet<Identity> =
-            identities.filter(|identity| self.sequences.contains(identity.sequence)).collect();
+        let mut wanted: HashSet<Identity> = identities
+            .filter(|identity| self.sequences.contains(identity.sequence))
+            .collect();
         let mut found = HashSet::new();
         // The newest segments first: most repeated messages were written a moment ago.
         for facts in self.segments.values().rev() {
             if wanted.is_empty() {
                 break;
             }
-            let within = |identity: &Identity| (facts.lowest..=facts.highest).contains(&identity.sequence);
+            let within =
+                |identity: &Identity| (facts.lowest..=facts.highest).contains(&identity.sequence);
             if wanted.iter().any(within) {
                 find_in_index(facts, state, &mut wanted, &mut found)?;
             }
@@ -153,12 +170,22 @@ impl Memory {
             return Ok(0);
         }
         let is_apart = |lowest, highest| lowest > *sequences.end() || highest < *sequences.start();
-        for facts in self.segments.values().filter(|facts| !is_apart(facts.lowest, facts.highest)) {
+        for facts in self
+            .segments
+            .values()
+            .filter(|facts| !is_apart(facts.lowest, facts.highest))
+        {
             each_batch(facts, state, |batch| {
                 if !is_apart(batch.lowest, batch.highest) {
-                    let meant =
-                        |own: &Identity| sequences.contains(&own.sequence) && at.contains(&own.stored_at);
-                    found.extend(batch.identities.filter(meant).map(|identity| identity.sequence));
+                    let meant = |own: &Identity| {
+                        sequences.contains(&own.sequence) && at.contains(&own.stored_at)
+                    };
+                    found.extend(
+                        batch
+                            .identities
+                            .filter(meant)
+                            .map(|identity| identity.sequence),
+                    );
                 }
                 true
             })?;
@@ -178,15 +205,29 @@ impl Memory {
     /// The closed segments whose messages were all settled at least `horizon` ago.
     pub(super) fn expired(&self, horizon: Duration, now: Instant) -> Vec<SegmentKey> {
         let is_due = |facts: &SegmentFacts| {
-            facts.closed && facts.passed_at.is_some_and(|at| now.saturating_duration_since(at) >= horizon)
+            facts.closed
+                && facts
+                    .passed_at
+                    .is_some_and(|at| now.saturating_duration_since(at) >= horizon)
         };
-        self.segments.iter().filter(|(_, facts)| is_due(facts)).map(|(key, _)| *key).collect()
+        self.segments
+            .iter()
+            .filter(|(_, facts)| is_due(facts))
+            .map(|(key, _)| *key)
+            .collect()
     }
 
     /// Forgets segments and deletes their indexes. A sequence stays in the bitmap if another segment contains it too, as
     /// after the stream was deleted and created again.
-    pub(super) fn forget(&mut self, keys: &[SegmentKey], state: &Folder) -> Result<(), FileFailure> {
-        let gone: Vec<SegmentFacts> = keys.iter().filter_map(|key| self.segments.get(key).cloned()).collect();
+    pub(super) fn forget(
+        &mut self,
+        keys: &[SegmentKey],
+        state: &Folder,
+    ) -> Result<(), FileFailure> {
+        let gone: Vec<SegmentFacts> = keys
+            .iter()
+            .filter_map(|key| self.segments.get(key).cloned())
+            .collect();
         let mut sequences = RoaringTreemap::new();
         for facts in &gone {
             sequences |= sequences_of(facts, state)?;
@@ -226,7 +267,8 @@ fn find_in_index(
     found: &mut HashSet<Identity>,
 ) -> Result<(), FileFailure> {
     each_batch(facts, state, |batch| {
-        let within = |identity: &Identity| (batch.lowest..=batch.highest).contains(&identity.sequence);
+        let within =
+            |identity: &Identity| (batch.lowest..=batch.highest).contains(&identity.sequence);
         if wanted.iter().any(within) {
             for identity in batch.identities {
                 if wanted.remove(&identity) {
@@ -270,11 +312,20 @@ fn each_batch(
         }
         other => other?,
     };
-    let Some((_, mut reader)) = opened else { return Ok(()) };
+    let Some((_, mut reader)) = opened else {
+        return Ok(());
+    };
     let path = state.path().join(&name);
-    while let Some(frame) = reader.next_frame().map_err(|cause| FileFailure::new("read", &path, cause))? {
+    while let Some(frame) = reader
+        .next_frame()
+        .map_err(|cause| FileFailure::new("read", &path, cause))?
+    {
         if let Frame::Batch(batch, identities) = frame
-            && !visit(IndexedBatch { lowest: batch.lowest, highest: batch.highest, identities })
+            && !visit(IndexedBatch {
+                lowest: batch.lowest,
+                highest: batch.highest,
+                identities,
+            })
         {
             break;
         }

@@ -60,8 +60,11 @@ impl Unfinished<'_> {
         let path = self.path();
         let failure = |cause| FileFailure::new("repair", &path, cause);
         let is_ours = !self.is_final || self.cut.is_some();
-        let mut data =
-            if is_ours { self.folder.open(&self.name())? } else { self.folder.open_to_read(&self.name())? };
+        let mut data = if is_ours {
+            self.folder.open(&self.name())?
+        } else {
+            self.folder.open_to_read(&self.name())?
+        };
         let length = data.metadata().map_err(failure)?.len();
         let limit = self.cut.map_or(length, |cut| cut.data_end.min(length));
         let doubts = indexed.keep_proven(&data, limit).map_err(failure)?;
@@ -84,13 +87,28 @@ impl Unfinished<'_> {
                     data = self.without_others(data, &lines)?;
                 }
                 let data_end = lines.end - lines.gaps().map(|gap| gap.end - gap.start).sum::<u64>();
-                let keep = Ends { data: data_end, index: proven.index };
-                Rest { keep, frames: lines.frames, closed: false }
+                let keep = Ends {
+                    data: data_end,
+                    index: proven.index,
+                };
+                Rest {
+                    keep,
+                    frames: lines.frames,
+                    closed: false,
+                }
             }
             None if self.cut.is_none() && (self.is_final || is_damaged) => {
                 let end = whole_lines_end(&data).map_err(failure)?;
-                let index = if indexed.has_gap { indexed.end } else { doubts.present_end };
-                Rest { keep: Ends { data: end, index }, frames: Vec::new(), closed: true }
+                let index = if indexed.has_gap {
+                    indexed.end
+                } else {
+                    doubts.present_end
+                };
+                Rest {
+                    keep: Ends { data: end, index },
+                    frames: Vec::new(),
+                    closed: true,
+                }
             }
             None => {
                 // A kill leaves a frame that ends after the data file. In any other case something else happened, so jetsink
@@ -98,7 +116,11 @@ impl Unfinished<'_> {
                 if self.cut.is_none() && doubts.missing == 0 && proven.data < limit {
                     self.put_batch_aside(&data, &(proven.data..limit))?;
                 }
-                Rest { keep: proven, frames: Vec::new(), closed: false }
+                Rest {
+                    keep: proven,
+                    frames: Vec::new(),
+                    closed: false,
+                }
             }
         };
         let closed = rest.closed || self.is_final || self.cut.is_some();
@@ -113,18 +135,32 @@ impl Unfinished<'_> {
                 tracing::info!(segment = %path.display(), bytes = length - rest.keep.data, "jetsink cuts an unfinished write off the end of a segment; the server delivers its messages again");
                 data.set_len(rest.keep.data).map_err(failure)?;
             }
-            write_again(&data, indexed.last_start().data.min(rest.keep.data)..rest.keep.data)
-                .map_err(failure)?;
+            write_again(
+                &data,
+                indexed.last_start().data.min(rest.keep.data)..rest.keep.data,
+            )
+            .map_err(failure)?;
         }
         data.sync_all().map_err(failure)?;
         let index = self.renew_index(indexed.last_start().index, &rest, closed)?;
-        Ok(Some(Mended { ends: Ends { data: rest.keep.data, index }, closed }))
+        Ok(Some(Mended {
+            ends: Ends {
+                data: rest.keep.data,
+                index,
+            },
+            closed,
+        }))
     }
 
     /// Copies payloads that no frame confirms. A power cut can be the cause, but also a damaged disk, or an index that is
     /// older than the data.
     fn put_batch_aside(&self, data: &File, batch: &Range<u64>) -> Result<(), FileFailure> {
-        let copy = put_ranges_aside(data, std::slice::from_ref(batch), &final_name(self.stem), self.state)?;
+        let copy = put_ranges_aside(
+            data,
+            std::slice::from_ref(batch),
+            &final_name(self.stem),
+            self.state,
+        )?;
         tracing::error!(
             segment = %self.path().display(),
             copy = %copy.display(),
@@ -153,10 +189,15 @@ impl Unfinished<'_> {
         let temporary = temporary_name(&self.name());
         self.folder.remove(&temporary)?;
         let copy = self.folder.create(&temporary)?;
-        let copied = copy_without(&data, lines.gaps(), lines.end, &copy).and_then(|()| copy.sync_all());
+        let copied =
+            copy_without(&data, lines.gaps(), lines.end, &copy).and_then(|()| copy.sync_all());
         if let Err(cause) = copied {
             self.folder.remove(&temporary)?;
-            return Err(FileFailure::new("write again without damaged lines", &path, cause));
+            return Err(FileFailure::new(
+                "write again without damaged lines",
+                &path,
+                cause,
+            ));
         }
         self.folder.rename(&temporary, self.folder, &self.name())?;
         self.folder.sync()?;
@@ -184,7 +225,11 @@ impl Unfinished<'_> {
     }
 
     fn name(&self) -> String {
-        if self.is_final { final_name(self.stem) } else { open_name(self.stem) }
+        if self.is_final {
+            final_name(self.stem)
+        } else {
+            open_name(self.stem)
+        }
     }
 
     fn path(&self) -> PathBuf {

@@ -51,7 +51,9 @@ type FileSink = DiskSink<SegmentStore>;
 impl FileSink {
     /// Takes the lock of the directory, repairs what an earlier run left, and loads the memory. Blocks: it reads every index.
     fn open(settings: &FileSettings, source: &SourceNames) -> Result<Self, OpenError> {
-        Self::new(settings.as_directory(), source, |opened| SegmentStore::open(settings, opened))
+        Self::new(settings.as_directory(), source, |opened| {
+            SegmentStore::open(settings, opened)
+        })
     }
 }
 

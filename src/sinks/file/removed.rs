@@ -19,7 +19,9 @@ use crate::sinks::disk::{FileFailure, Folder, temporary_name};
 impl Segment {
     /// Whether somebody removed the data file while it had its open name.
     pub(super) fn is_removed(&self, base: &Folder) -> bool {
-        self.files.as_ref().is_some_and(|files| was_removed(base, &self.partition, &self.stem, &files.data))
+        self.files
+            .as_ref()
+            .is_some_and(|files| was_removed(base, &self.partition, &self.stem, &files.data))
     }
 }
 

@@ -78,7 +78,13 @@ impl<'a> Repair<'a> {
         records_of: Option<&'a str>,
         depth: usize,
     ) -> Self {
-        Self { base, state, records_of, depth, found: Found::default() }
+        Self {
+            base,
+            state,
+            records_of,
+            depth,
+            found: Found::default(),
+        }
     }
 
     /// Repairs everything. `is_new`: the directory has no owner, since no sink has used it or an operator deleted `.jetsink/`.
@@ -96,10 +102,16 @@ impl<'a> Repair<'a> {
         }
         let forget = is_new && indexes.headers.is_empty() && indexes.void.is_empty();
         self.collect_strays(&mut indexes, forget)?;
-        let cuts: Vec<_> = indexes.headers.values().flat_map(|header| header.cuts.clone()).collect();
+        let cuts: Vec<_> = indexes
+            .headers
+            .values()
+            .flat_map(|header| header.cuts.clone())
+            .collect();
         let segments: Vec<_> = indexes.headers.iter().collect();
         let fates = side_by_side(&segments, |(stem, header)| {
-            let of_this = cuts.iter().filter(|cut| cut.stem == **stem && cut.created_at == header.created_at);
+            let of_this = cuts
+                .iter()
+                .filter(|cut| cut.stem == **stem && cut.created_at == header.created_at);
             self.segment(stem, header, of_this.min_by_key(|cut| cut.index_end))
         });
         for ((stem, header), fate) in segments.into_iter().zip(fates) {
@@ -126,17 +138,35 @@ impl<'a> Repair<'a> {
                     "the index of a segment is damaged: if the server delivers messages of this segment again, jetsink may write them twice"
                 );
             }
-            return Ok(Fate::Closed { index_end: indexed.end, is_final });
+            return Ok(Fate::Closed {
+                index_end: indexed.end,
+                is_final,
+            });
         }
         let (state, records_of) = (self.state, self.records_of);
-        let unfinished = Unfinished { state, folder: &folder, stem, is_final, cut, records_of };
+        let unfinished = Unfinished {
+            state,
+            folder: &folder,
+            stem,
+            is_final,
+            cut,
+            records_of,
+        };
         let mended = unfinished.mend(indexed)?;
         // The names of the segment and of its folders are perhaps not synced yet. `run` syncs the base directory at the end.
-        with_parents(&header.partition).skip(1).try_for_each(|path| self.base.partition(path)?.sync())?;
+        with_parents(&header.partition)
+            .skip(1)
+            .try_for_each(|path| self.base.partition(path)?.sync())?;
         Ok(match mended {
             None => Fate::Empty,
-            Some(Mended { ends, closed: true }) => Fate::Closed { index_end: ends.index, is_final },
-            Some(Mended { ends, closed: false }) => Fate::Open(ends),
+            Some(Mended { ends, closed: true }) => Fate::Closed {
+                index_end: ends.index,
+                is_final,
+            },
+            Some(Mended {
+                ends,
+                closed: false,
+            }) => Fate::Open(ends),
         })
     }
 
@@ -149,13 +179,25 @@ impl<'a> Repair<'a> {
             Fate::Open(ends) => {
                 let key = load(ends.index)?;
                 let created_at = header.created_at;
-                self.found.open.push(OpenSegment { key, stem, partition, created_at, ends });
+                self.found.open.push(OpenSegment {
+                    key,
+                    stem,
+                    partition,
+                    created_at,
+                    ends,
+                });
             }
-            Fate::Closed { index_end, is_final: false } => {
+            Fate::Closed {
+                index_end,
+                is_final: false,
+            } => {
                 let key = load(index_end)?;
                 self.found.unnamed.push((key, Closed { partition, stem }));
             }
-            Fate::Closed { index_end, is_final: true } => {
+            Fate::Closed {
+                index_end,
+                is_final: true,
+            } => {
                 let key = load(index_end)?;
                 self.found.memory.close_segment(key);
                 self.found.closed.push(Closed { partition, stem });
@@ -197,7 +239,9 @@ impl<'a> Repair<'a> {
         }
         let fits = |name: &str| {
             let file = folder.open_to_read(name)?;
-            indexed.fits(&file).map_err(|cause| FileFailure::new("read", &folder.path().join(name), cause))
+            indexed
+                .fits(&file)
+                .map_err(|cause| FileFailure::new("read", &folder.path().join(name), cause))
         };
         let is_final = if indexed.closed {
             fits(&names[1])? || !fits(&names[0])?
@@ -213,7 +257,12 @@ impl<'a> Repair<'a> {
 
     /// A segment without its file. If it was not closed properly, its last batch was perhaps not acknowledged, so jetsink
     /// forgets this batch.
-    fn moved_away(&self, stem: &str, mut indexed: Indexed, last_is_known: bool) -> Result<Fate, FileFailure> {
+    fn moved_away(
+        &self,
+        stem: &str,
+        mut indexed: Indexed,
+        last_is_known: bool,
+    ) -> Result<Fate, FileFailure> {
         if !indexed.closed && !last_is_known {
             indexed.forget_last();
         }
@@ -221,6 +270,8 @@ impl<'a> Repair<'a> {
             self.state.remove(&index_name(stem))?;
             return Ok(Fate::Empty);
         }
-        Ok(Fate::MovedAway { index_end: indexed.end })
+        Ok(Fate::MovedAway {
+            index_end: indexed.end,
+        })
     }
 }

@@ -28,20 +28,30 @@ pub(super) struct Unnamed {
 
 impl Unnamed {
     pub(super) const fn new(key: SegmentKey, segment: Closed) -> Self {
-        Self { key, segment, is_told: false }
+        Self {
+            key,
+            segment,
+            is_told: false,
+        }
     }
 }
 
 impl From<Segment> for Closed {
     fn from(segment: Segment) -> Self {
-        Self { partition: segment.partition, stem: segment.stem }
+        Self {
+            partition: segment.partition,
+            stem: segment.stem,
+        }
     }
 }
 
 /// Closes a segment for writing.
 fn end(segment: &Segment, base: &Arc<Folder>, state: &Arc<Folder>) {
     if let Some(files) = &segment.files {
-        let closed = Closed { partition: Arc::clone(&segment.partition), stem: segment.stem.clone() };
+        let closed = Closed {
+            partition: Arc::clone(&segment.partition),
+            stem: segment.stem.clone(),
+        };
         restore(base, state, &closed, &files.data, segment.ends.data);
     }
     if let Err(failure) = segment.write_close(state) {
@@ -71,8 +81,11 @@ impl SegmentStore {
                 || segment.due_at <= now
                 || segment.is_removed(&self.base)
         };
-        let due =
-            self.segments.extract_if(|_, segment| is_due(segment)).map(|(_, segment)| segment).collect();
+        let due = self
+            .segments
+            .extract_if(|_, segment| is_due(segment))
+            .map(|(_, segment)| segment)
+            .collect();
         self.close_segments(due);
     }
 
@@ -86,7 +99,10 @@ impl SegmentStore {
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.before_rename");
         self.name_segments(
-            segments.into_iter().map(|segment| Unnamed::new(segment.key, segment.into())).collect(),
+            segments
+                .into_iter()
+                .map(|segment| Unnamed::new(segment.key, segment.into()))
+                .collect(),
         );
     }
 
@@ -125,8 +141,11 @@ impl SegmentStore {
         let now = Instant::now();
         self.memory.note_ack_floor(floor, now);
         let mut expired = self.memory.expired(self.settings.dedup_horizon.0, now);
-        expired
-            .retain(|key| self.memory.segment(*key).is_some_and(|facts| !self.compressor.holds(&facts.stem)));
+        expired.retain(|key| {
+            self.memory
+                .segment(*key)
+                .is_some_and(|facts| !self.compressor.holds(&facts.stem))
+        });
         if expired.is_empty() {
             return;
         }
@@ -147,7 +166,9 @@ impl SegmentStore {
         self.settle().map_err(|failure| failure.fault())?;
         let unnamed = std::mem::take(&mut self.unnamed);
         self.name_segments(unnamed);
-        let compressed = self.compressor.finish(until.saturating_duration_since(Instant::now()));
+        let compressed = self
+            .compressor
+            .finish(until.saturating_duration_since(Instant::now()));
         if left == 0 && compressed {
             Ok(())
         } else {

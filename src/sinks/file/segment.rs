@@ -43,7 +43,11 @@ pub(super) fn give_final_name(folder: &Folder, stem: &str) -> Result<(), FileFai
     match begins_with(&whole, &part) {
         Ok(true) => folder.rename(&open, folder, &last),
         Ok(false) => Err(refused),
-        Err(cause) => Err(FileFailure::new("compare", &folder.path().join(last), cause)),
+        Err(cause) => Err(FileFailure::new(
+            "compare",
+            &folder.path().join(last),
+            cause,
+        )),
     }
 }
 
@@ -80,7 +84,10 @@ impl SegmentFiles {
     pub(super) fn create(folder: &Folder, state: &Folder, stem: &str) -> Result<Self, FileFailure> {
         let index = state.create(&index_name(stem))?;
         match folder.create(&open_name(stem)) {
-            Ok(data) => Ok(Self { data: Arc::new(data), index: Arc::new(index) }),
+            Ok(data) => Ok(Self {
+                data: Arc::new(data),
+                index: Arc::new(index),
+            }),
             Err(failure) => {
                 state.remove(&index_name(stem))?;
                 Err(failure)
@@ -110,21 +117,38 @@ impl SegmentFiles {
 
 /// Cuts a file. A shorter file is not extended.
 fn cut(file: &File, end: u64) -> io::Result<()> {
-    if file.metadata()?.len() > end { file.set_len(end) } else { Ok(()) }
+    if file.metadata()?.len() > end {
+        file.set_len(end)
+    } else {
+        Ok(())
+    }
 }
 
 impl Segment {
     /// Opens both files if they are closed. Returns false if an operator moved, replaced or changed them since the last batch.
-    pub(super) fn open_files(&mut self, folder: &Folder, state: &Folder) -> Result<bool, FileFailure> {
+    pub(super) fn open_files(
+        &mut self,
+        folder: &Folder,
+        state: &Folder,
+    ) -> Result<bool, FileFailure> {
         if self.files.is_none() {
             self.files = match SegmentFiles::open(folder, state, &self.stem) {
                 Err(failure) if matches!(failure.errno(), Some(Errno::NOENT | Errno::LOOP)) => None,
                 other => Some(other?),
             };
         }
-        let Some(files) = &self.files else { return Ok(false) };
-        Ok(is_as_left(&files.data, self.ends.data, folder, &open_name(&self.stem))?
-            && is_as_left(&files.index, self.ends.index, state, &index_name(&self.stem))?)
+        let Some(files) = &self.files else {
+            return Ok(false);
+        };
+        Ok(
+            is_as_left(&files.data, self.ends.data, folder, &open_name(&self.stem))?
+                && is_as_left(
+                    &files.index,
+                    self.ends.index,
+                    state,
+                    &index_name(&self.stem),
+                )?,
+        )
     }
 
     /// The jobs that write and sync the records of `part`, and the new ends of the files. The frame is written first, so a kill
@@ -149,16 +173,28 @@ impl Segment {
         let data_length = u64::try_from(data.len()).ok()?;
         index::encode_batch(data_length, crc32fast::hash(&data), &identities, &mut frame);
         let ends = self.ends;
-        let new_ends =
-            Ends { data: ends.data + data_length, index: ends.index + u64::try_from(frame.len()).ok()? };
-        let data_target = Target { folder: Arc::clone(folder), name: open_name(&self.stem) };
-        let index_target = Target { folder: Arc::clone(state), name: index_name(&self.stem) };
+        let new_ends = Ends {
+            data: ends.data + data_length,
+            index: ends.index + u64::try_from(frame.len()).ok()?,
+        };
+        let data_target = Target {
+            folder: Arc::clone(folder),
+            name: open_name(&self.stem),
+        };
+        let index_target = Target {
+            folder: Arc::clone(state),
+            name: index_name(&self.stem),
+        };
         let write_data = move || data_target.write_data(&files.data, &data, ends.data);
         let written = index_target.write(&files.index, &frame, ends.index);
         self.index_lags = record == Record::Full && self.unwritten.is_none();
         let jobs: Vec<Job> = if self.index_lags {
             let check_index = move || index_target.check_is_in_place(&files.index);
-            vec![Box::new(move || written.and_then(|()| write_data()).and_then(|()| check_index()))]
+            vec![Box::new(move || {
+                written
+                    .and_then(|()| write_data())
+                    .and_then(|()| check_index())
+            })]
         } else {
             let sync_index = move || written.and_then(|()| index_target.sync_index(&files.index));
             vec![Box::new(write_data), Box::new(sync_index)]
@@ -178,7 +214,10 @@ impl Segment {
         }
         let mut frame = Vec::new();
         index::encode_close(&mut frame);
-        let target = Target { folder: Arc::clone(state), name };
+        let target = Target {
+            folder: Arc::clone(state),
+            name,
+        };
         if self.index_lags {
             // A start does not repair a closed index, so the close frame must not reach the disk before the others.
             target.sync_index(&index)?;
@@ -200,8 +239,10 @@ impl Segment {
 
 /// Whether the file still has the name and the length that jetsink gave it.
 fn is_as_left(file: &File, end: u64, folder: &Folder, name: &str) -> Result<bool, FileFailure> {
-    let length =
-        file.metadata().map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?.len();
+    let length = file
+        .metadata()
+        .map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?
+        .len();
     Ok(length == end && folder.leads_to(name, file))
 }
 
@@ -218,10 +259,14 @@ impl Target {
         self.write(file, data, at)?;
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.between_write_and_sync");
-        file.sync_data().map_err(|cause| self.failure("sync", cause))?;
+        file.sync_data()
+            .map_err(|cause| self.failure("sync", cause))?;
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.after_data_sync");
-        let length = file.metadata().map_err(|cause| self.failure("inspect", cause))?.len();
+        let length = file
+            .metadata()
+            .map_err(|cause| self.failure("inspect", cause))?
+            .len();
         if usize::try_from(length.saturating_sub(at)).is_ok_and(|written| written < data.len()) {
             return Err(FileFailure::moved(&self.folder.path().join(&self.name)));
         }
@@ -229,11 +274,13 @@ impl Target {
     }
 
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> Result<(), FileFailure> {
-        file.write_all_at(bytes, at).map_err(|cause| self.failure("write", cause))
+        file.write_all_at(bytes, at)
+            .map_err(|cause| self.failure("write", cause))
     }
 
     fn sync_index(&self, file: &File) -> Result<(), FileFailure> {
-        file.sync_data().map_err(|cause| self.failure("sync", cause))?;
+        file.sync_data()
+            .map_err(|cause| self.failure("sync", cause))?;
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.after_index_sync");
         self.check_is_in_place(file)

@@ -26,7 +26,8 @@ use crate::disposition::Fault;
 use crate::envelope::Identity;
 use crate::record::Record;
 use crate::sinks::disk::{
-    Crew, EncodedBatch, FileFailure, Folder, Job, Lock, Opened, Outcome, Part, Trouble, stem, with_parents,
+    Crew, EncodedBatch, FileFailure, Folder, Job, Lock, Opened, Outcome, Part, Trouble, stem,
+    with_parents,
 };
 
 /// Threads that sync side by side when a batch goes to several segments.
@@ -74,22 +75,39 @@ struct Growth {
 
 /// How many segments can be open, with two files each. They use at most a quarter of the files that the process can open.
 fn most_open_segments(max_open_files: usize) -> usize {
-    let allowed = getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit / 4).ok());
+    let allowed = getrlimit(Resource::Nofile)
+        .current
+        .and_then(|limit| usize::try_from(limit / 4).ok());
     (max_open_files.min(allowed.unwrap_or(usize::MAX)) / 2).max(1)
 }
 
 impl SegmentStore {
     /// Repairs the directory and loads the memory.
     pub(super) fn open(settings: &FileSettings, opened: Opened) -> Result<Self, FileFailure> {
-        let Opened { base, state, lock, stream } = opened;
+        let Opened {
+            base,
+            state,
+            lock,
+            stream,
+        } = opened;
         let lock = Arc::new(lock);
         let records_of = (settings.record == Record::Full).then_some(&*stream);
-        let found =
-            Repair::new(&base, &state, records_of, settings.partition.depth().max(1)).run(lock.is_new)?;
-        let threads = if settings.partition.is_none() { 1 } else { MAX_THREADS };
+        let found = Repair::new(&base, &state, records_of, settings.partition.depth().max(1))
+            .run(lock.is_new)?;
+        let threads = if settings.partition.is_none() {
+            1
+        } else {
+            MAX_THREADS
+        };
         let crew = Crew::start(threads)?;
-        let compressor = Compressor::start(Arc::clone(&base), settings.compression, Arc::clone(&lock))?;
-        let Found { memory, open, unnamed, closed } = found;
+        let compressor =
+            Compressor::start(Arc::clone(&base), settings.compression, Arc::clone(&lock))?;
+        let Found {
+            memory,
+            open,
+            unnamed,
+            closed,
+        } = found;
         let mut store = Self {
             settings: Arc::new(settings.clone()),
             stream,
@@ -110,10 +128,20 @@ impl SegmentStore {
         if settings.compression == Compression::None {
             tell_of_copies(&store.base, &closed);
         } else {
-            closed.into_iter().for_each(|segment| store.compressor.add(segment));
+            closed
+                .into_iter()
+                .for_each(|segment| store.compressor.add(segment));
         }
-        store.name_segments(unnamed.into_iter().map(|(key, segment)| Unnamed::new(key, segment)).collect());
-        let left = open.into_iter().filter_map(|segment| store.resume(segment)).collect();
+        store.name_segments(
+            unnamed
+                .into_iter()
+                .map(|(key, segment)| Unnamed::new(key, segment))
+                .collect(),
+        );
+        let left = open
+            .into_iter()
+            .filter_map(|segment| store.resume(segment))
+            .collect();
         store.close_segments(left);
         store.rotate();
         Ok(store)
@@ -146,15 +174,24 @@ impl SegmentStore {
     /// Writes the records and syncs them.
     pub(super) fn commit_batch(&mut self, batch: EncodedBatch) -> Outcome {
         let mut outcome = Outcome::default();
-        let identities = batch.parts.iter().flat_map(|part| part.lines.iter().map(|line| line.identity));
-        let known = self.settle().and_then(|()| self.memory.committed(identities, &self.state));
+        let identities = batch
+            .parts
+            .iter()
+            .flat_map(|part| part.lines.iter().map(|line| line.identity));
+        let known = self
+            .settle()
+            .and_then(|()| self.memory.committed(identities, &self.state));
         let known = match known {
             Ok(known) => known,
             Err(failure) => {
                 self.trouble = Some(
-                    Trouble::of(&batch.parts, &self.settings.partition).joined_with(self.trouble.as_ref()),
+                    Trouble::of(&batch.parts, &self.settings.partition)
+                        .joined_with(self.trouble.as_ref()),
                 );
-                let records = batch.parts.iter().flat_map(|part| part.lines.iter().map(|line| line.record));
+                let records = batch
+                    .parts
+                    .iter()
+                    .flat_map(|part| part.lines.iter().map(|line| line.record));
                 outcome.fail(records, &failure.fault());
                 return outcome;
             }
@@ -172,24 +209,39 @@ impl SegmentStore {
             let group = parts.drain(..parts.len().min(self.most_open)).collect();
             let again = self.write_group(group, &mut outcome, repeats < MAX_REPEATS);
             repeats += usize::from(!again.is_empty());
-            again.into_iter().rev().for_each(|part| parts.push_front(part));
+            again
+                .into_iter()
+                .rev()
+                .for_each(|part| parts.push_front(part));
         }
         outcome
     }
 
     /// Writes parts of different partitions side by side. With `may_repeat` it returns the parts to write again at once, since an
     /// operator moved their segment.
-    fn write_group(&mut self, parts: Vec<Part>, outcome: &mut Outcome, may_repeat: bool) -> Vec<Part> {
+    fn write_group(
+        &mut self,
+        parts: Vec<Part>,
+        outcome: &mut Outcome,
+        may_repeat: bool,
+    ) -> Vec<Part> {
         let mut jobs: Vec<Job> = Vec::new();
         let mut writing: Vec<Writing> = Vec::new();
-        let group: Vec<Arc<str>> = parts.iter().map(|part| Arc::clone(&part.partition)).collect();
+        let group: Vec<Arc<str>> = parts
+            .iter()
+            .map(|part| Arc::clone(&part.partition))
+            .collect();
         let needs = Trouble::of(&parts, &self.settings.partition);
         let (mut failed, mut again) = (false, Vec::new());
         let mut has_written = false;
         for part in parts {
             match self.prepare(&part, &group) {
                 Ok((own, growth)) => {
-                    writing.push(Writing { part, growth, jobs: own.len() });
+                    writing.push(Writing {
+                        part,
+                        growth,
+                        jobs: own.len(),
+                    });
                     jobs.extend(own);
                 }
                 Err(fault) => {
@@ -205,7 +257,9 @@ impl SegmentStore {
         let mut results = VecDeque::from(results);
         for Writing { part, growth, jobs } in writing {
             let failure = results.drain(..jobs).find_map(Result::err);
-            let failure = failure.as_ref().or(if growth.is_new { names.as_ref() } else { None });
+            let failure = failure
+                .as_ref()
+                .or(if growth.is_new { names.as_ref() } else { None });
             let records = part.lines.iter().map(|line| line.record);
             match failure {
                 None => {
@@ -219,7 +273,10 @@ impl SegmentStore {
                 }
                 Some(failure) => {
                     failed = true;
-                    outcome.fail(records, &failure.fault_within(&self.settings.partition, &part.partition));
+                    outcome.fail(
+                        records,
+                        &failure.fault_within(&self.settings.partition, &part.partition),
+                    );
                     self.damage(&part.partition);
                 }
             }
@@ -233,18 +290,33 @@ impl SegmentStore {
     fn prepare(&mut self, part: &Part, group: &[Arc<str>]) -> Result<(Vec<Job>, Growth), Fault> {
         let (settings, partition) = (Arc::clone(&self.settings), &part.partition);
         let by = &settings.partition;
-        if self.damaged.iter().any(|damaged| damaged.segment.partition == *partition) {
-            let detail = "a write to this folder failed, and jetsink cannot cut its segment yet".to_owned();
-            return Err(Fault::PlaceDown { place: partition.to_string(), detail });
+        if self
+            .damaged
+            .iter()
+            .any(|damaged| damaged.segment.partition == *partition)
+        {
+            let detail =
+                "a write to this folder failed, and jetsink cannot cut its segment yet".to_owned();
+            return Err(Fault::PlaceDown {
+                place: partition.to_string(),
+                detail,
+            });
         }
         // This does not sync the name of a new folder. jetsink syncs it when it creates the first segment there.
         let folder = self.base.partition_or_new(partition, by.most_folders());
         let (folder, _) = folder.map_err(|failure| failure.fault_of_partition(by, partition))?;
-        let first = part
-            .lines
-            .first()
-            .map_or(Identity { sequence: 0, stored_at: Timestamp(0) }, |line| line.identity);
-        if self.segments.get(&part.partition).is_none_or(|segment| segment.files.is_none()) {
+        let first = part.lines.first().map_or(
+            Identity {
+                sequence: 0,
+                stored_at: Timestamp(0),
+            },
+            |line| line.identity,
+        );
+        if self
+            .segments
+            .get(&part.partition)
+            .is_none_or(|segment| segment.files.is_none())
+        {
             self.make_room(group);
         }
         self.open_segment(&part.partition, &folder, first)
@@ -254,8 +326,9 @@ impl SegmentStore {
         let segment = self.segments.get_mut(&part.partition).ok_or_else(missing)?;
         segment.used = self.uses;
         let is_new = segment.unwritten.is_some();
-        let (jobs, ends) =
-            segment.write_jobs(part, settings.record, &folder, &self.state).ok_or_else(missing)?;
+        let (jobs, ends) = segment
+            .write_jobs(part, settings.record, &folder, &self.state)
+            .ok_or_else(missing)?;
         Ok((jobs, Growth { is_new, ends }))
     }
 
@@ -275,7 +348,11 @@ impl SegmentStore {
         let stem = self.free_stem(folder, first)?;
         let files = SegmentFiles::create(folder, &self.state, &stem)?;
         let created_at = SystemClock.now();
-        let header = Header { created_at, partition: partition.to_string(), cuts: self.cuts.clone() };
+        let header = Header {
+            created_at,
+            partition: partition.to_string(),
+            cuts: self.cuts.clone(),
+        };
         let key = self.memory.add_segment(stem.clone());
         let segment = Segment {
             key,
@@ -295,7 +372,9 @@ impl SegmentStore {
 
     /// Closes a segment that an operator moved or changed. jetsink still knows its messages.
     fn leave(&mut self, partition: &Arc<str>) {
-        let Some(segment) = self.segments.remove(partition) else { return };
+        let Some(segment) = self.segments.remove(partition) else {
+            return;
+        };
         if !segment.is_removed(&self.base) {
             tracing::warn!(
                 segment = segment.stem,
@@ -327,10 +406,19 @@ impl SegmentStore {
 
     /// Closes the files of the segments that were used longest ago, except those of the group.
     fn make_room(&mut self, group: &[Arc<str>]) {
-        let mut open: Vec<_> = self.segments.values().filter(|segment| segment.files.is_some()).collect();
-        let Some(too_many) = (open.len() + 1).checked_sub(self.most_open) else { return };
+        let mut open: Vec<_> = self
+            .segments
+            .values()
+            .filter(|segment| segment.files.is_some())
+            .collect();
+        let Some(too_many) = (open.len() + 1).checked_sub(self.most_open) else {
+            return;
+        };
         open.sort_unstable_by_key(|segment| segment.used);
-        let idle = open.into_iter().map(|segment| &segment.partition).filter(|name| !group.contains(name));
+        let idle = open
+            .into_iter()
+            .map(|segment| &segment.partition)
+            .filter(|name| !group.contains(name));
         for partition in idle.take(too_many).cloned().collect::<Vec<_>>() {
             match self.segments.get_mut(&partition) {
                 Some(segment) if segment.is_removed(&self.base) => self.leave(&partition),
@@ -344,7 +432,9 @@ impl SegmentStore {
     /// Jobs that sync the names of new segments and of their folders.
     fn name_jobs(&self, writing: &[Writing]) -> Vec<Job> {
         let new = writing.iter().filter(|writing| writing.growth.is_new);
-        let folders: BTreeSet<&str> = new.flat_map(|writing| with_parents(&writing.part.partition)).collect();
+        let folders: BTreeSet<&str> = new
+            .flat_map(|writing| with_parents(&writing.part.partition))
+            .collect();
         if folders.is_empty() {
             return Vec::new();
         }
@@ -359,21 +449,29 @@ impl SegmentStore {
 
     /// Remembers a batch that is synced.
     fn prove(&mut self, part: &Part, ends: Ends) {
-        let Some(segment) = self.segments.get_mut(&part.partition) else { return };
+        let Some(segment) = self.segments.get_mut(&part.partition) else {
+            return;
+        };
         if let Some(header) = &segment.unwritten {
             // The header of this segment is synced now, and contains these cuts.
             self.cuts.retain(|cut| !header.cuts.contains(cut));
         }
         segment.unwritten = None;
         segment.ends = ends;
-        self.memory.insert(segment.key, part.lines.iter().map(|line| line.identity));
+        self.memory
+            .insert(segment.key, part.lines.iter().map(|line| line.identity));
     }
 
     /// Cuts and closes a segment after a failed write or sync.
     pub(super) fn damage(&mut self, partition: &Arc<str>) {
-        let Some(segment) = self.segments.remove(partition) else { return };
+        let Some(segment) = self.segments.remove(partition) else {
+            return;
+        };
         let cut = segment.as_cut();
-        let closed = Closed { partition: segment.partition, stem: segment.stem };
+        let closed = Closed {
+            partition: segment.partition,
+            stem: segment.stem,
+        };
         if segment.ends.data == 0 {
             self.memory.remove_segment(segment.key);
         }
@@ -383,7 +481,12 @@ impl SegmentStore {
                 // sync fails too, a power cut can make jetsink store them twice.
                 let _synced = files.index.sync_data();
             }
-            self.damaged.push(Damaged { key: segment.key, segment: closed, files, ends: segment.ends });
+            self.damaged.push(Damaged {
+                key: segment.key,
+                segment: closed,
+                files,
+                ends: segment.ends,
+            });
         }
         self.cuts.push(cut);
         if let Err(failure) = self.settle() {
@@ -410,7 +513,15 @@ impl SegmentStore {
                     return Err(failure);
                 }
             }
-            if let Damaged { key, segment, files, ends: Ends { data: end @ 1.., .. } } = damaged {
+            if let Damaged {
+                key,
+                segment,
+                files,
+                ends: Ends {
+                    data: end @ 1.., ..
+                },
+            } = damaged
+            {
                 restore(&self.base, &self.state, &segment, &files.data, end);
                 self.name_segments(vec![Unnamed::new(key, segment)]);
             }
@@ -420,13 +531,17 @@ impl SegmentStore {
     }
 
     fn may_wait(&self, damaged: &Damaged) -> bool {
-        self.settings.partition.separates_messages() && damaged.files.cut_index(damaged.ends).is_ok()
+        self.settings.partition.separates_messages()
+            && damaged.files.cut_index(damaged.ends).is_ok()
     }
 
     /// Whether the message is stored. `None` after a disk error, and while a damaged segment is not cut: its index can be wrong.
     pub(super) fn holds(&mut self, identity: Identity) -> Option<bool> {
         self.settle().ok()?;
-        let known = self.memory.committed(std::iter::once(identity), &self.state).ok()?;
+        let known = self
+            .memory
+            .committed(std::iter::once(identity), &self.state)
+            .ok()?;
         Some(known.contains(&identity))
     }
 
@@ -444,7 +559,10 @@ impl SegmentStore {
     /// Tries whether the operation that failed last works now.
     pub(super) fn try_again(&mut self) -> Result<(), FileFailure> {
         self.settle()?;
-        self.trouble.clone().unwrap_or_default().probe(&self.base, &self.state)
+        self.trouble
+            .clone()
+            .unwrap_or_default()
+            .probe(&self.base, &self.state)
     }
 
     #[cfg(test)]

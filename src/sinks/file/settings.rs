@@ -92,7 +92,11 @@ impl FileSettings {
 
 impl SinkSettings for FileSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        checks.path("directory", &mut self.directory, "write the directory that the files go to");
+        checks.path(
+            "directory",
+            &mut self.directory,
+            "write the directory that the files go to",
+        );
         self.partition.check(checks);
         checks.at_least("rotate_age", self.rotate_age, Duration::from_secs(1));
         if self.rotate_bytes.0 < SMALLEST_SEGMENT {
@@ -105,7 +109,10 @@ impl SinkSettings for FileSettings {
 
     fn batch_defaults(&self) -> BatchDefaults {
         // Fewer syncs, and enough messages in memory that the server seldom waits for a pull (docs/internals/performance.md).
-        BatchDefaults { batch_size: Some(1250), ..BatchDefaults::default() }
+        BatchDefaults {
+            batch_size: Some(1250),
+            ..BatchDefaults::default()
+        }
     }
 
     fn destination(&self) -> String {
@@ -116,11 +123,20 @@ impl SinkSettings for FileSettings {
         self.as_directory().refuses(envelope)
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(std::future::ready(disk::check_directory(&self.as_directory(), source)))
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(std::future::ready(disk::check_directory(
+            &self.as_directory(),
+            source,
+        )))
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
         Box::pin(disk::open(move || FileSink::open(&settings, &source)))
     }

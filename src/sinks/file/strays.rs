@@ -24,7 +24,11 @@ pub(super) struct Indexes {
 
 impl Repair<'_> {
     /// Gives every open segment an index, or moves it to `.jetsink/orphans/`. `forget`: an operator deleted `.jetsink/`.
-    pub(super) fn collect_strays(&self, indexes: &mut Indexes, forget: bool) -> Result<(), FileFailure> {
+    pub(super) fn collect_strays(
+        &self,
+        indexes: &mut Indexes,
+        forget: bool,
+    ) -> Result<(), FileFailure> {
         self.strays_in(self.base, "", indexes, forget)?;
         for partition in self.base.partitions(self.depth)? {
             if let Some(folder) = self.folder_of(&partition, true)? {
@@ -45,7 +49,10 @@ impl Repair<'_> {
         forget: bool,
     ) -> Result<(), FileFailure> {
         for name in folder.finished_files()? {
-            let stem = match (name.strip_suffix(".ndjson.open"), name.strip_suffix(".ndjson")) {
+            let stem = match (
+                name.strip_suffix(".ndjson.open"),
+                name.strip_suffix(".ndjson"),
+            ) {
                 (Some(stem), _) => stem,
                 // Only if the index is damaged. A closed segment without any index is old, and jetsink has forgotten its
                 // messages.
@@ -59,8 +66,11 @@ impl Repair<'_> {
                 close_at_last_line(folder, &name, stem)?;
             } else if self.has_records(folder, &name, indexes.void.contains(stem))? {
                 // Each full record names its message, so `mend` can fill a new index.
-                let header =
-                    Header { created_at: Timestamp(0), partition: partition.into(), cuts: Vec::new() };
+                let header = Header {
+                    created_at: Timestamp(0),
+                    partition: partition.into(),
+                    cuts: Vec::new(),
+                };
                 self.begin_index(stem, &header)?;
                 indexes.void.remove(stem);
                 indexes.headers.insert(stem.into(), header);
@@ -77,12 +87,23 @@ impl Repair<'_> {
     }
 
     /// Whether jetsink can make an index from the file. If the index was begun, the file can be empty after an early crash.
-    fn has_records(&self, folder: &Folder, name: &str, was_begun: bool) -> Result<bool, FileFailure> {
-        let Some(stream) = self.records_of else { return Ok(false) };
+    fn has_records(
+        &self,
+        folder: &Folder,
+        name: &str,
+        was_begun: bool,
+    ) -> Result<bool, FileFailure> {
+        let Some(stream) = self.records_of else {
+            return Ok(false);
+        };
         let file = folder.open_to_read(name)?;
         let failure = |cause| FileFailure::new("read", &folder.path().join(name), cause);
         let length = file.metadata().map_err(failure)?.len();
-        Ok(was_begun || Lines::read(&file, 0..length, stream).map_err(failure)?.records > 0)
+        Ok(was_begun
+            || Lines::read(&file, 0..length, stream)
+                .map_err(failure)?
+                .records
+                > 0)
     }
 
     fn begin_index(&self, stem: &str, header: &Header) -> Result<(), FileFailure> {
@@ -114,8 +135,10 @@ impl Repair<'_> {
 /// Removes an empty file. Returns whether it was empty.
 fn remove_empty(folder: &Folder, name: &str) -> Result<bool, FileFailure> {
     let file = folder.open_to_read(name)?;
-    let length =
-        file.metadata().map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?.len();
+    let length = file
+        .metadata()
+        .map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?
+        .len();
     if length == 0 {
         folder.remove(name)?;
     }

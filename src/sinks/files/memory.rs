@@ -51,10 +51,16 @@ impl Memory {
 
     /// The message of a file; `None` for any other name.
     fn identity(&self, name: &str) -> Option<Identity> {
-        let numbers = name.strip_prefix(&self.stream_part)?.strip_prefix('-')?.split_once('.')?.0;
+        let numbers = name
+            .strip_prefix(&self.stream_part)?
+            .strip_prefix('-')?
+            .split_once('.')?
+            .0;
         let (sequence, stored_at) = numbers.split_once('-')?;
-        let identity =
-            Identity { sequence: sequence.parse().ok()?, stored_at: Timestamp(stored_at.parse().ok()?) };
+        let identity = Identity {
+            sequence: sequence.parse().ok()?,
+            stored_at: Timestamp(stored_at.parse().ok()?),
+        };
         (self.name(identity) == name).then_some(identity)
     }
 
@@ -73,7 +79,9 @@ impl Memory {
             return Ok(false);
         }
         for (path, and_below) in self.partition.folders_at(identity.stored_at) {
-            let Some(top) = readable(self.base.partition(&path))? else { continue };
+            let Some(top) = readable(self.base.partition(&path))? else {
+                continue;
+            };
             for below in self.paths_in(&top, and_below)? {
                 if let Some(folder) = readable(top.partition(&below))?
                     && folder.holds_file(&name)?
@@ -93,16 +101,30 @@ impl Memory {
         at: &RangeInclusive<Timestamp>,
     ) -> Result<u64, FileFailure> {
         self.base.check_is_in_place()?;
-        if self.sequences.as_ref().is_some_and(|all| all.range_cardinality(sequences.clone()) == 0) {
+        if self
+            .sequences
+            .as_ref()
+            .is_some_and(|all| all.range_cardinality(sequences.clone()) == 0)
+        {
             return Ok(0);
         }
         let (mut all, mut found) = (RoaringTreemap::new(), RoaringTreemap::new());
         for path in self.paths_in(&self.base, !self.partition.is_none())? {
-            let Some(folder) = readable(self.base.partition(&path))? else { continue };
+            let Some(folder) = readable(self.base.partition(&path))? else {
+                continue;
+            };
             for name in folder.files()? {
-                let Some(Identity { sequence, stored_at }) = self.identity(&name) else { continue };
+                let Some(Identity {
+                    sequence,
+                    stored_at,
+                }) = self.identity(&name)
+                else {
+                    continue;
+                };
                 all.insert(sequence);
-                if sequences.contains(&sequence) && at.contains(&stored_at) && !self.unproven.contains(&name)
+                if sequences.contains(&sequence)
+                    && at.contains(&stored_at)
+                    && !self.unproven.contains(&name)
                 {
                     found.insert(sequence);
                 }
@@ -114,7 +136,11 @@ impl Memory {
 
     /// The empty path of the folder itself, or the paths of the folders below it.
     fn paths_in(&self, folder: &Folder, below: bool) -> Result<Vec<String>, FileFailure> {
-        if below { folder.partitions(self.partition.depth()) } else { Ok(vec![String::new()]) }
+        if below {
+            folder.partitions(self.partition.depth())
+        } else {
+            Ok(vec![String::new()])
+        }
     }
 
     /// Whether the file is more than the beginning of its record, as far as that shows without the message.
@@ -132,7 +158,9 @@ impl Memory {
 }
 
 /// `None` where the operator moved the folder away, or took jetsink's right to read it.
-pub(super) fn readable(folder: Result<Arc<Folder>, FileFailure>) -> Result<Option<Arc<Folder>>, FileFailure> {
+pub(super) fn readable(
+    folder: Result<Arc<Folder>, FileFailure>,
+) -> Result<Option<Arc<Folder>>, FileFailure> {
     match folder {
         Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => Ok(None),
         folder => folder.map(Some),

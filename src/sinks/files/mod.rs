@@ -26,7 +26,9 @@ pub(super) type FilesSink = DiskSink<FilesStore>;
 impl FilesSink {
     /// Takes the lock of the directory and removes unfinished files. Blocks.
     pub(super) fn open(settings: &FilesSettings, source: &SourceNames) -> Result<Self, OpenError> {
-        Self::new(settings.as_directory(), source, |opened| FilesStore::open(settings, opened))
+        Self::new(settings.as_directory(), source, |opened| {
+            FilesStore::open(settings, opened)
+        })
     }
 }
 

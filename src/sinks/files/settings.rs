@@ -44,7 +44,11 @@ impl FilesSettings {
 
 impl SinkSettings for FilesSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        checks.path("directory", &mut self.directory, "write the directory that the files go to");
+        checks.path(
+            "directory",
+            &mut self.directory,
+            "write the directory that the files go to",
+        );
         self.partition.check(checks);
         if self.record == Record::Payload {
             checks.needs_bodies("record", "record = \"full\"");
@@ -59,11 +63,20 @@ impl SinkSettings for FilesSettings {
         self.as_directory().refuses(envelope)
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(std::future::ready(disk::check_directory(&self.as_directory(), source)))
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(std::future::ready(disk::check_directory(
+            &self.as_directory(),
+            source,
+        )))
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
         Box::pin(disk::open(move || FilesSink::open(&settings, &source)))
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::memory::{Memory, readable};
 use super::settings::FilesSettings;
 use crate::sinks::disk::{
-    Crew, EncodedBatch, FileFailure, Folder, Job, Line, Lock, Opened, Outcome, Part, Partition, Trouble,
-    side_by_side, temporary_name,
+    Crew, EncodedBatch, FileFailure, Folder, Job, Line, Lock, Opened, Outcome, Part, Partition,
+    Trouble, side_by_side, temporary_name,
 };
 
 /// Threads that write and sync files side by side.
@@ -31,13 +31,19 @@ pub(in crate::sinks) struct FilesStore {
 impl FilesStore {
     /// Removes unfinished files of an earlier run, and syncs the names of the finished ones.
     pub(super) fn open(settings: &FilesSettings, opened: Opened) -> Result<Self, FileFailure> {
-        let Opened { base, state, lock, stream } = opened;
+        let Opened {
+            base,
+            state,
+            lock,
+            stream,
+        } = opened;
         for name in state.files()?.iter().filter(|name| name.ends_with(".tmp")) {
             state.remove(name)?;
         }
-        side_by_side(&base.partitions(settings.partition.depth().max(1))?, |name| {
-            settle_folder(&base, &state, name)
-        })
+        side_by_side(
+            &base.partitions(settings.partition.depth().max(1))?,
+            |name| settle_folder(&base, &state, name),
+        )
         .into_iter()
         .collect::<Result<(), _>>()?;
         base.sync()?;
@@ -62,7 +68,10 @@ impl FilesStore {
             let records: Vec<usize> = part.lines.iter().map(|line| line.record).collect();
             match self.folder_of(&part.partition) {
                 Err(failure) => {
-                    outcome.fail(records, &failure.fault_of_partition(&self.partition, &partition));
+                    outcome.fail(
+                        records,
+                        &failure.fault_of_partition(&self.partition, &partition),
+                    );
                     failed = Some(needs);
                 }
                 Ok(folder) => match self.commit_part(part, &folder) {
@@ -82,12 +91,15 @@ impl FilesStore {
 
     fn folder_of(&self, partition: &str) -> Result<Arc<Folder>, FileFailure> {
         self.base.check_is_in_place()?;
-        self.base.durable_partition(partition, self.partition.most_folders())
+        self.base
+            .durable_partition(partition, self.partition.most_folders())
     }
 
     /// The folder in which version 0.1.0 stored the messages of this partition, if it is another and still there.
     fn former_folder(&self, partition: &str) -> Result<Option<Arc<Folder>>, FileFailure> {
-        let Some(former) = self.partition.former_folder(partition) else { return Ok(None) };
+        let Some(former) = self.partition.former_folder(partition) else {
+            return Ok(None);
+        };
         readable(self.base.partition(&former))
     }
 
@@ -100,12 +112,17 @@ impl FilesStore {
             self.memory.note(line.identity);
             let name = self.memory.name(line.identity);
             let record = part.data.get(start..line.end).unwrap_or_default();
-            let is_in_former =
-                former.as_ref().map_or(Ok(false), |former| holds_record(former, &name, record))?;
+            let is_in_former = former
+                .as_ref()
+                .map_or(Ok(false), |former| holds_record(former, &name, record))?;
             if !is_in_former
                 && (self.memory.unproven.contains(&name) || !holds_record(folder, &name, record)?)
             {
-                files.push(Content { name, start, line: *line });
+                files.push(Content {
+                    name,
+                    start,
+                    line: *line,
+                });
             }
             start = line.end;
         }
@@ -113,15 +130,23 @@ impl FilesStore {
             return Ok(());
         }
         // A rename works only within one file system, so jetsink writes the temporary files there.
-        let workshop = if folder.shares_disk_with(&self.state)? { &self.state } else { folder };
+        let workshop = if folder.shares_disk_with(&self.state)? {
+            &self.state
+        } else {
+            folder
+        };
         let data = part.data;
         let share = files.len().div_ceil(THREADS + 1);
         let jobs: Vec<Job> = files
             .chunks(share)
             .map(|files| {
-                let (files, data, workshop) = (files.to_vec(), Arc::clone(&data), Arc::clone(workshop));
-                let job: Job =
-                    Box::new(move || files.iter().try_for_each(|file| file.write(&data, &workshop)));
+                let (files, data, workshop) =
+                    (files.to_vec(), Arc::clone(&data), Arc::clone(workshop));
+                let job: Job = Box::new(move || {
+                    files
+                        .iter()
+                        .try_for_each(|file| file.write(&data, &workshop))
+                });
                 job
             })
             .collect();
@@ -160,13 +185,18 @@ impl FilesStore {
 
     /// Tries whether the operation that failed last works now.
     pub(super) fn try_again(&self) -> Result<(), FileFailure> {
-        self.trouble.clone().unwrap_or_default().probe(&self.base, &self.state)
+        self.trouble
+            .clone()
+            .unwrap_or_default()
+            .probe(&self.base, &self.state)
     }
 }
 
 /// Removes unfinished files from the folder of a partition and syncs the names in it.
 fn settle_folder(base: &Arc<Folder>, state: &Folder, name: &str) -> Result<(), FileFailure> {
-    let Some(folder) = readable(base.partition(name))? else { return Ok(()) };
+    let Some(folder) = readable(base.partition(name))? else {
+        return Ok(());
+    };
     if !folder.shares_disk_with(state)? {
         folder.finished_files()?;
     }
@@ -190,10 +220,12 @@ impl Content {
         workshop.remove(&name)?;
         let file = workshop.create(&name)?;
         let bytes = data.get(self.start..self.line.end).unwrap_or_default();
-        file.write_all_at(bytes, 0).map_err(|cause| FileFailure::new("write", &path, cause))?;
+        file.write_all_at(bytes, 0)
+            .map_err(|cause| FileFailure::new("write", &path, cause))?;
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.between_write_and_sync");
-        file.sync_data().map_err(|cause| FileFailure::new("sync", &path, cause))?;
+        file.sync_data()
+            .map_err(|cause| FileFailure::new("sync", &path, cause))?;
         #[cfg(feature = "testing")]
         crate::failpoint::hit("file.after_data_sync");
         Ok(())
@@ -210,7 +242,10 @@ fn holds_record(folder: &Folder, name: &str, record: &[u8]) -> Result<bool, File
     let failure = |cause| FileFailure::new("read", &path, cause);
     let file = folder.open_to_read(name)?;
     let length = usize::try_from(file.metadata().map_err(failure)?.len()).unwrap_or(usize::MAX);
-    let Some(beginning) = record.get(..length).filter(|beginning| beginning.len() < record.len()) else {
+    let Some(beginning) = record
+        .get(..length)
+        .filter(|beginning| beginning.len() < record.len())
+    else {
         return Ok(true);
     };
     let mut found = vec![0; length];

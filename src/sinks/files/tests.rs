@@ -17,7 +17,10 @@ use crate::sinks::file::tests::{contents, retry, sequences, write_ok};
 use crate::testing::conformance::{self, Rig, large_message, message, messages};
 
 fn settings(directory: &Path) -> FilesSettings {
-    FilesSettings { directory: directory.into(), ..FilesSettings::default() }
+    FilesSettings {
+        directory: directory.into(),
+        ..FilesSettings::default()
+    }
 }
 
 fn open(settings: &FilesSettings) -> FilesSink {
@@ -30,12 +33,18 @@ async fn files_conform() {
         conformance::run(async || {
             let folder = TempDir::new().unwrap();
             let payload_mode = PayloadMode::JsonOnly;
-            let settings =
-                FilesSettings { payload_mode, partition: partition.clone(), ..settings(folder.path()) };
+            let settings = FilesSettings {
+                payload_mode,
+                partition: partition.clone(),
+                ..settings(folder.path())
+            };
             Rig {
                 sink: Arc::new(open(&settings)),
                 ordered: partition == Partition::default(),
-                refused: Some(Envelope { payload: "{\"n\":3,\"n\":3}".into(), ..message(3) }),
+                refused: Some(Envelope {
+                    payload: "{\"n\":3,\"n\":3}".into(),
+                    ..message(3)
+                }),
                 largest: large_message(2, 9 << 20),
                 stored: Box::new(move || sequences(folder.path())),
             }
@@ -49,12 +58,20 @@ async fn files_conform() {
 async fn half_a_file_is_no_commit() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
-        let settings = FilesSettings { record, ..settings(folder.path()) };
+        let settings = FilesSettings {
+            record,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
         let whole = contents(folder.path());
         for (name, keep) in whole.keys().zip([0, 4]) {
-            fs::OpenOptions::new().write(true).open(folder.path().join(name)).unwrap().set_len(keep).unwrap();
+            fs::OpenOptions::new()
+                .write(true)
+                .open(folder.path().join(name))
+                .unwrap()
+                .set_len(keep)
+                .unwrap();
         }
         write_ok(&sink, messages(1..=3)).await;
         assert_eq!(contents(folder.path()), whole);
@@ -64,13 +81,19 @@ async fn half_a_file_is_no_commit() {
 #[tokio::test]
 async fn a_file_of_its_own_holds_the_payload_as_it_came() {
     let folder = TempDir::new().unwrap();
-    let settings = FilesSettings { record: Record::Payload, ..settings(folder.path()) };
+    let settings = FilesSettings {
+        record: Record::Payload,
+        ..settings(folder.path())
+    };
     let sink = open(&settings);
     let mut envelope = message(1);
     envelope.payload = Bytes::from_static(b"a\r\n{b");
     write_ok(&sink, vec![envelope.clone(), message(2)]).await;
     let files = contents(folder.path());
-    assert_eq!(files.keys().next().unwrap(), &format!("ORDERS-{:020}-{}.payload", 1, envelope.stored_at.0));
+    assert_eq!(
+        files.keys().next().unwrap(),
+        &format!("ORDERS-{:020}-{}.payload", 1, envelope.stored_at.0)
+    );
     assert_eq!(files.values().collect::<Vec<_>>(), ["a\r\n{b", "{\"n\":2}"]);
     drop(sink);
     let sink = open(&settings);
@@ -113,18 +136,41 @@ async fn stored_messages_are_found_in_every_kind_of_folder() {
         for record in [Record::Full, Record::Payload] {
             let folder = TempDir::new().unwrap();
             let partition = Partition::parse(template).unwrap();
-            let settings = FilesSettings { record, partition, ..settings(folder.path()) };
+            let settings = FilesSettings {
+                record,
+                partition,
+                ..settings(folder.path())
+            };
             write_ok(&open(&settings), messages(1..=3)).await;
             let sink = open(&settings);
-            assert_eq!(sink.remembers(message(2).identity()).await, Some(true), "{template}");
+            assert_eq!(
+                sink.remembers(message(2).identity()).await,
+                Some(true),
+                "{template}"
+            );
             assert_eq!(sink.remembers(message(4).identity()).await, Some(false));
             let later = Timestamp(message(3).stored_at.0 + 1);
-            let namesake = Envelope { stored_at: later, ..message(2) };
+            let namesake = Envelope {
+                stored_at: later,
+                ..message(2)
+            };
             assert_eq!(sink.remembers(namesake.identity()).await, Some(false));
-            assert_eq!(sink.count_remembered(2..=9, always()).await, Some(2), "{template}");
-            assert_eq!(sink.count_remembered(1..=9, later..=Timestamp(i64::MAX)).await, Some(0));
+            assert_eq!(
+                sink.count_remembered(2..=9, always()).await,
+                Some(2),
+                "{template}"
+            );
+            assert_eq!(
+                sink.count_remembered(1..=9, later..=Timestamp(i64::MAX))
+                    .await,
+                Some(0)
+            );
             write_ok(&sink, messages([4])).await;
-            assert_eq!(sink.count_remembered(4..=4, always()).await, Some(1), "written after the listing");
+            assert_eq!(
+                sink.count_remembered(4..=4, always()).await,
+                Some(1),
+                "written after the listing"
+            );
         }
     }
 }
@@ -136,9 +182,18 @@ async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_ans
     let sink = open(&settings(&directory));
     write_ok(&sink, messages([1])).await;
     let name = contents(&directory).into_keys().next().unwrap();
-    fs::OpenOptions::new().write(true).open(directory.join(name)).unwrap().set_len(9).unwrap();
+    fs::OpenOptions::new()
+        .write(true)
+        .open(directory.join(name))
+        .unwrap()
+        .set_len(9)
+        .unwrap();
     assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
     fs::rename(&directory, folder.path().join("away")).unwrap();
     assert_eq!(sink.remembers(message(1).identity()).await, None);
-    assert_eq!(sink.count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX)).await, None);
+    assert_eq!(
+        sink.count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX))
+            .await,
+        None
+    );
 }

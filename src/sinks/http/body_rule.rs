@@ -24,7 +24,12 @@ pub(super) struct BodyRule {
 
 impl Default for BodyRule {
     fn default() -> Self {
-        Self { error_field: None, success_field: None, success_value: "true".into(), meaning: Meaning::Retry }
+        Self {
+            error_field: None,
+            success_field: None,
+            success_value: "true".into(),
+            meaning: Meaning::Retry,
+        }
     }
 }
 
@@ -44,25 +49,36 @@ impl BodyRule {
 
     /// What is wrong with a body, in words without its values.
     pub(super) fn error_in(&self, body: &[u8]) -> Option<String> {
-        let parsed =
-            if body.trim_ascii().is_empty() { Ok(Value::Null) } else { serde_json::from_slice(body) };
-        let Ok(body) = parsed else { return Some("its body is not JSON".into()) };
+        let parsed = if body.trim_ascii().is_empty() {
+            Ok(Value::Null)
+        } else {
+            serde_json::from_slice(body)
+        };
+        let Ok(body) = parsed else {
+            return Some("its body is not JSON".into());
+        };
         if let Some(path) = &self.error_field
             && field(&body, path).is_some_and(is_truthy)
         {
             return Some(format!("the field {path} of its body reports an error"));
         }
         let path = self.success_field.as_ref()?;
-        let found =
-            field(&body, path).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        let found = field(&body, path).map(|value| {
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned)
+        });
         (found.as_ref() != Some(&self.success_value))
             .then(|| format!("the field {path} of its body is not {}", self.success_value))
     }
 }
 
 fn field<'a>(body: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('.')
-        .try_fold(body, |value, name| value.get(name).or_else(|| value.get(name.parse::<usize>().ok()?)))
+    path.split('.').try_fold(body, |value, name| {
+        value
+            .get(name)
+            .or_else(|| value.get(name.parse::<usize>().ok()?))
+    })
 }
 
 fn is_truthy(value: &Value) -> bool {
@@ -87,22 +103,41 @@ mod tests {
 
     #[test]
     fn an_error_field_counts_unless_it_is_empty() {
-        let fine =
-            ["", "{}", r#"{"errors":false}"#, r#"{"errors":[]}"#, r#"{"errors":0}"#, r#"{"errors":null}"#];
+        let fine = [
+            "",
+            "{}",
+            r#"{"errors":false}"#,
+            r#"{"errors":[]}"#,
+            r#"{"errors":0}"#,
+            r#"{"errors":null}"#,
+        ];
         assert_eq!(errors("error_field = 'errors'", fine), [false; 6]);
-        let wrong = [r#"{"errors":true}"#, r#"{"errors":[{"message":"no"}]}"#, "<html>"];
+        let wrong = [
+            r#"{"errors":true}"#,
+            r#"{"errors":[{"message":"no"}]}"#,
+            "<html>",
+        ];
         assert_eq!(errors("error_field = 'errors'", wrong), [true; 3]);
     }
 
     #[test]
     fn a_success_field_must_have_its_value() {
         assert_eq!(
-            errors("success_field = 'ok'", [r#"{"ok":true}"#, r#"{"ok":false}"#, "{}", ""]),
+            errors(
+                "success_field = 'ok'",
+                [r#"{"ok":true}"#, r#"{"ok":false}"#, "{}", ""]
+            ),
             [false, true, true, true]
         );
         let nested = "success_field = 'results.0.status'\nsuccess_value = '0'";
         assert_eq!(
-            errors(nested, [r#"{"results":[{"status":0}]}"#, r#"{"results":[{"status":400}]}"#]),
+            errors(
+                nested,
+                [
+                    r#"{"results":[{"status":0}]}"#,
+                    r#"{"results":[{"status":400}]}"#
+                ]
+            ),
             [false, true]
         );
     }

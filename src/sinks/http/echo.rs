@@ -11,9 +11,17 @@ const SHORTEST_TOKEN: usize = 10;
 
 /// The text without the path and the query of the URL, and without their long parts.
 pub(super) fn without_secrets_of(url: &Url, text: &str) -> String {
-    let (path, query) = (url.path().trim_end_matches('/'), url.query().unwrap_or_default());
-    let values = query.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
-    let tokens = path.split('/').chain(values).filter(|part| part.len() >= SHORTEST_TOKEN);
+    let (path, query) = (
+        url.path().trim_end_matches('/'),
+        url.query().unwrap_or_default(),
+    );
+    let values = query
+        .split('&')
+        .map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
+    let tokens = path
+        .split('/')
+        .chain(values)
+        .filter(|part| part.len() >= SHORTEST_TOKEN);
     let mut text = text.to_owned();
     for secret in [path, query].into_iter().chain(tokens) {
         if !secret.is_empty() {
@@ -30,18 +38,25 @@ mod tests {
 
     #[test]
     fn an_explanation_stays_and_the_url_goes() {
-        let url = Url::parse("https://h/orders/hunter2%2Bhunter2?key=abc&sig=CANARY-CANARY").unwrap();
+        let url =
+            Url::parse("https://h/orders/hunter2%2Bhunter2?key=abc&sig=CANARY-CANARY").unwrap();
         for (text, shown) in [
             (
                 "Cannot POST /orders/hunter2%2Bhunter2?key=abc&sig=CANARY-CANARY",
                 "Cannot POST [redacted]?[redacted]",
             ),
-            (r#"{"path":"\/orders\/hunter2+hunter2"}"#, r#"{"path":"\/orders\/[redacted]"}"#),
+            (
+                r#"{"path":"\/orders\/hunter2+hunter2"}"#,
+                r#"{"path":"\/orders\/[redacted]"}"#,
+            ),
             ("CANARY-CANARY has expired", "[redacted] has expired"),
             ("orders need a currency", "orders need a currency"),
         ] {
             assert_eq!(without_secrets_of(&url, text), shown);
         }
-        assert_eq!(without_secrets_of(&Url::parse("https://h").unwrap(), "a/b"), "a/b");
+        assert_eq!(
+            without_secrets_of(&Url::parse("https://h").unwrap(), "a/b"),
+            "a/b"
+        );
     }
 }

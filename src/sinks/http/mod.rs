@@ -57,8 +57,13 @@ impl HttpSink {
     }
 
     fn sender(&self) -> Result<Sender<'_>, Fault> {
-        let secrets = Secrets::read(&self.settings).map_err(|error| Fault::sink_down(error.to_string()))?;
-        Ok(Sender { sink: self, url: self.settings.url_template()?, secrets })
+        let secrets =
+            Secrets::read(&self.settings).map_err(|error| Fault::sink_down(error.to_string()))?;
+        Ok(Sender {
+            sink: self,
+            url: self.settings.url_template()?,
+            secrets,
+        })
     }
 
     async fn send(&self, request: &Request) -> Result<Response, Fault> {
@@ -67,20 +72,34 @@ impl HttpSink {
             return request.build(&client).send().await.map_err(web::no_answer);
         };
         let token = tokens.authorization(&client, None).await?;
-        let response =
-            request.build(&client).header(AUTHORIZATION, &token).send().await.map_err(web::no_answer)?;
+        let response = request
+            .build(&client)
+            .header(AUTHORIZATION, &token)
+            .send()
+            .await
+            .map_err(web::no_answer)?;
         if response.status() != StatusCode::UNAUTHORIZED {
             return Ok(response);
         }
         // A token can be revoked before it expires.
         let token = tokens.authorization(&client, Some(&token)).await?;
-        request.build(&client).header(AUTHORIZATION, token).send().await.map_err(web::no_answer)
+        request
+            .build(&client)
+            .header(AUTHORIZATION, token)
+            .send()
+            .await
+            .map_err(web::no_answer)
     }
 }
 
 fn client(settings: &HttpSettings) -> Result<Client, Fault> {
-    web::client_with_version("http", &settings.tls, settings.proxy.as_ref(), settings.http2)
-        .map_err(Fault::sink_down)
+    web::client_with_version(
+        "http",
+        &settings.tls,
+        settings.proxy.as_ref(),
+        settings.http2,
+    )
+    .map_err(Fault::sink_down)
 }
 
 impl Writer for Sender<'_> {
@@ -105,14 +124,23 @@ impl Writer for Sender<'_> {
         draft.add(&self.sink.settings, &self.url, envelope)
     }
 
-    fn store<'a>(&'a self, draft: &'a mut Draft, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+    fn store<'a>(
+        &'a self,
+        draft: &'a mut Draft,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let settings = &self.sink.settings;
-            let request = draft.finish(settings, call.messages(), &self.secrets).await?;
+            let request = draft
+                .finish(settings, call.messages(), &self.secrets)
+                .await?;
             let response = self.sink.send(&request).await?;
-            Classifier { settings, has_url_per_message: self.url.is_per_message() }
-                .classify(response, call)
-                .await
+            Classifier {
+                settings,
+                has_url_per_message: self.url.is_per_message(),
+            }
+            .classify(response, call)
+            .await
         })
     }
 }

@@ -25,7 +25,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
 /// Requests that wait for a token share its failure for this long, so that they do not all ask again.
 const FAILURE_MEMORY: Duration = Duration::from_millis(100);
-const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
+const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'*');
 /// Only these errors are shown, since another text of the server could quote the secret.
 const KNOWN_ERRORS: [&str; 7] = [
     "access_denied",
@@ -94,11 +98,19 @@ impl OAuth2Settings {
     pub(super) fn check(&self, tls: &TlsFiles, checks: &mut Checks<'_>) {
         let Some(url) = &self.token_url else {
             if *self != Self::default() {
-                checks.missing("oauth2.token_url", "write it like \"https://login.example.com/oauth/token\"");
+                checks.missing(
+                    "oauth2.token_url",
+                    "write it like \"https://login.example.com/oauth/token\"",
+                );
             }
             return;
         };
-        web::check_url("oauth2.token_url", url, "https://login.example.com/oauth/token", checks);
+        web::check_url(
+            "oauth2.token_url",
+            url,
+            "https://login.example.com/oauth/token",
+            checks,
+        );
         if tls.is_set() && url.expose().starts_with("http://") {
             checks.warn(
                 "sink.http names TLS files, but sink.http.oauth2.token_url has no TLS, so the client secret travels in the clear; \
@@ -106,7 +118,10 @@ impl OAuth2Settings {
             );
         }
         if self.client_id.is_none() {
-            checks.missing("oauth2.client_id", "write the id that the authorization server has for jetsink");
+            checks.missing(
+                "oauth2.client_id",
+                "write the id that the authorization server has for jetsink",
+            );
         }
         if self.client_secret.source().is_none() {
             checks.missing(
@@ -120,7 +135,11 @@ impl OAuth2Settings {
 impl Tokens {
     /// `None` without OAuth 2.0.
     pub(super) fn new(settings: &OAuth2Settings) -> Option<Self> {
-        Some(Self { url: settings.token_url.clone()?, settings: settings.clone(), current: Mutex::default() })
+        Some(Self {
+            url: settings.token_url.clone()?,
+            settings: settings.clone(),
+            current: Mutex::default(),
+        })
     }
 
     /// The value of the header `Authorization`. `refused`: one that the endpoint has just refused.
@@ -131,15 +150,17 @@ impl Tokens {
     ) -> Result<HeaderValue, Fault> {
         let mut current = self.current.lock().await;
         let usable = current.as_ref().filter(|cached| {
-            cached.valid_until.is_none_or(|until| Instant::now() < until)
+            cached
+                .valid_until
+                .is_none_or(|until| Instant::now() < until)
                 && refused.is_none_or(|refused| cached.token.as_ref() != Ok(refused))
         });
         if let Some(cached) = usable {
             return cached.token.clone();
         }
         let fetched = timeout(REQUEST_TIMEOUT, self.fetch(client)).await;
-        let fetched =
-            fetched.unwrap_or_else(|_| Err(no_token(&format!("no response within {REQUEST_TIMEOUT:?}"))));
+        let fetched = fetched
+            .unwrap_or_else(|_| Err(no_token(&format!("no response within {REQUEST_TIMEOUT:?}"))));
         let cached = fetched.unwrap_or_else(|fault| Cached {
             token: Err(fault),
             valid_until: Some(Instant::now() + FAILURE_MEMORY),
@@ -149,19 +170,32 @@ impl Tokens {
 
     async fn fetch(&self, client: &Client) -> Result<Cached, Fault> {
         let asked_at = Instant::now();
-        let response =
-            self.request(client)?.send().await.map_err(|error| no_token(web::no_answer(error).detail()))?;
+        let response = self
+            .request(client)?
+            .send()
+            .await
+            .map_err(|error| no_token(web::no_answer(error).detail()))?;
         let (status, pause) = (response.status(), retry_after(response.headers()));
-        let body = web::body(response).await.map_err(|fault| no_token(fault.detail()))?;
+        let body = web::body(response)
+            .await
+            .map_err(|fault| no_token(fault.detail()))?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         if !status.is_success() {
-            let error =
-                body.get("error").and_then(Value::as_str).filter(|error| KNOWN_ERRORS.contains(error));
+            let error = body
+                .get("error")
+                .and_then(Value::as_str)
+                .filter(|error| KNOWN_ERRORS.contains(error));
             let error = error.map(|error| format!(" ({error})")).unwrap_or_default();
-            let fault = no_token(&format!("it responds with status {}{error}", status.as_u16()));
+            let fault = no_token(&format!(
+                "it responds with status {}{error}",
+                status.as_u16()
+            ));
             let is_busy = status.as_u16() == 429 || pause.is_some();
             return Err(if is_busy {
-                Fault::Throttled { detail: fault.detail().into(), retry_after: pause }
+                Fault::Throttled {
+                    detail: fault.detail().into(),
+                    retry_after: pause,
+                }
             } else {
                 fault
             });
@@ -171,32 +205,58 @@ impl Tokens {
         let mut token = token.ok_or_else(|| no_token("its response has no access_token"))?;
         token.set_sensitive(true);
         // Some servers send the number as a string.
-        let seconds =
-            body.get("expires_in").and_then(|life| life.as_u64().or_else(|| life.as_str()?.parse().ok()));
-        let life =
-            seconds.map(Duration::from_secs).map(|life| life.saturating_sub(RENEWAL_MARGIN).max(life / 2));
-        Ok(Cached { token: Ok(token), valid_until: life.and_then(|life| asked_at.checked_add(life)) })
+        let seconds = body
+            .get("expires_in")
+            .and_then(|life| life.as_u64().or_else(|| life.as_str()?.parse().ok()));
+        let life = seconds
+            .map(Duration::from_secs)
+            .map(|life| life.saturating_sub(RENEWAL_MARGIN).max(life / 2));
+        Ok(Cached {
+            token: Ok(token),
+            valid_until: life.and_then(|life| asked_at.checked_add(life)),
+        })
     }
 
     fn request(&self, client: &Client) -> Result<RequestBuilder, Fault> {
         let settings = &self.settings;
-        let secret = settings.client_secret.source().map(|source| source.read()).transpose();
+        let secret = settings
+            .client_secret
+            .source()
+            .map(|source| source.read())
+            .transpose();
         let secret = secret.map_err(|error| no_token(&chain(&error)))?;
-        let secret = secret.as_ref().map(|secret| secret.expose()).unwrap_or_default();
-        let (id, scope) = (settings.client_id.as_deref().unwrap_or_default(), settings.scopes.join(" "));
+        let secret = secret
+            .as_ref()
+            .map(|secret| secret.expose())
+            .unwrap_or_default();
+        let (id, scope) = (
+            settings.client_id.as_deref().unwrap_or_default(),
+            settings.scopes.join(" "),
+        );
         let mut form = vec![("grant_type", "client_credentials")];
         if !scope.is_empty() {
             form.push(("scope", &scope));
         }
-        form.extend(settings.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        form.extend(
+            settings
+                .parameters
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        );
         let escape = |text| utf8_percent_encode(text, FORM_ESCAPED);
         let mut request = client.post(self.url.expose());
         match settings.client_authentication {
-            ClientAuthentication::Basic => request = request.basic_auth(escape(id), Some(escape(secret))),
-            ClientAuthentication::Body => form.extend([("client_id", id), ("client_secret", secret)]),
+            ClientAuthentication::Basic => {
+                request = request.basic_auth(escape(id), Some(escape(secret)))
+            }
+            ClientAuthentication::Body => {
+                form.extend([("client_id", id), ("client_secret", secret)])
+            }
         }
-        let form: Vec<_> =
-            form.into_iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
+        let form: Vec<_> = form
+            .into_iter()
+            .map(|(name, value)| format!("{}={}", escape(name), escape(value)))
+            .collect();
         Ok(request
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .header(ACCEPT, "application/json")
@@ -205,5 +265,7 @@ impl Tokens {
 }
 
 fn no_token(cause: &str) -> Fault {
-    Fault::sink_down(format!("no access token from sink.http.oauth2.token_url: {cause}"))
+    Fault::sink_down(format!(
+        "no access token from sink.http.oauth2.token_url: {cause}"
+    ))
 }

@@ -18,14 +18,21 @@ impl HttpSink {
     /// Sends a request without a body. `None`: the server can be reached, but does not respond to it.
     pub(super) async fn knock(&self, method: Method) -> Result<Option<Response>, Fault> {
         let Sender { url, secrets, .. } = self.sender()?;
-        let url = url.shared().map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
+        let url = url
+            .shared()
+            .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
         let client = self.client.lock().clone();
         let mut request = client.request(method, url).headers(secrets.headers);
         if let Some(tokens) = &self.tokens {
-            request =
-                request.header(reqwest::header::AUTHORIZATION, tokens.authorization(&client, None).await?);
+            request = request.header(
+                reqwest::header::AUTHORIZATION,
+                tokens.authorization(&client, None).await?,
+            );
         }
-        match timeout(TIMEOUT, request.send()).await.map(|sent| sent.map_err(web::no_answer)) {
+        match timeout(TIMEOUT, request.send())
+            .await
+            .map(|sent| sent.map_err(web::no_answer))
+        {
             Ok(Ok(response)) => Ok(Some(response)),
             Ok(Err(fault @ Fault::SinkDown { .. })) => Err(fault),
             Ok(Err(_)) | Err(_) => Ok(None),
@@ -42,38 +49,54 @@ impl HttpSink {
             )),
             Err(fault) => return DestinationCheck::down(fault.detail()),
         };
-        DestinationCheck { findings: finding.into_iter().collect(), ..DestinationCheck::default() }
+        DestinationCheck {
+            findings: finding.into_iter().collect(),
+            ..DestinationCheck::default()
+        }
     }
 
     async fn finding(&self, response: &Response) -> Option<Finding> {
         let status = response.status();
-        let seen = format!("the endpoint responds to HEAD with status {}", status.as_u16());
-        let warning = |seen: String, remedy: &str| Some(Finding::warning(Code::SinkDown, seen, remedy));
+        let seen = format!(
+            "the endpoint responds to HEAD with status {}",
+            status.as_u16()
+        );
+        let warning =
+            |seen: String, remedy: &str| Some(Finding::warning(Code::SinkDown, seen, remedy));
         let is_signed = self.settings.signing_secret.source().is_some();
         match status {
-            _ if status.is_redirection() => {
-                warning(format!("{seen}, {}", redirect(response)), "jetsink follows no redirects")
-            }
+            _ if status.is_redirection() => warning(
+                format!("{seen}, {}", redirect(response)),
+                "jetsink follows no redirects",
+            ),
             // A probe has no signature.
-            StatusCode::UNAUTHORIZED if !is_signed => {
-                warning(seen, "check the credentials, unless it treats messages differently")
-            }
+            StatusCode::UNAUTHORIZED if !is_signed => warning(
+                seen,
+                "check the credentials, unless it treats messages differently",
+            ),
             StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
                 warning(seen, "write user and password into sink.http.proxy")
             }
-            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
-                warning(seen, "check the server behind the gateway, unless it treats messages differently")
-            }
+            StatusCode::BAD_GATEWAY
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::GATEWAY_TIMEOUT => warning(
+                seen,
+                "check the server behind the gateway, unless it treats messages differently",
+            ),
             StatusCode::BAD_REQUEST => {
                 // The response to HEAD has no body that could say why.
                 let explained = self.knock(Method::OPTIONS).await.ok()??;
                 let body = timeout(TIMEOUT, web::body(explained)).await.ok()?.ok()?;
                 warning(seen, tls_mistake(&body)?)
             }
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => Some(Finding::info(
-                Code::SinkDown,
-                format!("{seen}: only a message can show whether URL and credentials are right"),
-            )),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
+                Some(Finding::info(
+                    Code::SinkDown,
+                    format!(
+                        "{seen}: only a message can show whether URL and credentials are right"
+                    ),
+                ))
+            }
             _ => None,
         }
     }

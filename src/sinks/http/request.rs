@@ -6,7 +6,9 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
-use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
+};
 use reqwest::{Client, Method, RequestBuilder, Url};
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
@@ -89,17 +91,23 @@ impl Draft {
     ) -> Result<Destination, Refusal> {
         let address = url.of(envelope)?;
         self.encoder.write_alone(envelope, &mut self.body)?;
-        let content_type =
-            if settings.record == Record::Full { JSON } else { content_type(&self.body, envelope) };
+        let content_type = if settings.record == Record::Full {
+            JSON
+        } else {
+            content_type(&self.body, envelope)
+        };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
-        if let Some(trace) =
-            TraceParent::of(&envelope.headers).and_then(|trace| HeaderValue::from_str(trace.as_str()).ok())
+        if let Some(trace) = TraceParent::of(&envelope.headers)
+            .and_then(|trace| HeaderValue::from_str(trace.as_str()).ok())
         {
             headers.insert(TRACEPARENT, trace);
         }
         add_configured(&mut headers, &settings.headers, envelope)?;
-        let destination =
-            if url.is_per_message() { Destination::named(address.as_str()) } else { Destination::default() };
+        let destination = if url.is_per_message() {
+            Destination::named(address.as_str())
+        } else {
+            Destination::default()
+        };
         self.head = Some((address, headers));
         Ok(destination)
     }
@@ -111,8 +119,10 @@ impl Draft {
         messages: &[&Envelope],
         secrets: &Secrets,
     ) -> Result<Request, Fault> {
-        let (url, mut headers) =
-            self.head.take().ok_or_else(|| Fault::transient("the request has no message"))?;
+        let (url, mut headers) = self
+            .head
+            .take()
+            .ok_or_else(|| Fault::transient("the request has no message"))?;
         let mut body = std::mem::take(&mut self.body);
         if settings.batch == Batching::JsonArray {
             body.pop();
@@ -134,9 +144,11 @@ impl Draft {
             let Timestamp(now) = SystemClock.now();
             let seconds = (now / 1_000_000_000).to_string();
             let signatures = secrets.signatures(&id, &seconds, &body);
-            for (name, value) in
-                [("webhook-id", id), ("webhook-timestamp", seconds), ("webhook-signature", signatures)]
-            {
+            for (name, value) in [
+                ("webhook-id", id),
+                ("webhook-timestamp", seconds),
+                ("webhook-signature", signatures),
+            ] {
                 insert(&mut headers, HeaderName::from_static(name), &value);
             }
         }
@@ -149,7 +161,12 @@ impl Draft {
             settings::Method::Put => Method::PUT,
             settings::Method::Patch => Method::PATCH,
         };
-        Ok(Request { method, url, headers, body: body.into() })
+        Ok(Request {
+            method,
+            url,
+            headers,
+            body: body.into(),
+        })
     }
 }
 
@@ -181,13 +198,18 @@ fn add_configured(
 ) -> Result<(), Refusal> {
     for (name, template) in templates {
         let mut value = String::new();
-        let (Ok(header), Ok(())) = (HeaderName::try_from(name), template.write(envelope, &mut value)) else {
+        let (Ok(header), Ok(())) = (
+            HeaderName::try_from(name),
+            template.write(envelope, &mut value),
+        ) else {
             continue;
         };
         // Without the header the endpoint could store the message in the wrong place.
         let value = HeaderValue::try_from(value).map_err(|_| Refusal {
             reason: ReasonCode::SinkRefused,
-            detail: format!("the value for the header {name} has a line break or another control character"),
+            detail: format!(
+                "the value for the header {name} has a line break or another control character"
+            ),
         })?;
         headers.insert(header, value);
     }
@@ -238,7 +260,9 @@ async fn compress(body: Vec<u8>) -> Result<Vec<u8>, Fault> {
         encoder.finish()
     };
     let compressed = if is_large {
-        tokio::task::spawn_blocking(gzip).await.unwrap_or_else(|error| Err(error.into()))
+        tokio::task::spawn_blocking(gzip)
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
     } else {
         gzip()
     };
@@ -254,8 +278,17 @@ mod tests {
         let settings = toml::from_str(lines).unwrap();
         let url = UrlTemplate::parse("http://localhost/hook").unwrap();
         let mut draft = Draft::new(&settings);
-        messages.iter().try_for_each(|message| draft.add(&settings, &url, message).map(drop))?;
-        Ok(draft.finish(&settings, &messages.iter().collect::<Vec<_>>(), &Secrets::default()).await.unwrap())
+        messages
+            .iter()
+            .try_for_each(|message| draft.add(&settings, &url, message).map(drop))?;
+        Ok(draft
+            .finish(
+                &settings,
+                &messages.iter().collect::<Vec<_>>(),
+                &Secrets::default(),
+            )
+            .await
+            .unwrap())
     }
 
     #[tokio::test]
@@ -265,25 +298,48 @@ mod tests {
         assert_eq!(&*sent.body, br#"{"n":7}"#);
         assert_eq!(sent.headers["x-subject"], "orders.1");
         assert_eq!(sent.headers.get("x-trace"), None);
-        assert_eq!(sent.headers[IDEMPOTENCY_KEY], format!("jetsink-ORDERS-7-{}", message(7).stored_at.0));
+        assert_eq!(
+            sent.headers[IDEMPOTENCY_KEY],
+            format!("jetsink-ORDERS-7-{}", message(7).stored_at.0)
+        );
     }
 
     #[tokio::test]
     async fn a_batch_is_one_request_whose_id_names_its_messages() {
-        let ndjson = request("batch = \"ndjson\"", &messages(1..=3)).await.unwrap();
+        let ndjson = request("batch = \"ndjson\"", &messages(1..=3))
+            .await
+            .unwrap();
         assert_eq!(&*ndjson.body, b"{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n");
-        let array = request("batch = \"json_array\"", &messages(1..=2)).await.unwrap();
+        let array = request("batch = \"json_array\"", &messages(1..=2))
+            .await
+            .unwrap();
         assert_eq!(&*array.body, br#"[{"n":1},{"n":2}]"#);
-        let again = request("batch = \"ndjson\"", &messages(1..=3)).await.unwrap();
-        assert_eq!(again.headers[IDEMPOTENCY_KEY], ndjson.headers[IDEMPOTENCY_KEY]);
-        assert_ne!(ndjson.headers[IDEMPOTENCY_KEY], array.headers[IDEMPOTENCY_KEY]);
+        let again = request("batch = \"ndjson\"", &messages(1..=3))
+            .await
+            .unwrap();
+        assert_eq!(
+            again.headers[IDEMPOTENCY_KEY],
+            ndjson.headers[IDEMPOTENCY_KEY]
+        );
+        assert_ne!(
+            ndjson.headers[IDEMPOTENCY_KEY],
+            array.headers[IDEMPOTENCY_KEY]
+        );
     }
 
     #[tokio::test]
     async fn a_header_that_cannot_be_sent_refuses_its_message() {
-        let injected = Envelope { payload: r#"{"tenant":"a\r\nX-Admin: 1"}"#.into(), ..message(1) };
-        let refusal =
-            request("headers = { X-Tenant = \"{payload.tenant}\" }", &[injected]).await.err().unwrap();
-        assert!(refusal.detail.contains("X-Tenant") && !refusal.detail.contains("Admin"), "{refusal:?}");
+        let injected = Envelope {
+            payload: r#"{"tenant":"a\r\nX-Admin: 1"}"#.into(),
+            ..message(1)
+        };
+        let refusal = request("headers = { X-Tenant = \"{payload.tenant}\" }", &[injected])
+            .await
+            .err()
+            .unwrap();
+        assert!(
+            refusal.detail.contains("X-Tenant") && !refusal.detail.contains("Admin"),
+            "{refusal:?}"
+        );
     }
 }

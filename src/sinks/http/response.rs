@@ -70,12 +70,18 @@ impl Classifier<'_> {
         let url = response.url().clone();
         let body = if meaning == Meaning::Stored {
             let body = web::body_up_to(response, LONGEST_VERDICT).await?;
-            let Some(error) = rule.error_in(&body) else { return Ok(()) };
+            let Some(error) = rule.error_in(&body) else {
+                return Ok(());
+            };
             detail = format!("{detail}, but {error}");
             meaning = rule.meaning;
             body
         } else {
-            timeout(EXPLANATION, web::body(response)).await.ok().and_then(Result::ok).unwrap_or_default()
+            timeout(EXPLANATION, web::body(response))
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_default()
         };
         if let Some(remedy) = tls_mistake(&body).filter(|_| status == StatusCode::BAD_REQUEST) {
             return Err(Fault::sink_down(format!("{detail}: {remedy}")));
@@ -98,7 +104,9 @@ impl Classifier<'_> {
             // The value of the message can be wrong as well as the rest of the URL.
             (None, 404 | 410) if self.has_url_per_message => Meaning::Retry,
             // Wrong URL, wrong password, wrong method, a redirect: every message gets this response.
-            (None, 300..=399 | 401 | 403 | 404 | 405 | 407 | 410 | 501 | 505 | 507 | 511) => Meaning::Down,
+            (None, 300..=399 | 401 | 403 | 404 | 405 | 407 | 410 | 501 | 505 | 507 | 511) => {
+                Meaning::Down
+            }
             (None, _) => Meaning::Retry,
         }
     }
@@ -119,7 +127,9 @@ impl Classifier<'_> {
                 "the endpoint answers with status 207, but not with a list of one status for each message",
             )
         })?;
-        for (position, Item::Status(status) | Item::Object { status }) in call.positions().zip(items) {
+        for (position, Item::Status(status) | Item::Object { status }) in
+            call.positions().zip(items)
+        {
             let detail = format!("the endpoint answers with status {status}");
             call.report(position, result(self.meaning(status, false), detail, None));
         }
@@ -130,16 +140,28 @@ impl Classifier<'_> {
 fn result(meaning: Meaning, detail: String, retry_after: Option<Duration>) -> Result<(), Fault> {
     Err(match meaning {
         Meaning::Stored => return Ok(()),
-        Meaning::Refused => Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail }),
-        Meaning::Retry => Fault::Transient { detail, retry_after },
-        Meaning::SlowDown => Fault::Throttled { detail, retry_after },
+        Meaning::Refused => Fault::Refused(Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail,
+        }),
+        Meaning::Retry => Fault::Transient {
+            detail,
+            retry_after,
+        },
+        Meaning::SlowDown => Fault::Throttled {
+            detail,
+            retry_after,
+        },
         Meaning::Down => Fault::SinkDown { detail },
     })
 }
 
 /// Says where a redirect leads. Credentials and query can be secret, so they are left out.
 pub(super) fn redirect(response: &Response) -> String {
-    let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
+    let location = response
+        .headers()
+        .get(LOCATION)
+        .and_then(|location| location.to_str().ok());
     let Some(target) = location.and_then(|location| response.url().join(location).ok()) else {
         return "a redirect: write the URL to which it leads".into();
     };
@@ -151,8 +173,10 @@ pub(super) fn redirect(response: &Response) -> String {
         target.path().replacen(requested, "/[the same path]", 1)
     };
     let path = without_secrets_of(response.url(), &path);
-    let shown: String =
-        format!("{}{path}", target.origin().ascii_serialization()).chars().take(LONGEST_LOCATION).collect();
+    let shown: String = format!("{}{path}", target.origin().ascii_serialization())
+        .chars()
+        .take(LONGEST_LOCATION)
+        .collect();
     format!("a redirect to {shown}: write that URL")
 }
 
@@ -165,12 +189,18 @@ pub(super) fn tls_mistake(body: &[u8]) -> Option<&'static str> {
     let page = String::from_utf8_lossy(body.get(..1024).unwrap_or(body));
     let known = [
         ("The plain HTTP request was sent to HTTPS port", WANTS_TLS),
-        ("speaking plain HTTP to an SSL-enabled server port", WANTS_TLS),
+        (
+            "speaking plain HTTP to an SSL-enabled server port",
+            WANTS_TLS,
+        ),
         ("Client sent an HTTP request to an HTTPS server", WANTS_TLS),
         ("No required SSL certificate was sent", WANTS_CERTIFICATE),
         ("The SSL certificate error", WANTS_CERTIFICATE),
     ];
-    known.into_iter().find(|(text, _)| page.contains(text)).map(|(_, remedy)| remedy)
+    known
+        .into_iter()
+        .find(|(text, _)| page.contains(text))
+        .map(|(_, remedy)| remedy)
 }
 
 /// The wait that the endpoint asks for: seconds, or a date.
@@ -179,9 +209,14 @@ pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));
     }
-    let then = jiff::fmt::rfc2822::parse(text).ok()?.timestamp().as_nanosecond();
+    let then = jiff::fmt::rfc2822::parse(text)
+        .ok()?
+        .timestamp()
+        .as_nanosecond();
     let Timestamp(now) = SystemClock.now();
-    Some(Duration::from_nanos(u64::try_from(then.saturating_sub(now.into())).unwrap_or(0)))
+    Some(Duration::from_nanos(
+        u64::try_from(then.saturating_sub(now.into())).unwrap_or(0),
+    ))
 }
 
 #[cfg(test)]
@@ -191,8 +226,12 @@ mod tests {
     #[test]
     fn each_status_has_one_meaning() {
         let settings =
-            toml::from_str("statuses = { 409 = 'stored', 420 = 'slow_down', 429 = 'retry' }").unwrap();
-        let classifier = Classifier { settings: &settings, has_url_per_message: false };
+            toml::from_str("statuses = { 409 = 'stored', 420 = 'slow_down', 429 = 'retry' }")
+                .unwrap();
+        let classifier = Classifier {
+            settings: &settings,
+            has_url_per_message: false,
+        };
         for (status, meaning) in [
             (200, Meaning::Stored),
             (204, Meaning::Stored),
@@ -210,9 +249,16 @@ mod tests {
         ] {
             assert_eq!(classifier.meaning(status, false), meaning, "{status}");
         }
-        assert_eq!([403, 413, 500].map(|status| classifier.meaning(status, true)), [Meaning::SlowDown; 3]);
         assert_eq!(
-            Classifier { has_url_per_message: true, ..classifier }.meaning(404, false),
+            [403, 413, 500].map(|status| classifier.meaning(status, true)),
+            [Meaning::SlowDown; 3]
+        );
+        assert_eq!(
+            Classifier {
+                has_url_per_message: true,
+                ..classifier
+            }
+            .meaning(404, false),
             Meaning::Retry
         );
     }

@@ -38,7 +38,13 @@ pub(super) enum SecretsError {
 impl Secrets {
     pub(super) fn read(settings: &HttpSettings) -> Result<Self, SecretsError> {
         Ok(Self {
-            headers: settings.secret_headers.source().as_ref().map(headers).transpose()?.unwrap_or_default(),
+            headers: settings
+                .secret_headers
+                .source()
+                .as_ref()
+                .map(headers)
+                .transpose()?
+                .unwrap_or_default(),
             signing_keys: settings
                 .signing_secret
                 .source()
@@ -62,7 +68,11 @@ impl Secrets {
             }
             format!("v1,{}", STANDARD.encode(key.finalize().into_bytes()))
         };
-        self.signing_keys.iter().map(sign).collect::<Vec<_>>().join(" ")
+        self.signing_keys
+            .iter()
+            .map(sign)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
 
@@ -88,11 +98,16 @@ fn signing_keys(source: &SecretSource) -> Result<Vec<Hmac<Sha256>>, SecretsError
 /// Secrets between white space.
 fn parse_keys(text: &str) -> Option<Vec<Hmac<Sha256>>> {
     let key = |secret: &str| {
-        let key = WITH_OR_WITHOUT_PADDING.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()?;
+        let key = WITH_OR_WITHOUT_PADDING
+            .decode(secret.strip_prefix("whsec_").unwrap_or(secret))
+            .ok()?;
         Hmac::new_from_slice(&key).ok().filter(|_| !key.is_empty())
     };
-    let keys: Vec<_> =
-        text.trim_start_matches('\u{feff}').split_whitespace().map(key).collect::<Option<_>>()?;
+    let keys: Vec<_> = text
+        .trim_start_matches('\u{feff}')
+        .split_whitespace()
+        .map(key)
+        .collect::<Option<_>>()?;
     (!keys.is_empty()).then_some(keys)
 }
 
@@ -104,8 +119,15 @@ mod tests {
     const SIGNATURE: &str = "v1,/Xy7FLfFISa1TZH7WLT+0x/orG5MlcutAFOpVan3/00=";
 
     fn signatures(secrets: &str) -> Option<String> {
-        let secrets = Secrets { headers: HeaderMap::new(), signing_keys: parse_keys(secrets)? };
-        Some(secrets.signatures("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#))
+        let secrets = Secrets {
+            headers: HeaderMap::new(),
+            signing_keys: parse_keys(secrets)?,
+        };
+        Some(secrets.signatures(
+            "msg_p5jXN8AQM9LWM0D4loKWxJek",
+            "1614265330",
+            br#"{"test": 2432232314}"#,
+        ))
     }
 
     #[test]
@@ -122,13 +144,20 @@ mod tests {
     #[test]
     fn each_secret_of_a_rotation_signs() {
         let both =
-            signatures("whsec_bmV3LXNlY3JldA==\r\nwhsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLw==\r\n").unwrap();
+            signatures("whsec_bmV3LXNlY3JldA==\r\nwhsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLw==\r\n")
+                .unwrap();
         let (new, old) = both.split_once(' ').unwrap();
-        assert_eq!((Some(new), old), (signatures("whsec_bmV3LXNlY3JldA==").as_deref(), SIGNATURE));
+        assert_eq!(
+            (Some(new), old),
+            (signatures("whsec_bmV3LXNlY3JldA==").as_deref(), SIGNATURE)
+        );
     }
 
     #[test]
     fn an_empty_secret_is_refused() {
-        assert_eq!(["whsec_", "", "whsec_bmV3 whsec_", "whsec_?"].map(signatures), [None, None, None, None]);
+        assert_eq!(
+            ["whsec_", "", "whsec_bmV3 whsec_", "whsec_?"].map(signatures),
+            [None, None, None, None]
+        );
     }
 }

@@ -145,7 +145,8 @@ impl HttpSettings {
     /// The URL now, as a template.
     pub(super) fn url_template(&self) -> Result<UrlTemplate, Fault> {
         let url = self.current_url().map_err(Fault::sink_down)?;
-        UrlTemplate::parse(url.expose()).map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
+        UrlTemplate::parse(url.expose())
+            .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))
     }
 }
 
@@ -167,7 +168,11 @@ impl UrlSettings for HttpSettings {
             ),
             Err(error) => return checks.refuse("url", error.to_string(), error.remedy()),
         };
-        self.tls.check_scheme(url.expose().starts_with("https://"), "write the URL with https://", checks);
+        self.tls.check_scheme(
+            url.expose().starts_with("https://"),
+            "write the URL with https://",
+            checks,
+        );
     }
 }
 
@@ -179,7 +184,11 @@ impl SinkSettings for HttpSettings {
         self.response.check(checks);
         for (name, template) in &self.headers {
             if HeaderName::try_from(name).is_err() {
-                checks.refuse("headers", "has a name that no header can have", "write letters, digits and -");
+                checks.refuse(
+                    "headers",
+                    "has a name that no header can have",
+                    "write letters, digits and -",
+                );
             }
             checks.require(
                 self.batch == Batching::None || template.is_fixed(),
@@ -188,7 +197,10 @@ impl SinkSettings for HttpSettings {
                 "remove the braces, or set sink.http.batch = \"none\"",
             );
         }
-        let is_status = |text: &String| text.parse::<u16>().is_ok_and(|status| (100..600).contains(&status));
+        let is_status = |text: &String| {
+            text.parse::<u16>()
+                .is_ok_and(|status| (100..600).contains(&status))
+        };
         checks.require(
             self.statuses.keys().all(is_status),
             &["statuses"],
@@ -203,9 +215,11 @@ impl SinkSettings for HttpSettings {
     /// With one message in a request, jetsink sends many requests at the same time and so cannot keep their order.
     fn batch_defaults(&self) -> BatchDefaults {
         match self.batch {
-            Batching::None => {
-                BatchDefaults { batch_size: Some(100), order: Some(Order::Any), ..BatchDefaults::default() }
-            }
+            Batching::None => BatchDefaults {
+                batch_size: Some(100),
+                order: Some(Order::Any),
+                ..BatchDefaults::default()
+            },
             Batching::Ndjson | Batching::JsonArray => BatchDefaults::default(),
         }
     }
@@ -215,10 +229,15 @@ impl SinkSettings for HttpSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        Draft::new(self).add(self, &self.url_template().ok()?, envelope).err()
+        Draft::new(self)
+            .add(self, &self.url_template().ok()?, envelope)
+            .err()
     }
 
-    fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             match HttpSink::new(self) {
                 Ok(sink) => sink.check().await,
@@ -227,7 +246,10 @@ impl SinkSettings for HttpSettings {
         })
     }
 
-    fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             HttpSink::new(self)
                 .map(|sink| Arc::new(sink) as _)

@@ -8,7 +8,11 @@ use crate::reason::ReasonCode;
 use crate::record::{Template, TemplateError};
 
 /// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// `sink.http.url`.
 #[derive(Clone, Debug)]
@@ -35,7 +39,10 @@ impl UrlError {
         match self {
             Self::Invalid => "write it like \"https://example.com/hook\"".into(),
             Self::Template(error) => {
-                format!("{}. Write %7B and %7D for braces that are text", error.remedy())
+                format!(
+                    "{}. Write %7B and %7D for braces that are text",
+                    error.remedy()
+                )
             }
             Self::ValueInHost => "write values only into the path or the query".into(),
         }
@@ -45,13 +52,19 @@ impl UrlError {
 impl UrlTemplate {
     pub(super) fn parse(text: &str) -> Result<Self, UrlError> {
         // Other braces are text, as in `?filter={"a":1}`.
-        let names_a_value =
-            text.split('{').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
+        let names_a_value = text
+            .split('{')
+            .skip(1)
+            .any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
         if !names_a_value {
             return parse(text).map(Self::Fixed);
         }
         let template = Template::parse(text)?;
-        let after_scheme = template.prefix().split_once("://").ok_or(UrlError::Invalid)?.1;
+        let after_scheme = template
+            .prefix()
+            .split_once("://")
+            .ok_or(UrlError::Invalid)?
+            .1;
         if !after_scheme.contains(['/', '?']) {
             return Err(UrlError::ValueInHost);
         }
@@ -77,22 +90,33 @@ impl UrlTemplate {
             Self::Fixed(url) => return Ok(url.clone()),
             Self::PerMessage(template) => template,
         };
-        let refuse = |detail| Refusal { reason: ReasonCode::SinkRefused, detail };
+        let refuse = |detail| Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail,
+        };
         let mut text = String::new();
         template
             .write_escaped(envelope, &mut text, append_value)
             .map_err(|missing| refuse(format!("{missing}, which sink.http.url needs")))?;
         // The HTTP library takes no longer URL.
-        parse(&text).ok().filter(|url| url.as_str().len() < usize::from(u16::MAX)).ok_or_else(|| Refusal {
-            reason: ReasonCode::NameTooLong,
-            detail: format!("the URL would have {} bytes", text.len()),
-        })
+        parse(&text)
+            .ok()
+            .filter(|url| url.as_str().len() < usize::from(u16::MAX))
+            .ok_or_else(|| Refusal {
+                reason: ReasonCode::NameTooLong,
+                detail: format!("the URL would have {} bytes", text.len()),
+            })
     }
 }
 
 fn parse(text: &str) -> Result<reqwest::Url, UrlError> {
-    let is_http = ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme));
-    reqwest::Url::parse(text).ok().filter(|_| is_http).ok_or(UrlError::Invalid)
+    let is_http = ["http://", "https://"]
+        .iter()
+        .any(|scheme| text.starts_with(scheme));
+    reqwest::Url::parse(text)
+        .ok()
+        .filter(|_| is_http)
+        .ok_or(UrlError::Invalid)
 }
 
 /// Returns false for a value that would name another resource: in a path, an empty one, `.` and `..` do, however they are escaped.
@@ -108,8 +132,15 @@ mod tests {
     use crate::testing::conformance::message;
 
     fn url(template: &str, id: &str) -> Option<String> {
-        let envelope = Envelope { payload: serde_json::json!({ "id": id }).to_string().into(), ..message(1) };
-        UrlTemplate::parse(template).unwrap().of(&envelope).ok().map(String::from)
+        let envelope = Envelope {
+            payload: serde_json::json!({ "id": id }).to_string().into(),
+            ..message(1)
+        };
+        UrlTemplate::parse(template)
+            .unwrap()
+            .of(&envelope)
+            .ok()
+            .map(String::from)
     }
 
     #[test]
@@ -122,7 +153,10 @@ mod tests {
         assert_eq!(["", ".", ".."].map(|id| url(path, id)), [None, None, None]);
         assert_eq!(url(path, &"x".repeat(70_000)), None);
         let query = "https://h/?id={payload.id}&role=guest";
-        assert_eq!(url(query, "1&role=admin").unwrap(), "https://h/?id=1%26role%3Dadmin&role=guest");
+        assert_eq!(
+            url(query, "1&role=admin").unwrap(),
+            "https://h/?id=1%26role%3Dadmin&role=guest"
+        );
         assert_eq!(url(query, "").unwrap(), "https://h/?id=&role=guest");
         assert_eq!(url("https://h/{payload.other}", "1"), None);
     }
@@ -135,14 +169,24 @@ mod tests {
             "https://h:{payload.id}/",
             "https://u:{payload.id}@h/",
         ] {
-            assert!(matches!(UrlTemplate::parse(template), Err(UrlError::ValueInHost)), "{template}");
+            assert!(
+                matches!(UrlTemplate::parse(template), Err(UrlError::ValueInHost)),
+                "{template}"
+            );
         }
         assert!(UrlTemplate::parse("{payload.id}").is_err());
     }
 
     #[test]
     fn braces_that_name_no_value_are_text_and_a_misspelt_name_is_refused() {
-        assert!(!UrlTemplate::parse("https://h/?filter={\"a\":1}").unwrap().is_per_message());
-        assert!(matches!(UrlTemplate::parse("https://h/{paylod.id}"), Err(UrlError::Template(_))));
+        assert!(
+            !UrlTemplate::parse("https://h/?filter={\"a\":1}")
+                .unwrap()
+                .is_per_message()
+        );
+        assert!(matches!(
+            UrlTemplate::parse("https://h/{paylod.id}"),
+            Err(UrlError::Template(_))
+        ));
     }
 }

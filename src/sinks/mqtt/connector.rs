@@ -61,7 +61,9 @@ impl Connector {
 
     async fn open(&self, protocol: Protocol) -> Result<Link, LinkError> {
         let opening = Box::pin(Link::open(&self.settings, protocol, &self.client_id));
-        timeout(CONNECT_TIMEOUT, opening).await.unwrap_or(Err(LinkError::Timeout(CONNECT_TIMEOUT)))
+        timeout(CONNECT_TIMEOUT, opening)
+            .await
+            .unwrap_or(Err(LinkError::Timeout(CONNECT_TIMEOUT)))
     }
 
     /// A failure to connect, for the log and readiness.
@@ -70,7 +72,11 @@ impl Connector {
         if error.refusal() != Some(Reason::CLIENT_ID_INVALID) {
             return text;
         }
-        let dots = if self.client_id.contains('.') { ", and nats-server accepts none with dots" } else { "" };
+        let dots = if self.client_id.contains('.') {
+            ", and nats-server accepts none with dots"
+        } else {
+            ""
+        };
         format!("{text}. The client id is {:?}{dots}", self.client_id)
     }
 }

@@ -33,18 +33,28 @@ pub(super) struct Copies {
 impl Copies {
     pub(super) fn keep(&mut self, topic: &str, envelope: &Envelope) {
         if self.kept.len() < MOST_COPIES {
-            let copy =
-                SuspectCopy { topic: topic.to_owned(), envelope: envelope.clone(), made: Instant::now() };
+            let copy = SuspectCopy {
+                topic: topic.to_owned(),
+                envelope: envelope.clone(),
+                made: Instant::now(),
+            };
             self.kept.push(Arc::new(copy));
         }
     }
 
     /// The copies to try during a write of these messages.
-    pub(super) fn besides(&mut self, messages: &[&Envelope], suspects: &Suspects) -> Vec<Arc<SuspectCopy>> {
+    pub(super) fn besides(
+        &mut self,
+        messages: &[&Envelope],
+        suspects: &Suspects,
+    ) -> Vec<Arc<SuspectCopy>> {
         self.drop_expired();
         self.kept.retain(|copy| {
             let identity = copy.envelope.identity();
-            suspects.needs_evidence(identity) && messages.iter().all(|message| message.identity() != identity)
+            suspects.needs_evidence(identity)
+                && messages
+                    .iter()
+                    .all(|message| message.identity() != identity)
         });
         self.kept.clone()
     }

@@ -44,16 +44,26 @@ pub(super) enum LinkError {
 impl LinkError {
     /// The reason code of a CONNACK that refuses the connection.
     pub(super) const fn refusal(&self) -> Option<Reason> {
-        if let Self::Refused(response) = self { Some(response.reason) } else { None }
+        if let Self::Refused(response) = self {
+            Some(response.reason)
+        } else {
+            None
+        }
     }
 }
 
 fn broker_says(response: &Response) -> String {
-    response.text().map(|text| format!("; it says {:?}", text.expose())).unwrap_or_default()
+    response
+        .text()
+        .map(|text| format!("; it says {:?}", text.expose()))
+        .unwrap_or_default()
 }
 
 fn reference(response: &Response) -> String {
-    response.server().map(|server| format!("; it refers to {:?}", server.expose())).unwrap_or_default()
+    response
+        .server()
+        .map(|server| format!("; it refers to {:?}", server.expose()))
+        .unwrap_or_default()
 }
 
 fn advice(response: &Response) -> String {

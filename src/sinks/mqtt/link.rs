@@ -68,9 +68,16 @@ impl Link {
         protocol: Protocol,
         client_id: &str,
     ) -> Result<Self, LinkError> {
-        let password = settings.password.source().map(|source| source.read()).transpose();
+        let password = settings
+            .password
+            .source()
+            .map(|source| source.read())
+            .transpose();
         let password = password.map_err(|error| {
-            LinkError::Setup(format!("the password for sink.mqtt.user: {}", chain(&error)))
+            LinkError::Setup(format!(
+                "the password for sink.mqtt.user: {}",
+                chain(&error)
+            ))
         })?;
         let mut link = Self {
             transport: Transport::open(settings).await?,
@@ -90,10 +97,19 @@ impl Link {
         };
         let password = password.as_ref().map(|secret| secret.expose());
         let status_topic = settings.status_topic.as_deref();
-        Connect { client_id, user: settings.user.as_deref(), password, status_topic }
-            .write(protocol, &mut link.outgoing);
+        Connect {
+            client_id,
+            user: settings.user.as_deref(),
+            password,
+            status_topic,
+        }
+        .write(protocol, &mut link.outgoing);
         link.flush().await;
-        match link.receive().await.map_err(|error| LinkError::NoConnack(Box::new(error)))? {
+        match link
+            .receive()
+            .await
+            .map_err(|error| LinkError::NoConnack(Box::new(error)))?
+        {
             Incoming::Connected { response, limits } if response.reason == Reason::SUCCESS => {
                 link.accept(&limits)?;
             }
@@ -117,9 +133,14 @@ impl Link {
         if self.retain && !limits.retains {
             return Err(LinkError::RetainUnsupported);
         }
-        let assumed =
-            if self.protocol == Protocol::V311 && self.qos == 2 { IN_FLIGHT_QOS_2 } else { IN_FLIGHT };
-        let stated = limits.in_flight.map(|most| u16::try_from(most).unwrap_or(u16::MAX));
+        let assumed = if self.protocol == Protocol::V311 && self.qos == 2 {
+            IN_FLIGHT_QOS_2
+        } else {
+            IN_FLIGHT
+        };
+        let stated = limits
+            .in_flight
+            .map(|most| u16::try_from(most).unwrap_or(u16::MAX));
         let window = stated.unwrap_or(assumed).clamp(1, IN_FLIGHT);
         self.free_ids = (1..=window).collect();
         self.in_flight = vec![None; usize::from(window) + 1];
@@ -133,10 +154,22 @@ impl Link {
     async fn publish_online(&mut self, topic: &str) -> Result<(), LinkError> {
         let properties = (self.protocol == Protocol::V5).then_some(&[][..]);
         let payload = packet::ONLINE.as_bytes();
-        Publish { topic, qos: 1, retain: true, id: 1, properties, payload }.write(&mut self.outgoing);
+        Publish {
+            topic,
+            qos: 1,
+            retain: true,
+            id: 1,
+            properties,
+            payload,
+        }
+        .write(&mut self.outgoing);
         self.flush().await;
         loop {
-            match self.receive().await.map_err(|error| LinkError::StatusTopic(error.to_string()))? {
+            match self
+                .receive()
+                .await
+                .map_err(|error| LinkError::StatusTopic(error.to_string()))?
+            {
                 Incoming::Ack { response, .. } if response.reason.is_failure() => {
                     return Err(LinkError::StatusTopic(response.reason.to_string()));
                 }
@@ -189,7 +222,12 @@ impl Link {
 
     /// The numbers of the messages without a response, in ascending order. The broker has perhaps stored them.
     pub(super) fn into_unacknowledged(self) -> Vec<usize> {
-        let mut numbers: Vec<usize> = self.in_flight.into_iter().flatten().map(|sent| sent.number).collect();
+        let mut numbers: Vec<usize> = self
+            .in_flight
+            .into_iter()
+            .flatten()
+            .map(|sent| sent.number)
+            .collect();
         numbers.sort_unstable();
         numbers
     }
@@ -204,15 +242,26 @@ impl Link {
         let id = self.free_ids.front().copied().unwrap_or_default();
         let start = self.outgoing.len();
         let properties = (self.protocol == Protocol::V5).then(|| self.properties.encode(envelope));
-        Publish { topic, qos: self.qos, retain: self.retain, id, properties, payload: &envelope.payload }
-            .write(&mut self.outgoing);
-        if !u32::try_from(self.outgoing.len() - start).is_ok_and(|size| size <= self.largest_packet) {
+        Publish {
+            topic,
+            qos: self.qos,
+            retain: self.retain,
+            id,
+            properties,
+            payload: &envelope.payload,
+        }
+        .write(&mut self.outgoing);
+        if !u32::try_from(self.outgoing.len() - start).is_ok_and(|size| size <= self.largest_packet)
+        {
             self.outgoing.truncate(start);
             return Err(TooLarge(self.largest_packet));
         }
         self.free_ids.pop_front();
         if let Some(slot) = self.in_flight.get_mut(usize::from(id)) {
-            *slot = Some(InFlight { number, received: Reason::SUCCESS });
+            *slot = Some(InFlight {
+                number,
+                received: Reason::SUCCESS,
+            });
         }
         if self.outgoing.len() > CHUNK {
             self.flush().await;
@@ -253,12 +302,18 @@ impl Link {
         match incoming {
             Incoming::Ack { kind, id, response } => {
                 self.idle_reads = 0;
-                let slot = self.in_flight.get_mut(usize::from(id)).ok_or(LinkError::UnexpectedAck)?;
+                let slot = self
+                    .in_flight
+                    .get_mut(usize::from(id))
+                    .ok_or(LinkError::UnexpectedAck)?;
                 let InFlight { number, received } = slot.ok_or(LinkError::UnexpectedAck)?;
                 match (self.qos, kind) {
                     (2, packet::PUBREC) if !response.reason.is_failure() => {
                         packet::put_release(&mut self.outgoing, id);
-                        *slot = Some(InFlight { number, received: response.reason });
+                        *slot = Some(InFlight {
+                            number,
+                            received: response.reason,
+                        });
                         return Ok(());
                     }
                     (1, packet::PUBACK) | (2, packet::PUBREC | packet::PUBCOMP) => {}
@@ -270,7 +325,11 @@ impl Link {
                 self.last_reason = response.reason;
                 on_response(
                     number,
-                    if response.reason == Reason::SUCCESS { Response::of(received) } else { response },
+                    if response.reason == Reason::SUCCESS {
+                        Response::of(received)
+                    } else {
+                        response
+                    },
                 );
             }
             Incoming::Pong if self.qos == 0 && self.pings_in_flight == 0 => {
@@ -313,7 +372,12 @@ impl Link {
             if let Some(incoming) = self.next_packet()? {
                 return Ok(incoming);
             }
-            match timeout(self.ping_interval, self.transport.receive(&mut self.incoming)).await {
+            match timeout(
+                self.ping_interval,
+                self.transport.receive(&mut self.incoming),
+            )
+            .await
+            {
                 Ok(received) => received?,
                 // A slow response is no failure. But brokers disconnect clients that are silent.
                 Err(_elapsed) => {

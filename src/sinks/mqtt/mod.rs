@@ -48,14 +48,25 @@ struct MqttSink {
 
 impl MqttSink {
     /// Connects to the broker.
-    async fn open(settings: &MqttSettings, topics: Topics, source: &SourceNames) -> Result<Self, Fault> {
+    async fn open(
+        settings: &MqttSettings,
+        topics: Topics,
+        source: &SourceNames,
+    ) -> Result<Self, Fault> {
         let mut session = Session::new(Connector::new(settings, source));
         session.probe().await?;
         let facts = session.facts();
         let session = Arc::new(Mutex::new(session));
-        let keep_alive =
-            AbortOnDropHandle::new(tokio::spawn(keep_alive(Arc::clone(&session), facts.clone())));
-        Ok(Self { topics, session, facts, keep_alive })
+        let keep_alive = AbortOnDropHandle::new(tokio::spawn(keep_alive(
+            Arc::clone(&session),
+            facts.clone(),
+        )));
+        Ok(Self {
+            topics,
+            session,
+            facts,
+            keep_alive,
+        })
     }
 }
 
@@ -80,7 +91,10 @@ async fn keep_alive(session: Arc<Mutex<Session>>, mut facts: watch::Receiver<Bro
 }
 
 fn refusal(detail: impl Into<String>) -> Refusal {
-    Refusal { reason: ReasonCode::SinkRefused, detail: detail.into() }
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail: detail.into(),
+    }
 }
 
 impl Writer for MqttSink {
@@ -95,12 +109,19 @@ impl Writer for MqttSink {
         Vec::with_capacity(messages.len())
     }
 
-    fn encode(&self, topics: &mut Vec<String>, envelope: &Envelope) -> Result<Destination, Refusal> {
+    fn encode(
+        &self,
+        topics: &mut Vec<String>,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
         let topic = self.topics.topic_of(envelope)?;
         // nats-server's gateway would publish the message to the subject that it came from.
         if !envelope.headers.is_empty()
             && self.facts.borrow().refused_mqtt_5
-            && envelope.mqtt().and_then(|mqtt| mqtt.topic()).is_some_and(|original| original == topic)
+            && envelope
+                .mqtt()
+                .and_then(|mqtt| mqtt.topic())
+                .is_some_and(|original| original == topic)
         {
             return Err(refusal(
                 "the message came from an MQTT gateway with this topic, and the broker may be that gateway: the message \

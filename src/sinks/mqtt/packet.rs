@@ -94,12 +94,16 @@ pub(super) struct Publish<'a> {
 impl Publish<'_> {
     pub(super) fn write(&self, out: &mut BytesMut) {
         let id_length = if self.qos > 0 { 2 } else { 0 };
-        let properties_length =
-            self.properties.map_or(0, |properties| length_of_length(properties.len()) + properties.len());
+        let properties_length = self.properties.map_or(0, |properties| {
+            length_of_length(properties.len()) + properties.len()
+        });
         out.put_u8(PUBLISH | self.qos << 1 | u8::from(self.retain));
         put_length(
             out,
-            2 + self.topic.len().min(u16::MAX.into()) + id_length + properties_length + self.payload.len(),
+            2 + self.topic.len().min(u16::MAX.into())
+                + id_length
+                + properties_length
+                + self.payload.len(),
         );
         put_text(out, self.topic);
         if self.qos > 0 {
@@ -154,7 +158,11 @@ pub(super) enum Incoming {
     /// CONNACK.
     Connected { response: Response, limits: Limits },
     /// PUBACK, PUBREC or PUBCOMP.
-    Ack { kind: u8, id: u16, response: Response },
+    Ack {
+        kind: u8,
+        id: u16,
+        response: Response,
+    },
     /// PINGRESP.
     Pong,
     /// DISCONNECT, which only brokers of MQTT 5 send.
@@ -176,7 +184,10 @@ struct Explanation {
 
 impl Response {
     pub(super) const fn of(reason: Reason) -> Self {
-        Self { reason, explanation: None }
+        Self {
+            reason,
+            explanation: None,
+        }
     }
 
     /// Properties that cannot be read are ignored: the code is what counts.
@@ -194,7 +205,10 @@ impl Response {
             }
         }
         let is_explained = explanation != Explanation::default();
-        Self { reason, explanation: is_explained.then(|| Box::new(explanation)) }
+        Self {
+            reason,
+            explanation: is_explained.then(|| Box::new(explanation)),
+        }
     }
 
     /// The Reason String. After the first message on a connection it can quote a payload.
@@ -210,7 +224,9 @@ impl Response {
     /// Drops a Reason String that quotes the password.
     pub(super) fn without(mut self, password: Option<&str>) -> Self {
         if let (Some(explanation), Some(password)) = (&mut self.explanation, password) {
-            explanation.text.take_if(|text| text.expose().contains(password));
+            explanation
+                .text
+                .take_if(|text| text.expose().contains(password));
         }
         self
     }
@@ -237,8 +253,12 @@ pub(super) struct Malformed;
 /// Takes the next packet out of the received bytes. `None`: it has not arrived completely.
 pub(super) fn read(bytes: &mut BytesMut) -> Result<Option<Incoming>, Malformed> {
     let mut ahead = &bytes[..];
-    let Ok(first) = ahead.try_get_u8() else { return Ok(None) };
-    let Some(length) = take_length(&mut ahead) else { return Ok(None) };
+    let Ok(first) = ahead.try_get_u8() else {
+        return Ok(None);
+    };
+    let Some(length) = take_length(&mut ahead) else {
+        return Ok(None);
+    };
     if length > LARGEST_RESPONSE {
         return Err(Malformed);
     }
@@ -264,12 +284,19 @@ fn decode(kind: u8, mut content: &[u8]) -> Option<Incoming> {
                 5 => Reason::NOT_AUTHORIZED,
                 code => Reason(code),
             };
-            Incoming::Connected { response: Response::read(reason, content), limits: Limits::read(content)? }
+            Incoming::Connected {
+                response: Response::read(reason, content),
+                limits: Limits::read(content)?,
+            }
         }
         PUBACK | PUBREC | PUBCOMP => {
             let id = content.try_get_u16().ok()?;
             let reason = Reason(content.try_get_u8().unwrap_or_default());
-            Incoming::Ack { kind, id, response: Response::read(reason, content) }
+            Incoming::Ack {
+                kind,
+                id,
+                response: Response::read(reason, content),
+            }
         }
         0xd0 => Incoming::Pong,
         0xe0 => {
@@ -294,8 +321,13 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
 }
 
 impl Limits {
-    const UNSTATED: Self =
-        Self { in_flight: None, qos: 2, retains: true, packet: u32::MAX, keep_alive: None };
+    const UNSTATED: Self = Self {
+        in_flight: None,
+        qos: 2,
+        retains: true,
+        packet: u32::MAX,
+        keep_alive: None,
+    };
 
     /// Reads the properties of a CONNACK. MQTT 3.1.1 has none.
     fn read(content: &[u8]) -> Option<Self> {
@@ -317,7 +349,11 @@ impl Limits {
 
 /// The properties at the end of a packet, without their length.
 fn properties_in(mut content: &[u8]) -> Option<&[u8]> {
-    let length = if content.is_empty() { 0 } else { take_length(&mut content)? };
+    let length = if content.is_empty() {
+        0
+    } else {
+        take_length(&mut content)?
+    };
     content.get(..length)
 }
 
@@ -333,7 +369,9 @@ fn take_property<'a>(bytes: &mut &'a [u8]) -> Option<(u8, Value<'a>)> {
         0x24 | 0x25 | 0x28..=0x2a => Value::Number(bytes.try_get_u8().ok()?.into()),
         0x13 | 0x21 | 0x22 => Value::Number(bytes.try_get_u16().ok()?.into()),
         0x11 | 0x27 => Value::Number(bytes.try_get_u32().ok()?),
-        0x12 | 0x15 | 0x16 | 0x1a | SERVER_REFERENCE | REASON_STRING => Value::Text(take_text(bytes)?),
+        0x12 | 0x15 | 0x16 | 0x1a | SERVER_REFERENCE | REASON_STRING => {
+            Value::Text(take_text(bytes)?)
+        }
         0x26 => {
             let _name = take_text(bytes)?;
             Value::Text(take_text(bytes)?)
@@ -365,29 +403,49 @@ mod tests {
     fn a_broker_tells_its_limits() {
         // Receive maximum 20, QoS 1 at most, no retained messages, packets of 300 bytes; among others that do not matter.
         let properties = [
-            &[0x21, 0, 20, 0x22, 0, 10, 0x24, 1, 0x25, 0, 0x27, 0, 0, 1, 44, 0x2a, 1][..],
-            &[0x26, 0, 1, b'a', 0, 2, b'b', b'c', 0x12, 0, 1, b'x', 0x11, 0, 0, 0, 9, 0x13, 0, 60],
+            &[
+                0x21, 0, 20, 0x22, 0, 10, 0x24, 1, 0x25, 0, 0x27, 0, 0, 1, 44, 0x2a, 1,
+            ][..],
+            &[
+                0x26, 0, 1, b'a', 0, 2, b'b', b'c', 0x12, 0, 1, b'x', 0x11, 0, 0, 0, 9, 0x13, 0, 60,
+            ],
         ]
         .concat();
         let length = u8::try_from(properties.len()).unwrap();
         let packet = [&[0x20, length + 3, 0, 0, length][..], &properties].concat();
-        let limits =
-            Limits { in_flight: Some(20), qos: 1, retains: false, packet: 300, keep_alive: Some(60) };
+        let limits = Limits {
+            in_flight: Some(20),
+            qos: 1,
+            retains: false,
+            packet: 300,
+            keep_alive: Some(60),
+        };
         assert_eq!(
             read_all(&packet),
-            [Incoming::Connected { response: Response::of(Reason::SUCCESS), limits }]
+            [Incoming::Connected {
+                response: Response::of(Reason::SUCCESS),
+                limits
+            }]
         );
         // A CONNACK of MQTT 3.1.1: the version is not supported.
         let (response, limits) = (Response::of(Reason::UNSUPPORTED_VERSION), Limits::UNSTATED);
-        assert_eq!(read_all(&[0x20, 2, 0, 1]), [Incoming::Connected { response, limits }]);
+        assert_eq!(
+            read_all(&[0x20, 2, 0, 1]),
+            [Incoming::Connected { response, limits }]
+        );
     }
 
     #[test]
     fn responses_are_read_one_after_the_other() {
-        let ack = |kind, code| Incoming::Ack { kind, id: 258, response: Response::of(Reason(code)) };
+        let ack = |kind, code| Incoming::Ack {
+            kind,
+            id: 258,
+            response: Response::of(Reason(code)),
+        };
         assert_eq!(
             read_all(&[
-                0x40, 2, 1, 2, 0x50, 3, 1, 2, 0x97, 0x70, 4, 1, 2, 0, 0, 0xd0, 0, 0xe0, 1, 0x8e, 0x40, 2, 1
+                0x40, 2, 1, 2, 0x50, 3, 1, 2, 0x97, 0x70, 4, 1, 2, 0, 0, 0xd0, 0, 0xe0, 1, 0x8e,
+                0x40, 2, 1
             ]),
             [
                 ack(PUBACK, 0),
@@ -397,9 +455,12 @@ mod tests {
                 Incoming::Disconnect(Response::of(Reason(0x8e))),
             ]
         );
-        for bytes in
-            [&b"HTTP/1.1 400"[..], b"INFO {\"server_id\":", &[0x40, 1, 1], &[0x40, 0xff, 0xff, 0xff, 0xff]]
-        {
+        for bytes in [
+            &b"HTTP/1.1 400"[..],
+            b"INFO {\"server_id\":",
+            &[0x40, 1, 1],
+            &[0x40, 0xff, 0xff, 0xff, 0xff],
+        ] {
             let mut bytes = BytesMut::from(bytes);
             bytes.resize(200, b' ');
             assert_eq!(read(&mut bytes), Err(Malformed));
@@ -408,8 +469,15 @@ mod tests {
 
     #[test]
     fn a_disconnect_has_its_reason_string_and_its_server_reference() {
-        let packet = [&[0xe0, 14, 0x9d, 12, 0x1f, 0, 5][..], b"moved", &[0x1c, 0, 1, b'b']].concat();
-        let [Incoming::Disconnect(response)] = &read_all(&packet)[..] else { panic!("no DISCONNECT") };
+        let packet = [
+            &[0xe0, 14, 0x9d, 12, 0x1f, 0, 5][..],
+            b"moved",
+            &[0x1c, 0, 1, b'b'],
+        ]
+        .concat();
+        let [Incoming::Disconnect(response)] = &read_all(&packet)[..] else {
+            panic!("no DISCONNECT")
+        };
         assert_eq!(response.text().map(Quote::expose), Some("moved"));
         assert_eq!(response.server().map(Quote::expose), Some("b"));
         assert_eq!(response.clone().without(Some("move")).text(), None);
@@ -427,10 +495,19 @@ mod tests {
     #[test]
     fn a_message_is_one_publish_packet() {
         let mut out = BytesMut::new();
-        let publish =
-            Publish { topic: "a/b", qos: 1, retain: true, id: 258, properties: None, payload: &[b'x'; 200] };
+        let publish = Publish {
+            topic: "a/b",
+            qos: 1,
+            retain: true,
+            id: 258,
+            properties: None,
+            payload: &[b'x'; 200],
+        };
         publish.write(&mut out);
-        assert_eq!(&out[..11], [0x33, 0xcf, 1, 0, 3, b'a', b'/', b'b', 1, 2, b'x']);
+        assert_eq!(
+            &out[..11],
+            [0x33, 0xcf, 1, 0, 3, b'a', b'/', b'b', 1, 2, b'x']
+        );
         assert_eq!(out.len(), 3 + 5 + 2 + 200);
     }
 

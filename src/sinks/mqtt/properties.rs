@@ -44,7 +44,8 @@ impl Properties {
         self.buffer.clear();
         if let Some(expiry) = self.expiry {
             self.buffer.put_u8(MESSAGE_EXPIRY);
-            self.buffer.put_u32(u32::try_from(expiry.as_secs()).unwrap_or(u32::MAX));
+            self.buffer
+                .put_u32(u32::try_from(expiry.as_secs()).unwrap_or(u32::MAX));
         }
         let content_type = envelope.headers.all_ignoring_case("Content-Type").next();
         if let Some(text) = content_type.and_then(|value| as_mqtt_text(value)) {
@@ -61,13 +62,16 @@ impl Properties {
     }
 
     fn put_headers(&mut self, envelope: &Envelope) {
-        let message_id = envelope.message_id().filter(|_| !self.is_omitted("Nats-Msg-Id"));
+        let message_id = envelope
+            .message_id()
+            .filter(|_| !self.is_omitted("Nats-Msg-Id"));
         if let Some(id) = message_id.and_then(|id| as_mqtt_text(id.as_bytes())) {
             self.put(MESSAGE_ID, id);
         }
         for (name, value) in envelope.headers.iter() {
             if self.is_forwarded(name)
-                && let (Some(name), Some(value)) = (as_mqtt_text(name.as_bytes()), as_mqtt_text(value))
+                && let (Some(name), Some(value)) =
+                    (as_mqtt_text(name.as_bytes()), as_mqtt_text(value))
             {
                 self.put(name, value);
             }
@@ -75,12 +79,16 @@ impl Properties {
     }
 
     fn is_forwarded(&self, name: &str) -> bool {
-        let is_reserved = RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name));
+        let is_reserved = RESERVED
+            .iter()
+            .any(|reserved| reserved.eq_ignore_ascii_case(name));
         !(is_reserved || is_command(name) || names_credential(name) || self.is_omitted(name))
     }
 
     fn is_omitted(&self, name: &str) -> bool {
-        self.omitted.iter().any(|omitted| omitted.eq_ignore_ascii_case(name))
+        self.omitted
+            .iter()
+            .any(|omitted| omitted.eq_ignore_ascii_case(name))
     }
 
     fn put(&mut self, name: &str, value: &str) {
@@ -109,23 +117,37 @@ mod tests {
     #[test]
     fn a_message_has_its_identity_as_properties() {
         let message = envelope(7).header("content-type", "text/plain").build();
-        let settings =
-            MqttSettings { expiry: Some(Span(Duration::from_secs(258))), ..MqttSettings::default() };
+        let settings = MqttSettings {
+            expiry: Some(Span(Duration::from_secs(258))),
+            ..MqttSettings::default()
+        };
         let text = encoded(&settings, &message);
         assert!(
-            text.starts_with("\u{2}\0\0\u{1}\u{2}\u{3}\0\u{a}text/plain&\0\u{e}Jetsink-Stream\0\u{3}SRC&"),
+            text.starts_with(
+                "\u{2}\0\0\u{1}\u{2}\u{3}\0\u{a}text/plain&\0\u{e}Jetsink-Stream\0\u{3}SRC&"
+            ),
             "{text:?}"
         );
-        assert!(text.contains("Jetsink-Stream-Sequence\0\u{1}7&\0\u{11}Jetsink-Timestamp"), "{text:?}");
+        assert!(
+            text.contains("Jetsink-Stream-Sequence\0\u{1}7&\0\u{11}Jetsink-Timestamp"),
+            "{text:?}"
+        );
         assert!(!text.contains("content-type"), "{text:?}");
     }
 
     #[test]
     fn credentials_commands_and_forged_identities_are_not_forwarded() {
-        let mut message = envelope(7).header("ce-type", "created").header("Nats-Msg-Id", "order-17");
-        for name in
-            ["Authorization", "set-cookie", "X-Auth-Token", "Nats-Rollup", "jetsink-stream", "X-Internal"]
-        {
+        let mut message = envelope(7)
+            .header("ce-type", "created")
+            .header("Nats-Msg-Id", "order-17");
+        for name in [
+            "Authorization",
+            "set-cookie",
+            "X-Auth-Token",
+            "Nats-Rollup",
+            "jetsink-stream",
+            "X-Internal",
+        ] {
             message = message.header(name, "CANARY");
         }
         let message = message
@@ -133,12 +155,20 @@ mod tests {
             .header("Binary", &b"CANARY\xff"[..])
             .header("Long", "CANARY".repeat(11_000))
             .build();
-        let mut settings =
-            MqttSettings { omit_headers: vec!["x-internal".into()], ..MqttSettings::default() };
+        let mut settings = MqttSettings {
+            omit_headers: vec!["x-internal".into()],
+            ..MqttSettings::default()
+        };
         let text = encoded(&settings, &message);
-        assert!(text.ends_with("Jetsink-Message-Id\0\u{8}order-17&\0\u{7}ce-type\0\u{7}created"), "{text:?}");
+        assert!(
+            text.ends_with("Jetsink-Message-Id\0\u{8}order-17&\0\u{7}ce-type\0\u{7}created"),
+            "{text:?}"
+        );
         assert!(!text.contains("CANARY"), "{text:?}");
         settings.forward_headers = false;
-        assert_eq!(encoded(&settings, &message), encoded(&settings, &envelope(7).build()));
+        assert_eq!(
+            encoded(&settings, &message),
+            encoded(&settings, &envelope(7).build())
+        );
     }
 }

@@ -60,8 +60,14 @@ impl<'a> Publishing<'a> {
         copies: &'a [Arc<SuspectCopy>],
     ) -> Self {
         let topics = topics.get(call.positions()).unwrap_or_default();
-        let of_call = topics.iter().zip(call.messages()).map(|(topic, envelope)| Message { topic, envelope });
-        let of_copies = copies.iter().map(|copy| Message { topic: &copy.topic, envelope: &copy.envelope });
+        let of_call = topics
+            .iter()
+            .zip(call.messages())
+            .map(|(topic, envelope)| Message { topic, envelope });
+        let of_copies = copies.iter().map(|copy| Message {
+            topic: &copy.topic,
+            envelope: &copy.envelope,
+        });
         Self {
             session,
             call,
@@ -87,19 +93,29 @@ impl<'a> Publishing<'a> {
                 self.session.copies.keep(topic, envelope);
             }
             self.quote(index, &error);
-            self.report(index, Err(Fault::transient(format!("with only this message in flight, {error}"))));
+            self.report(
+                index,
+                Err(Fault::transient(format!(
+                    "with only this message in flight, {error}"
+                ))),
+            );
         }
         self.session.unrouted.warn_if_due();
         sent?;
         self.session.restore_status().await;
-        if self.reported == self.call.messages().len() { Ok(()) } else { Err(Fault::Deferred) }
+        if self.reported == self.call.messages().len() {
+            Ok(())
+        } else {
+            Err(Fault::Deferred)
+        }
     }
 
     fn fill_queues(&mut self) {
         for (index, envelope) in self.call.messages().iter().enumerate() {
             if self.session.copies.take_stored(envelope.identity()) {
                 self.report(index, Ok(()));
-            } else if !self.session.suspects.is_empty() && self.session.suspects.contains(envelope.identity())
+            } else if !self.session.suspects.is_empty()
+                && self.session.suspects.contains(envelope.identity())
             {
                 self.untried_suspects.push_back(index);
             } else {
@@ -148,11 +164,18 @@ impl<'a> Publishing<'a> {
     }
 
     fn next_suspect(&mut self) -> Option<usize> {
-        let of_call = self.untried_suspects.pop_front().or_else(|| Some(self.set_aside.pop_front()?.0));
+        let of_call = self
+            .untried_suspects
+            .pop_front()
+            .or_else(|| Some(self.set_aside.pop_front()?.0));
         of_call.or_else(|| {
             std::iter::from_fn(|| self.copies.pop_front()).find(|index| {
                 let copy = self.messages.get(*index);
-                copy.is_some_and(|copy| self.session.suspects.needs_evidence(copy.envelope.identity()))
+                copy.is_some_and(|copy| {
+                    self.session
+                        .suspects
+                        .needs_evidence(copy.envelope.identity())
+                })
             })
         })
     }
@@ -160,7 +183,11 @@ impl<'a> Publishing<'a> {
     /// The gap leaves enough of the queue for the later rounds.
     fn begin_gap(&mut self) {
         let suspects = &self.session.suspects;
-        let spare = if suspects.is_broker_flaky() { 0 } else { LONGEST_GAP.min(self.queue.len() / 4) };
+        let spare = if suspects.is_broker_flaky() {
+            0
+        } else {
+            LONGEST_GAP.min(self.queue.len() / 4)
+        };
         self.session.gap = spare.max(suspects.witnesses_needed());
     }
 
@@ -176,8 +203,12 @@ impl<'a> Publishing<'a> {
 
     /// Sends the next message alone, or as many as possible in a pipeline.
     async fn send_from_queue(&mut self) -> Result<(), Fault> {
-        let Some(first) = self.queue.pop_front() else { return Ok(()) };
-        let Some(message) = self.message(first) else { return Ok(()) };
+        let Some(first) = self.queue.pop_front() else {
+            return Ok(());
+        };
+        let Some(message) = self.message(first) else {
+            return Ok(());
+        };
         if self.forbidden_topics.contains(message.topic) {
             self.report(first, Err(forbidden(message.envelope)));
             return Ok(());
@@ -199,7 +230,8 @@ impl<'a> Publishing<'a> {
     async fn send_alone(&mut self, link: &mut Link, index: usize) -> Result<(), LinkError> {
         self.publish(link, index).await;
         while link.in_flight() > 0 {
-            link.exchange(|index, response| self.take_response(index, &response)).await?;
+            link.exchange(|index, response| self.take_response(index, &response))
+                .await?;
         }
         Ok(())
     }
@@ -215,13 +247,17 @@ impl<'a> Publishing<'a> {
             if link.in_flight() == 0 {
                 return Ok(());
             }
-            link.exchange(|index, response| self.take_response(index, &response)).await?;
+            link.exchange(|index, response| self.take_response(index, &response))
+                .await?;
         }
     }
 
     fn may_send_more(&self, link: &Link) -> bool {
-        let window =
-            self.session.window().min(if self.suspects() > 0 { self.session.gap } else { usize::MAX });
+        let window = self.session.window().min(if self.suspects() > 0 {
+            self.session.gap
+        } else {
+            usize::MAX
+        });
         let next = self.queue.front().and_then(|index| self.message(*index));
         link.has_room()
             && link.in_flight() < window
@@ -230,7 +266,9 @@ impl<'a> Publishing<'a> {
     }
 
     async fn publish(&mut self, link: &mut Link, index: usize) {
-        let Some(Message { topic, envelope }) = self.message(index) else { return };
+        let Some(Message { topic, envelope }) = self.message(index) else {
+            return;
+        };
         if let Err(TooLarge(limit)) = link.publish(index, topic, envelope).await {
             let detail = format!(
                 "the message is too large: with its topic and its properties it exceeds the {limit} bytes that the \
@@ -241,7 +279,9 @@ impl<'a> Publishing<'a> {
     }
 
     fn take_response(&mut self, index: usize, response: &Response) {
-        let Some(Message { topic, envelope }) = self.message(index) else { return };
+        let Some(Message { topic, envelope }) = self.message(index) else {
+            return;
+        };
         let is_stored = !response.reason.is_failure();
         let suspects = &mut self.session.suspects;
         if !suspects.is_empty() && suspects.forget(envelope.identity()) {
@@ -271,7 +311,10 @@ impl<'a> Publishing<'a> {
             Cause::Permission => forbidden(envelope),
             Cause::Load => {
                 self.throttled_in_a_row += 1;
-                Fault::throttled(format!("the broker is busy, or a queue is full: {}", response.reason))
+                Fault::throttled(format!(
+                    "the broker is busy, or a queue is full: {}",
+                    response.reason
+                ))
             }
             Cause::TakenOver | Cause::Settings | Cause::Connection | Cause::Unknown => {
                 Fault::transient(detail)
@@ -296,7 +339,9 @@ impl<'a> Publishing<'a> {
         let in_flight = link.into_unacknowledged();
         self.session.shrink_window();
         match (&in_flight[..], cause_of(&error)) {
-            (&[index], Cause::Message | Cause::Permission) if is_isolated => self.note_named(index, &error),
+            (&[index], Cause::Message | Cause::Permission) if is_isolated => {
+                self.note_named(index, &error)
+            }
             (&[index], Cause::Unknown) if is_isolated => self.note_suspect(index, error),
             (_, cause) => self.requeue(&in_flight, &error, cause, follows_failure)?,
         }
@@ -312,7 +357,10 @@ impl<'a> Publishing<'a> {
 
     /// The DISCONNECT names what is wrong with the only message of the connection.
     fn note_named(&mut self, index: usize, error: &LinkError) {
-        let (Some(message), LinkError::Disconnected(response)) = (self.message(index), error) else { return };
+        let (Some(message), LinkError::Disconnected(response)) = (self.message(index), error)
+        else {
+            return;
+        };
         self.session.suspects.forget(message.envelope.identity());
         self.session.note_culprit(message.topic);
         if response.reason.cause() == Cause::Permission {
@@ -322,9 +370,15 @@ impl<'a> Publishing<'a> {
     }
 
     fn note_suspect(&mut self, index: usize, error: LinkError) {
-        let Some(message) = self.message(index) else { return };
+        let Some(message) = self.message(index) else {
+            return;
+        };
         self.session.note_culprit(message.topic);
-        if let Some(count) = self.session.suspects.note_hang_up(message.envelope.identity()) {
+        if let Some(count) = self
+            .session
+            .suspects
+            .note_hang_up(message.envelope.identity())
+        {
             let detail = format!(
                 "the broker does not accept the message: {count} times, with only this message in flight, {error}. \
                  It stored other messages in between"
@@ -333,7 +387,10 @@ impl<'a> Publishing<'a> {
             return self.report(index, Err(Fault::Refused(refusal(detail))));
         }
         if self.suspects() > 0 {
-            self.session.gap = self.session.gap.max(self.session.suspects.witnesses_needed());
+            self.session.gap = self
+                .session
+                .gap
+                .max(self.session.suspects.witnesses_needed());
         } else {
             self.begin_gap();
         }
@@ -390,14 +447,16 @@ impl<'a> Publishing<'a> {
 
     fn quote_response(&self, index: usize, response: &Response) {
         if let Some(text) = response.text().filter(|_| !self.is_copy(index)) {
-            self.call.quote_for(self.call.positions().start + index, text.clone());
+            self.call
+                .quote_for(self.call.positions().start + index, text.clone());
         }
     }
 
     fn report(&mut self, index: usize, result: Result<(), Fault>) {
         if !self.is_copy(index) {
             self.reported += 1;
-            self.call.report(self.call.positions().start + index, result);
+            self.call
+                .report(self.call.positions().start + index, result);
         } else if let (Ok(()), Some(copy)) = (result, self.message(index)) {
             self.session.copies.note_stored(copy.envelope.identity());
         }

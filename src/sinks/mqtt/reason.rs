@@ -58,7 +58,9 @@ impl Reason {
             0x84 => "check sink.mqtt.version",
             0x85 => "set sink.mqtt.client_id to an id that the broker accepts",
             0x86 | 0x8c => "check sink.mqtt.user, its password and the client certificate",
-            0x87 => "check sink.mqtt.user, its password, the client certificate and sink.mqtt.client_id",
+            0x87 => {
+                "check sink.mqtt.user, its password, the client certificate and sink.mqtt.client_id"
+            }
             0x90 => "check sink.mqtt.status_topic",
             0x9a => "set sink.mqtt.retain = false, and remove sink.mqtt.status_topic",
             0x9b => "lower sink.mqtt.qos; sink.mqtt.status_topic needs QoS 1",

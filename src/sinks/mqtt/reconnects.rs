@@ -58,7 +58,10 @@ impl Reconnects {
     }
 
     fn pausing_fault(&self) -> Option<Fault> {
-        let (end, fault) = self.pause.as_ref().filter(|(end, _)| *end > Instant::now())?;
+        let (end, fault) = self
+            .pause
+            .as_ref()
+            .filter(|(end, _)| *end > Instant::now())?;
         let mut fault = fault.clone();
         if let Fault::Throttled { retry_after, .. } = &mut fault {
             *retry_after = Some(end.duration_since(Instant::now()));
@@ -98,11 +101,19 @@ impl Reconnects {
     }
 
     fn recent_losses(&self) -> u32 {
-        if self.last_loss.elapsed() < MEMORY { self.losses } else { 0 }
+        if self.last_loss.elapsed() < MEMORY {
+            self.losses
+        } else {
+            0
+        }
     }
 
     fn pause(&mut self, count: u32, max: Duration, fault: Fault) -> Fault {
-        let delay = Backoff { max, ..Backoff::default() }.delay(count.max(1), &mut self.rng);
+        let delay = Backoff {
+            max,
+            ..Backoff::default()
+        }
+        .delay(count.max(1), &mut self.rng);
         self.pause = Some((Instant::now() + delay, fault.clone()));
         self.pausing_fault().unwrap_or(fault)
     }
@@ -136,8 +147,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_throttled_connect_tells_the_rest_of_its_pause() {
         let mut reconnects = Reconnects::new();
-        let pause = reconnects.pause_after_failure(Fault::throttled("busy")).retry_after().unwrap();
+        let pause = reconnects
+            .pause_after_failure(Fault::throttled("busy"))
+            .retry_after()
+            .unwrap();
         advance(pause / 2).await;
-        assert_eq!(reconnects.admit().await.unwrap_err().retry_after(), pause.checked_sub(pause / 2));
+        assert_eq!(
+            reconnects.admit().await.unwrap_err().retry_after(),
+            pause.checked_sub(pause / 2)
+        );
     }
 }

@@ -65,7 +65,10 @@ impl Session {
             connector,
             idle_link: None,
             protocol: None,
-            facts: watch::Sender::new(BrokerFacts { ping_interval: PING_INTERVAL, refused_mqtt_5: false }),
+            facts: watch::Sender::new(BrokerFacts {
+                ping_interval: PING_INTERVAL,
+                refused_mqtt_5: false,
+            }),
             reconnects: Reconnects::new(),
             permanent_fault: None,
             stored_since_loss: usize::MAX,
@@ -84,7 +87,9 @@ impl Session {
 
     /// Takes the connection out, if one is open.
     pub(super) fn take_link(&mut self) -> Result<Option<Link>, Fault> {
-        let Some(mut link) = self.idle_link.take() else { return Ok(None) };
+        let Some(mut link) = self.idle_link.take() else {
+            return Ok(None);
+        };
         match link.check_open() {
             Ok(()) => Ok(Some(link)),
             Err(_) if link.has_just_failed() => Ok(None),
@@ -102,8 +107,11 @@ impl Session {
         }
         self.reconnects.admit().await?;
         let previous = self.protocol.take();
-        let link =
-            self.connector.connect(previous).await.map_err(|error| self.note_failed_connect(&error))?;
+        let link = self
+            .connector
+            .connect(previous)
+            .await
+            .map_err(|error| self.note_failed_connect(&error))?;
         let settings = self.connector.settings();
         if previous.is_none() {
             info!(
@@ -116,9 +124,11 @@ impl Session {
         self.protocol = Some(link.protocol());
         let new = BrokerFacts {
             ping_interval: link.ping_interval(),
-            refused_mqtt_5: settings.version == MqttVersion::Auto && link.protocol() == Protocol::V311,
+            refused_mqtt_5: settings.version == MqttVersion::Auto
+                && link.protocol() == Protocol::V311,
         };
-        self.facts.send_if_modified(|facts| std::mem::replace(facts, new) != new);
+        self.facts
+            .send_if_modified(|facts| std::mem::replace(facts, new) != new);
         Ok(link)
     }
 
@@ -127,10 +137,14 @@ impl Session {
         self.in_doubt = 0;
         let detail = self.connector.describe(error);
         // In a CONNACK 0x83 can be any refusal, and is no full queue.
-        let is_busy = error
-            .refusal()
-            .is_some_and(|reason| reason.cause() == Cause::Load && reason != Reason::IMPLEMENTATION_SPECIFIC);
-        self.pause(if is_busy { Fault::throttled(detail) } else { Fault::sink_down(detail) })
+        let is_busy = error.refusal().is_some_and(|reason| {
+            reason.cause() == Cause::Load && reason != Reason::IMPLEMENTATION_SPECIFIC
+        });
+        self.pause(if is_busy {
+            Fault::throttled(detail)
+        } else {
+            Fault::sink_down(detail)
+        })
     }
 
     /// Connects no sooner than after a backoff. Returns the fault to report.
@@ -145,18 +159,25 @@ impl Session {
     /// jetsink must not connect again now.
     pub(super) fn note_connection_error(&mut self, error: &LinkError) -> Result<(), Fault> {
         if matches!(error, LinkError::QosDowngraded) {
-            return Err(self.permanent_fault.insert(Fault::sink_down(error.to_string())).clone());
+            return Err(self
+                .permanent_fault
+                .insert(Fault::sink_down(error.to_string()))
+                .clone());
         }
         if matches!(error, LinkError::Malformed | LinkError::UnexpectedAck) {
             return Err(self.pause(Fault::sink_down(error.to_string())));
         }
-        let reason =
-            if let LinkError::Disconnected(response) = error { response.reason } else { Reason::SUCCESS };
+        let reason = if let LinkError::Disconnected(response) = error {
+            response.reason
+        } else {
+            Reason::SUCCESS
+        };
         match reason.cause() {
             Cause::Load => Err(self.pause(Fault::throttled(error.to_string()))),
-            Cause::Settings => {
-                Err(self.pause(Fault::sink_down(format!("{error}; {}", reason.remedy().unwrap_or_default()))))
-            }
+            Cause::Settings => Err(self.pause(Fault::sink_down(format!(
+                "{error}; {}",
+                reason.remedy().unwrap_or_default()
+            )))),
             cause @ (Cause::TakenOver
             | Cause::Connection
             | Cause::Message
@@ -165,7 +186,11 @@ impl Session {
                 let must_pause = cause == Cause::TakenOver || self.reconnects.is_unstable();
                 self.reconnects.note_loss();
                 self.suspects.note_disturbance();
-                if must_pause { Err(self.pause_after_loss(error, cause)) } else { Ok(()) }
+                if must_pause {
+                    Err(self.pause_after_loss(error, cause))
+                } else {
+                    Ok(())
+                }
             }
         }
     }
@@ -174,15 +199,26 @@ impl Session {
     ///
     /// # Errors
     /// jetsink must not connect again now.
-    pub(super) fn note_unclear_loss(&mut self, error: &LinkError, in_flight: usize) -> Result<(), Fault> {
+    pub(super) fn note_unclear_loss(
+        &mut self,
+        error: &LinkError,
+        in_flight: usize,
+    ) -> Result<(), Fault> {
         self.in_doubt = in_flight;
         self.suspects.note_disturbance();
-        if self.reconnects.is_unstable() { Err(self.pause_after_loss(error, Cause::Unknown)) } else { Ok(()) }
+        if self.reconnects.is_unstable() {
+            Err(self.pause_after_loss(error, Cause::Unknown))
+        } else {
+            Ok(())
+        }
     }
 
     fn pause_after_loss(&mut self, error: &LinkError, cause: Cause) -> Fault {
-        let repeated =
-            if cause == Cause::TakenOver { "" } else { "the connection is lost again and again: " };
+        let repeated = if cause == Cause::TakenOver {
+            ""
+        } else {
+            "the connection is lost again and again: "
+        };
         let detail = if cause == Cause::Connection {
             format!("{repeated}{error}")
         } else {
@@ -230,7 +266,8 @@ impl Session {
     /// Whether the next message for this topic must be the only one in flight.
     pub(super) fn must_send_alone(&self, topic: &str) -> bool {
         self.in_doubt > 0
-            || (!self.risky_topics.is_empty() && self.risky_topics.contains(&Destination::named(topic)))
+            || (!self.risky_topics.is_empty()
+                && self.risky_topics.contains(&Destination::named(topic)))
     }
 
     /// The most messages in flight, besides the limit of the broker.
@@ -247,7 +284,10 @@ impl Session {
         self.unrouted.warn_if_due();
         self.copies.drop_expired();
         if let Some(mut link) = self.take_link()? {
-            match timeout(PING_TIMEOUT, link.ping()).await.unwrap_or(Err(LinkError::Timeout(PING_TIMEOUT))) {
+            match timeout(PING_TIMEOUT, link.ping())
+                .await
+                .unwrap_or(Err(LinkError::Timeout(PING_TIMEOUT)))
+            {
                 Ok(()) => {
                     self.put_back(link);
                     return Ok(());

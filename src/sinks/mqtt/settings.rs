@@ -134,7 +134,10 @@ impl Broker {
             return Err("the URL holds a user or a password, which have keys of their own".into());
         }
         let address = server.address;
-        let (host, port) = match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
+        let (host, port) = match address
+            .rsplit_once(':')
+            .map(|(host, port)| (host, port.parse()))
+        {
             Some((host, Ok(port))) => (host, port),
             _ => (&*address, usual_port),
         };
@@ -143,7 +146,12 @@ impl Broker {
         if let Some(Err(error)) = websocket_url.as_deref().map(str::parse::<Uri>) {
             return Err(format!("is no URL: {error}"));
         }
-        Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port, has_tls, websocket_url })
+        Ok(Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port,
+            has_tls,
+            websocket_url,
+        })
     }
 }
 
@@ -197,10 +205,13 @@ impl MqttSettings {
     /// password and to a client id that they do not know.
     fn may_be_bound_to_client_id(&self, error: &LinkError) -> bool {
         let is_chosen = !self.client_id.starts_with(DEFAULT_ID_PREFIX);
-        let is_cut_off = matches!(error, LinkError::NoConnack(end) if matches!(**end, LinkError::Closed));
+        let is_cut_off =
+            matches!(error, LinkError::NoConnack(end) if matches!(**end, LinkError::Closed));
         is_chosen
-            && (matches!(error.refusal(), Some(Reason::CLIENT_ID_INVALID | Reason::NOT_AUTHORIZED))
-                || (is_cut_off && self.tls.certificate_file.is_some()))
+            && (matches!(
+                error.refusal(),
+                Some(Reason::CLIENT_ID_INVALID | Reason::NOT_AUTHORIZED)
+            ) || (is_cut_off && self.tls.certificate_file.is_some()))
     }
 }
 
@@ -208,12 +219,25 @@ impl SinkSettings for MqttSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
         self.tls.check(checks);
-        if self.alpn.as_ref().is_some_and(|name| !(1..=255).contains(&name.len())) {
-            checks.refuse("alpn", "does not have 1 to 255 bytes", "write a name such as \"mqtt\"");
+        if self
+            .alpn
+            .as_ref()
+            .is_some_and(|name| !(1..=255).contains(&name.len()))
+        {
+            checks.refuse(
+                "alpn",
+                "does not have 1 to 255 bytes",
+                "write a name such as \"mqtt\"",
+            );
         }
         checks.require(
             self.user.is_some() || self.password.source().is_none(),
-            &["password_file", "password_env", "password_credential", "user"],
+            &[
+                "password_file",
+                "password_env",
+                "password_credential",
+                "user",
+            ],
             "is a password without a user",
             "set sink.mqtt.user",
         );
@@ -221,10 +245,18 @@ impl SinkSettings for MqttSettings {
         if let Some(topic) = &mut self.status_topic {
             checks.replace_instance("status_topic", topic);
             if let Some(fault) = fault_of(topic) {
-                checks.refuse("status_topic", fault, "write a topic such as \"jetsink/{instance}\"");
+                checks.refuse(
+                    "status_topic",
+                    fault,
+                    "write a topic such as \"jetsink/{instance}\"",
+                );
             }
         }
-        if let Some(fault) = self.topic.as_ref().and_then(|topic| fault_of(&topic.example())) {
+        if let Some(fault) = self
+            .topic
+            .as_ref()
+            .and_then(|topic| fault_of(&topic.example()))
+        {
             checks.refuse("topic", fault, "write a topic such as \"shop/{tokens[1]}\"");
         }
         if let Some(expiry) = self.expiry {
@@ -241,7 +273,10 @@ impl SinkSettings for MqttSettings {
 
     /// Each batch ends with a wait for the last responses, so large batches are faster.
     fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults { batch_size: Some(2000), ..BatchDefaults::default() }
+        BatchDefaults {
+            batch_size: Some(2000),
+            ..BatchDefaults::default()
+        }
     }
 
     fn destination(&self) -> String {
@@ -252,11 +287,18 @@ impl SinkSettings for MqttSettings {
         Topics::new(self).topic_of(envelope).err()
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             // The same client id would end the connection of the running sink.
             let client_id = format!("{}-check", self.client_id);
-            let settings = Self { client_id, status_topic: None, ..self.clone() };
+            let settings = Self {
+                client_id,
+                status_topic: None,
+                ..self.clone()
+            };
             let connector = Connector::new(&settings, source);
             match connector.connect(None).await {
                 Ok(link) => {
@@ -272,19 +314,28 @@ impl SinkSettings for MqttSettings {
                         connector.client_id()
                     );
                     let findings = vec![Finding::info(Code::NotSeen, seen)];
-                    DestinationCheck { findings, ..DestinationCheck::default() }
+                    DestinationCheck {
+                        findings,
+                        ..DestinationCheck::default()
+                    }
                 }
-                Err(error) => {
-                    DestinationCheck::down(&format!("the mqtt sink has {}", connector.describe(&error)))
-                }
+                Err(error) => DestinationCheck::down(&format!(
+                    "the mqtt sink has {}",
+                    connector.describe(&error)
+                )),
             }
         })
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let opened = MqttSink::open(self, Topics::new(self), source).await;
-            opened.map(|sink| Arc::new(sink) as _).map_err(|fault| OpenError::Down(fault.detail().into()))
+            opened
+                .map(|sink| Arc::new(sink) as _)
+                .map_err(|fault| OpenError::Down(fault.detail().into()))
         })
     }
 }
@@ -292,7 +343,10 @@ impl SinkSettings for MqttSettings {
 /// Shows no file names: somebody may have written a key in place of its file.
 impl std::fmt::Debug for MqttSettings {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("MqttSettings").field("url", &self.url).finish_non_exhaustive()
+        formatter
+            .debug_struct("MqttSettings")
+            .field("url", &self.url)
+            .finish_non_exhaustive()
     }
 }
 
@@ -303,11 +357,19 @@ mod tests {
     fn check(settings: &mut MqttSettings) -> Vec<String> {
         let mut checks = Checks::new("sink.mqtt", Vec::new()).for_sink(Some("host-1"), false);
         settings.check_values(&mut checks);
-        checks.into_findings().0.into_iter().map(|mistake| mistake.wrong.what).collect()
+        checks
+            .into_findings()
+            .0
+            .into_iter()
+            .map(|mistake| mistake.wrong.what)
+            .collect()
     }
 
     fn at(url: &str) -> MqttSettings {
-        MqttSettings { url: url.to_owned().into(), ..MqttSettings::default() }
+        MqttSettings {
+            url: url.to_owned().into(),
+            ..MqttSettings::default()
+        }
     }
 
     #[test]
@@ -321,7 +383,11 @@ mod tests {
             ("wss://[::1]", "::1", 443, true),
         ] {
             let broker = Broker::parse(&at(url).url).unwrap();
-            assert_eq!((&*broker.host, broker.port, broker.has_tls), (host, port, has_tls), "{url}");
+            assert_eq!(
+                (&*broker.host, broker.port, broker.has_tls),
+                (host, port, has_tls),
+                "{url}"
+            );
             assert_eq!(check(&mut at(url)), [""; 0]);
         }
         for url in [
@@ -342,7 +408,10 @@ mod tests {
 
     #[test]
     fn each_daemon_has_its_own_client_id() {
-        let mut settings = MqttSettings { status_topic: Some("s/{instance}".into()), ..at("mqtt://b") };
+        let mut settings = MqttSettings {
+            status_topic: Some("s/{instance}".into()),
+            ..at("mqtt://b")
+        };
         assert_eq!(check(&mut settings), [""; 0]);
         assert_eq!(settings.client_id, "jetsink-{durable}-host-1");
         assert_eq!(settings.status_topic.as_deref(), Some("s/host-1"));
@@ -350,18 +419,27 @@ mod tests {
 
     #[test]
     fn a_websocket_url_without_a_path_gets_the_usual_one() {
-        for (url, requested) in
-            [("ws://b:81", "ws://b:81/mqtt"), ("wss://b?t=1", "wss://b/mqtt?t=1"), ("ws://b/", "ws://b/")]
-        {
-            assert_eq!(Broker::parse(&at(url).url).unwrap().websocket_url.as_deref(), Some(requested));
+        for (url, requested) in [
+            ("ws://b:81", "ws://b:81/mqtt"),
+            ("wss://b?t=1", "wss://b/mqtt?t=1"),
+            ("ws://b/", "ws://b/"),
+        ] {
+            assert_eq!(
+                Broker::parse(&at(url).url)
+                    .unwrap()
+                    .websocket_url
+                    .as_deref(),
+                Some(requested)
+            );
         }
     }
 
     #[test]
     fn only_the_default_client_id_loses_its_dots() {
-        for (written, expanded) in
-            [(None, "jetsink-{durable}-web1_example"), (Some("a.{instance}"), "a.web1.example")]
-        {
+        for (written, expanded) in [
+            (None, "jetsink-{durable}-web1_example"),
+            (Some("a.{instance}"), "a.web1.example"),
+        ] {
             let mut settings = at("mqtt://b");
             if let Some(written) = written {
                 settings.client_id = written.into();
@@ -381,9 +459,15 @@ mod tests {
             check(&mut settings).len()
         };
         assert_eq!(with(|own| own.tls.ca_file = Some("ca.pem".into())), 1);
-        assert_eq!(with(|own| own.tls.certificate_file = Some("a.pem".into())), 2);
+        assert_eq!(
+            with(|own| own.tls.certificate_file = Some("a.pem".into())),
+            2
+        );
         assert_eq!(with(|own| own.status_topic = Some("a/#".into())), 1);
-        assert_eq!(with(|own| own.topic = Template::parse("{subject}/#").ok()), 1);
+        assert_eq!(
+            with(|own| own.topic = Template::parse("{subject}/#").ok()),
+            1
+        );
         assert_eq!(with(|own| own.alpn = Some("mqtt".into())), 1);
         assert_eq!(with(|own| own.client_id = "{host}".into()), 1);
         assert_eq!(with(|own| own.expiry = Some(Span(Duration::ZERO))), 1);

@@ -48,16 +48,23 @@ impl Suspects {
     }
 
     pub(super) fn is_broker_flaky(&self) -> bool {
-        self.last_chance_loss.is_some_and(|loss| loss.elapsed() < FLAKY_FOR)
+        self.last_chance_loss
+            .is_some_and(|loss| loss.elapsed() < FLAKY_FOR)
     }
 
     fn confirmations_needed(&self) -> u32 {
-        if self.is_broker_flaky() { CONFIRMATIONS_IF_FLAKY } else { CONFIRMATIONS }
+        if self.is_broker_flaky() {
+            CONFIRMATIONS_IF_FLAKY
+        } else {
+            CONFIRMATIONS
+        }
     }
 
     /// Whether the message is a suspect that the next hang-up would not refuse yet.
     pub(super) fn needs_evidence(&self, message: Identity) -> bool {
-        self.confirmed.get(&message).is_some_and(|confirmed| *confirmed < self.confirmations_needed())
+        self.confirmed
+            .get(&message)
+            .is_some_and(|confirmed| *confirmed < self.confirmations_needed())
     }
 
     /// The message ended a fresh connection alone. Returns how often it has done so, if that proves it to be the cause.
@@ -90,7 +97,9 @@ impl Suspects {
             return;
         }
         for message in self.unconfirmed.drain(..) {
-            self.confirmed.entry(message).and_modify(|confirmed| *confirmed += 1);
+            self.confirmed
+                .entry(message)
+                .and_modify(|confirmed| *confirmed += 1);
         }
         self.witnesses_seen = 0;
         self.needs_two_witnesses = !self.needs_two_witnesses;
@@ -121,11 +130,17 @@ mod tests {
     use crate::disposition::Rng;
 
     fn message(sequence: u64) -> Identity {
-        Identity { sequence, stored_at: Timestamp(0) }
+        Identity {
+            sequence,
+            stored_at: Timestamp(0),
+        }
     }
 
     /// Tries message 0 in turn with new messages. Returns after how many tries it is refused; `None` if it is stored, or still waits.
-    fn refused_after(suspects: &mut Suspects, mut hangs_up: impl FnMut(u64) -> bool) -> Option<u32> {
+    fn refused_after(
+        suspects: &mut Suspects,
+        mut hangs_up: impl FnMut(u64) -> bool,
+    ) -> Option<u32> {
         let mut others = 1..;
         for tries in 1..200 {
             if !hangs_up(0) {
@@ -136,7 +151,11 @@ mod tests {
                 return Some(tries);
             }
             for other in others.by_ref().take(suspects.witnesses_needed()) {
-                if hangs_up(other) { suspects.note_disturbance() } else { suspects.note_witness() }
+                if hangs_up(other) {
+                    suspects.note_disturbance()
+                } else {
+                    suspects.note_witness()
+                }
             }
         }
         None
@@ -145,9 +164,15 @@ mod tests {
     #[test]
     fn a_message_is_refused_after_five_hang_ups_or_more_with_a_flaky_broker() {
         let mut suspects = Suspects::default();
-        assert_eq!(refused_after(&mut suspects, |sequence| sequence == 0), Some(5));
+        assert_eq!(
+            refused_after(&mut suspects, |sequence| sequence == 0),
+            Some(5)
+        );
         suspects.note_chance_loss();
-        assert_eq!(refused_after(&mut suspects, |sequence| sequence == 0), Some(31));
+        assert_eq!(
+            refused_after(&mut suspects, |sequence| sequence == 0),
+            Some(31)
+        );
         assert!(suspects.is_empty());
     }
 
@@ -156,7 +181,11 @@ mod tests {
         for period in 1..6 {
             let mut sent = 0..;
             let hangs_up = |_| sent.next().is_some_and(|count| count % period == 0);
-            assert_eq!(refused_after(&mut Suspects::default(), hangs_up), None, "every {period}. message");
+            assert_eq!(
+                refused_after(&mut Suspects::default(), hangs_up),
+                None,
+                "every {period}. message"
+            );
         }
     }
 
@@ -167,7 +196,11 @@ mod tests {
             let mut suspects = Suspects::default();
             suspects.note_chance_loss();
             for _ in 0..20_000 {
-                assert_eq!(refused_after(&mut suspects, |_| rng.fraction() < rate), None, "{rate}");
+                assert_eq!(
+                    refused_after(&mut suspects, |_| rng.fraction() < rate),
+                    None,
+                    "{rate}"
+                );
             }
         }
     }

@@ -10,7 +10,12 @@ use crate::record::Template;
 const LONGEST: usize = 65_535;
 
 /// Fields of a template whose values differ for each message.
-const UNIQUE_FIELDS: [&str; 4] = ["{stream_sequence}", "{idempotency_key}", "{message_id}", "{timestamp}"];
+const UNIQUE_FIELDS: [&str; 4] = [
+    "{stream_sequence}",
+    "{idempotency_key}",
+    "{message_id}",
+    "{timestamp}",
+];
 
 /// Finds the topics of messages.
 pub(super) struct Topics {
@@ -41,11 +46,18 @@ impl Topics {
 
     /// Where other messages show whether the broker works: at the same topic, unless no two messages share one.
     pub(super) fn destination(&self, topic: &str) -> Destination {
-        if self.are_unique { Destination::default() } else { Destination::named(topic) }
+        if self.are_unique {
+            Destination::default()
+        } else {
+            Destination::named(topic)
+        }
     }
 
     pub(super) fn topic_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        let refuse = |detail: &str| Refusal { reason: ReasonCode::SinkRefused, detail: detail.to_owned() };
+        let refuse = |detail: &str| Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail: detail.to_owned(),
+        };
         if self.needs_body && envelope.payload.is_empty() {
             return Err(refuse(
                 "the body is empty and would delete the retained message of its topic: if this is meant, set \
@@ -53,25 +65,36 @@ impl Topics {
             ));
         }
         let topic = match &self.template {
-            None => subject_to_topic(&envelope.subject)
-                .ok_or_else(|| refuse("no MQTT topic belongs to this subject: set sink.mqtt.topic"))?,
+            None => subject_to_topic(&envelope.subject).ok_or_else(|| {
+                refuse("no MQTT topic belongs to this subject: set sink.mqtt.topic")
+            })?,
             Some(template) => {
                 let mut topic = String::new();
                 let written = template.write(envelope, &mut topic);
-                written.map_err(|missing| refuse(&format!("{missing}, which sink.mqtt.topic needs")))?;
+                written.map_err(|missing| {
+                    refuse(&format!("{missing}, which sink.mqtt.topic needs"))
+                })?;
                 topic
             }
         };
         if topic.len() > LONGEST {
-            let detail = format!("the topic would have {} bytes; {LONGEST} are possible", topic.len());
-            return Err(Refusal { reason: ReasonCode::NameTooLong, detail });
+            let detail = format!(
+                "the topic would have {} bytes; {LONGEST} are possible",
+                topic.len()
+            );
+            return Err(Refusal {
+                reason: ReasonCode::NameTooLong,
+                detail,
+            });
         }
         if topic.starts_with('$') && !self.may_begin_with_dollar {
             return Err(refuse(
                 "the topic begins with $, which is for topics of the broker: if this is meant, begin sink.mqtt.topic with $",
             ));
         }
-        fault_of(&topic).map_or(Ok(topic), |fault| Err(refuse(&format!("the topic {fault}"))))
+        fault_of(&topic).map_or(Ok(topic), |fault| {
+            Err(refuse(&format!("the topic {fault}")))
+        })
     }
 }
 
@@ -102,7 +125,11 @@ mod tests {
     use super::*;
     use crate::testing::builders::envelope;
 
-    fn topic(settings: &MqttSettings, subject: &str, payload: &'static str) -> Result<String, String> {
+    fn topic(
+        settings: &MqttSettings,
+        subject: &str,
+        payload: &'static str,
+    ) -> Result<String, String> {
         let topics = Topics::new(settings);
         topics
             .topic_of(&envelope(1).subject(subject).payload(payload).build())
@@ -113,13 +140,25 @@ mod tests {
     fn a_subject_has_the_topic_of_the_gateway_or_that_of_the_template() {
         let exact = MqttSettings::default();
         assert_eq!(topic(&exact, "a./.b//c", "{}"), Ok("a//b.c".into()));
-        assert!(topic(&exact, "a/b", "{}").unwrap_err().contains("sink.mqtt.topic"));
+        assert!(
+            topic(&exact, "a/b", "{}")
+                .unwrap_err()
+                .contains("sink.mqtt.topic")
+        );
         assert!(topic(&exact, "$a.b", "{}").unwrap_err().contains('$'));
-        let template =
-            |text: &str| MqttSettings { topic: Template::parse(text).ok(), ..MqttSettings::default() };
-        assert_eq!(topic(&template("$aws/{tokens[1]}"), "a.b", "{}"), Ok("$aws/b".into()));
+        let template = |text: &str| MqttSettings {
+            topic: Template::parse(text).ok(),
+            ..MqttSettings::default()
+        };
+        assert_eq!(
+            topic(&template("$aws/{tokens[1]}"), "a.b", "{}"),
+            Ok("$aws/b".into())
+        );
         let of_body = template("{payload.topic}");
-        assert_eq!(topic(&of_body, "a", r#"{"topic":"x y/ü"}"#), Ok("x y/ü".into()));
+        assert_eq!(
+            topic(&of_body, "a", r#"{"topic":"x y/ü"}"#),
+            Ok("x y/ü".into())
+        );
         for body in [
             "{}",
             r#"{"topic":""}"#,
@@ -143,7 +182,11 @@ mod tests {
                 topic: Template::parse(template).ok(),
                 ..MqttSettings::default()
             });
-            assert_eq!(topics.destination("a/1") != topics.destination("a/2"), are_separate, "{template}");
+            assert_eq!(
+                topics.destination("a/1") != topics.destination("a/2"),
+                are_separate,
+                "{template}"
+            );
         }
     }
 
@@ -152,7 +195,11 @@ mod tests {
         let mut settings = MqttSettings::default();
         assert_eq!(topic(&settings, "a", ""), Ok("a".into()));
         settings.retain = true;
-        assert!(topic(&settings, "a", "").unwrap_err().contains("sink.mqtt.delete_retained"));
+        assert!(
+            topic(&settings, "a", "")
+                .unwrap_err()
+                .contains("sink.mqtt.delete_retained")
+        );
         settings.delete_retained = true;
         assert_eq!(topic(&settings, "a", ""), Ok("a".into()));
     }

@@ -35,12 +35,19 @@ pub(super) enum Transport {
 impl Transport {
     /// Connects to `sink.mqtt.url`. The caller sets the deadline.
     pub(super) async fn open(settings: &MqttSettings) -> Result<Self, LinkError> {
-        let broker = settings.current_url().and_then(|url| Broker::parse(&url)).map_err(LinkError::Setup)?;
+        let broker = settings
+            .current_url()
+            .and_then(|url| Broker::parse(&url))
+            .map_err(LinkError::Setup)?;
         let failed = |error: std::io::Error| LinkError::Setup(error.to_string());
-        let stream = TcpStream::connect((&*broker.host, broker.port)).await.map_err(failed)?;
+        let stream = TcpStream::connect((&*broker.host, broker.port))
+            .await
+            .map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
         let socket: Box<dyn Socket> = if broker.has_tls {
-            start_tls(settings, &broker.host, stream).await.map_err(LinkError::Setup)?
+            start_tls(settings, &broker.host, stream)
+                .await
+                .map_err(LinkError::Setup)?
         } else {
             Box::new(stream)
         };
@@ -101,12 +108,23 @@ async fn start_tls(
     host: &str,
     stream: TcpStream,
 ) -> Result<Box<dyn Socket>, String> {
-    let name = ServerName::try_from(host.to_owned()).map_err(|error| format!("sink.mqtt.url: {error}"))?;
+    let name =
+        ServerName::try_from(host.to_owned()).map_err(|error| format!("sink.mqtt.url: {error}"))?;
     let mut config = settings.tls.client("mqtt", Proof::Host)?;
-    config.alpn_protocols = settings.alpn.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-    match TlsConnector::from(Arc::new(config)).connect(name, stream).await {
+    config.alpn_protocols = settings
+        .alpn
+        .iter()
+        .map(|protocol| protocol.as_bytes().to_vec())
+        .collect();
+    match TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+    {
         Ok(secured) => Ok(Box::new(secured)),
-        Err(error) => Err(format!("no TLS with the broker: {error}; {}", tls_advice(&error))),
+        Err(error) => Err(format!(
+            "no TLS with the broker: {error}; {}",
+            tls_advice(&error)
+        )),
     }
 }
 
@@ -121,7 +139,9 @@ fn tls_advice(error: &std::io::Error) -> &'static str {
 
 async fn start_websocket(url: &str, socket: Box<dyn Socket>) -> Result<Transport, String> {
     let failed = |error| {
-        format!("no WebSocket with the broker: {error}; check the port and the path of sink.mqtt.url")
+        format!(
+            "no WebSocket with the broker: {error}; check the port and the path of sink.mqtt.url"
+        )
     };
     let client = ClientBuilder::new()
         .uri(url)

@@ -25,7 +25,10 @@ impl Unrouted {
     }
 
     pub(super) fn warn_if_due(&mut self) {
-        if self.last_warning.is_none_or(|last| last.elapsed() >= INTERVAL) {
+        if self
+            .last_warning
+            .is_none_or(|last| last.elapsed() >= INTERVAL)
+        {
             self.warn();
         }
     }

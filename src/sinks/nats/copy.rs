@@ -48,7 +48,11 @@ impl<'a> Copies<'a> {
                 self.stream, envelope.source.stream
             )));
         }
-        Ok(Copy { subject, headers: headers(envelope, copies + 1), body: envelope.payload.clone() })
+        Ok(Copy {
+            subject,
+            headers: headers(envelope, copies + 1),
+            body: envelope.payload.clone(),
+        })
     }
 
     fn subject_of(&self, envelope: &Envelope) -> Result<String, String> {
@@ -60,20 +64,33 @@ impl<'a> Copies<'a> {
         let fault = match SubjectPattern::parse(&subject) {
             Err(error) => error.to_string(),
             Ok(pattern) if !pattern.is_literal() => "it has a wildcard".into(),
-            Ok(_) if subject.len() > LONGEST_SUBJECT => format!("it is longer than {LONGEST_SUBJECT} bytes"),
+            Ok(_) if subject.len() > LONGEST_SUBJECT => {
+                format!("it is longer than {LONGEST_SUBJECT} bytes")
+            }
             // A publisher could choose a command to the server by a value of the template.
             Ok(_) if is_service(&subject) => "messages on it are commands to the server".into(),
             Ok(_) => return Ok(subject),
         };
-        Err(format!("subject = \"{template}\" gives a subject that cannot be published to: {fault}"))
+        Err(format!(
+            "subject = \"{template}\" gives a subject that cannot be published to: {fault}"
+        ))
     }
 }
 
 /// How many nats sinks have copied the message. The first copy is known by its message id.
 fn copies(envelope: &Envelope) -> u32 {
-    let text = |name| envelope.headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
+    let text = |name| {
+        envelope
+            .headers
+            .get(name)
+            .and_then(|value| std::str::from_utf8(value).ok())
+    };
     text(COPIES).map_or_else(
-        || text("Nats-Msg-Id").is_some_and(|id| id.starts_with(COPY_ID)).into(),
+        || {
+            text("Nats-Msg-Id")
+                .is_some_and(|id| id.starts_with(COPY_ID))
+                .into()
+        },
         |count| count.parse().unwrap_or(0),
     )
 }
@@ -82,8 +99,15 @@ fn copies(envelope: &Envelope) -> u32 {
 /// `Nats-Expected-Stream`: a stream that captures a `republish` would drop the copy. The PubAck names the stream.
 fn headers(envelope: &Envelope, copies: u32) -> Headers {
     let mut headers = Headers::new();
-    let SourceNames { stream: source, consumer: durable } = &*envelope.source;
-    let place = Origin { stream: source, sequence: envelope.stream_sequence, stored_at: envelope.stored_at };
+    let SourceNames {
+        stream: source,
+        consumer: durable,
+    } = &*envelope.source;
+    let place = Origin {
+        stream: source,
+        sequence: envelope.stream_sequence,
+        stored_at: envelope.stored_at,
+    };
     // Servers up to 2.9 take the first place where this name occurs, even within a value.
     headers.append("Nats-Msg-Id", place.copy_id(durable));
     if let Some(id) = envelope.message_id() {
@@ -93,10 +117,15 @@ fn headers(envelope: &Envelope, copies: u32) -> Headers {
         headers.append(COPIES, copies.to_string());
     }
     if let Some(first) = Origin::of(&envelope.headers) {
-        first.lines().into_iter().for_each(|(name, value)| headers.append(name, value));
+        first
+            .lines()
+            .into_iter()
+            .for_each(|(name, value)| headers.append(name, value));
     }
     let is_written = |name: &str| {
-        name == COPIES || name.eq_ignore_ascii_case(ORIGINAL_ID_HEADER) || ORIGIN_HEADERS.contains(&name)
+        name == COPIES
+            || name.eq_ignore_ascii_case(ORIGINAL_ID_HEADER)
+            || ORIGIN_HEADERS.contains(&name)
     };
     for (name, value) in envelope.headers.iter() {
         if !is_command(name) && !is_written(name) {
@@ -107,7 +136,10 @@ fn headers(envelope: &Envelope, copies: u32) -> Headers {
 }
 
 pub(super) fn refusal(detail: String) -> Refusal {
-    Refusal { reason: ReasonCode::SinkRefused, detail }
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail,
+    }
 }
 
 #[cfg(test)]
@@ -117,44 +149,79 @@ mod tests {
 
     fn copy(template: &str, envelope: &Envelope) -> Result<Copy, String> {
         let template = Template::parse(template).unwrap();
-        Copies::new(&template, "ARCHIVE").copy(envelope).map_err(|refusal| refusal.detail)
+        Copies::new(&template, "ARCHIVE")
+            .copy(envelope)
+            .map_err(|refusal| refusal.detail)
     }
 
     fn with(lines: &[(&'static str, &'static str)]) -> Envelope {
         let mut envelope = message(7);
-        lines.iter().for_each(|(name, value)| envelope.headers.append(*name, *value));
+        lines
+            .iter()
+            .for_each(|(name, value)| envelope.headers.append(*name, *value));
         envelope
     }
 
     #[test]
     fn a_copy_has_no_command_of_its_original_and_names_it() {
-        let original =
-            with(&[("Nats-Rollup", "all"), ("Nmqtt-Pub", "1"), ("A", "b"), ("Nats-Msg-Id", "own")]);
+        let original = with(&[
+            ("Nats-Rollup", "all"),
+            ("Nmqtt-Pub", "1"),
+            ("A", "b"),
+            ("Nats-Msg-Id", "own"),
+        ]);
         let first = copy("archive.{subject}", &original).unwrap();
         assert_eq!(first.subject, "archive.orders.1");
-        let text = |name| first.headers.get(name).map(|value| std::str::from_utf8(value).unwrap());
+        let text = |name| {
+            first
+                .headers
+                .get(name)
+                .map(|value| std::str::from_utf8(value).unwrap())
+        };
         assert_eq!(
             text("Nats-Msg-Id").unwrap(),
             format!("jetsink.copy.ORDERS.sink.7.{}", original.stored_at.0)
         );
-        assert_eq!([text("Nats-Rollup"), text("Nmqtt-Pub"), text("A")], [None, None, Some("b")]);
+        assert_eq!(
+            [text("Nats-Rollup"), text("Nmqtt-Pub"), text("A")],
+            [None, None, Some("b")]
+        );
         assert_eq!(text("Nats-Expected-Stream"), None);
-        let again = Envelope { headers: first.headers, stream_sequence: 1, ..message(1) };
+        let again = Envelope {
+            headers: first.headers,
+            stream_sequence: 1,
+            ..message(1)
+        };
         assert_eq!(again.message_id(), Some("own"));
         assert_eq!(
             Origin::of(&again.headers).map(|origin| (origin.stream, origin.sequence)),
             Some(("ORDERS", 7))
         );
         let second = copy("again.{subject}", &again).unwrap();
-        assert_eq!(Origin::of(&second.headers), Origin::of(&again.headers), "the first place remains");
+        assert_eq!(
+            Origin::of(&second.headers),
+            Origin::of(&again.headers),
+            "the first place remains"
+        );
     }
 
     #[test]
     fn no_publisher_chooses_a_command_to_the_server() {
-        let evil = Envelope { payload: r#"{"to":"$JS.API.STREAM.DELETE.ORDERS"}"#.into(), ..message(1) };
-        assert!(copy("{payload.to}", &evil).err().unwrap().contains("commands to the server"));
+        let evil = Envelope {
+            payload: r#"{"to":"$JS.API.STREAM.DELETE.ORDERS"}"#.into(),
+            ..message(1)
+        };
+        assert!(
+            copy("{payload.to}", &evil)
+                .err()
+                .unwrap()
+                .contains("commands to the server")
+        );
         for to in ["a b", "a..b", "a.*", "", &"a".repeat(4000)] {
-            let message = Envelope { payload: format!("{{\"to\":\"{to}\"}}").into(), ..message(1) };
+            let message = Envelope {
+                payload: format!("{{\"to\":\"{to}\"}}").into(),
+                ..message(1)
+            };
             assert!(copy("{payload.to}", &message).is_err(), "{to}");
         }
     }
@@ -163,9 +230,19 @@ mod tests {
     fn a_message_that_goes_round_is_refused_in_the_end() {
         let mut envelope = message(1);
         for round in 0..MOST_COPIES {
-            let copy = copy("orders.{subject}", &envelope).unwrap_or_else(|why| panic!("{round}: {why}"));
-            envelope = Envelope { subject: copy.subject, headers: copy.headers, ..message(1) };
+            let copy =
+                copy("orders.{subject}", &envelope).unwrap_or_else(|why| panic!("{round}: {why}"));
+            envelope = Envelope {
+                subject: copy.subject,
+                headers: copy.headers,
+                ..message(1)
+            };
         }
-        assert!(copy("orders.{subject}", &envelope).err().unwrap().contains("leads back to stream ORDERS"));
+        assert!(
+            copy("orders.{subject}", &envelope)
+                .err()
+                .unwrap()
+                .contains("leads back to stream ORDERS")
+        );
     }
 }

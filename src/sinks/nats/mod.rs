@@ -23,7 +23,8 @@ use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, 
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::envelope::Envelope;
 use crate::nats::{
-    Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored, Ticket,
+    Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored,
+    Ticket,
 };
 use crate::record::Template;
 
@@ -82,7 +83,10 @@ impl NatsSink {
         }
         let target = Arc::new(Target::new(&stream));
         if !target.captures_some(&self.pattern) {
-            return Err(format!("stream {} captures no subject of {}: add it", self.stream, self.pattern));
+            return Err(format!(
+                "stream {} captures no subject of {}: add it",
+                self.stream, self.pattern
+            ));
         }
         *self.target.lock() = Some(Arc::clone(&target));
         Ok(target)
@@ -109,12 +113,21 @@ impl NatsSink {
     /// The sink is down.
     async fn publish(&self, copies: &[Copy], call: &Call<'_>) -> Result<(), Fault> {
         let target = self.target_for(copies).await.map_err(Fault::sink_down)?;
-        let mut requests = Requests::open(&self.connection).await.map_err(|error| down(&error))?;
+        let mut requests = Requests::open(&self.connection)
+            .await
+            .map_err(|error| down(&error))?;
         let mut unsent = call.positions().zip(copies);
         let mut in_flight: BTreeMap<Ticket, (usize, &str)> = BTreeMap::new();
         loop {
             while requests.waiting() < WINDOW
-                && let Some((position, Copy { subject, headers, body })) = unsent.next()
+                && let Some((
+                    position,
+                    Copy {
+                        subject,
+                        headers,
+                        body,
+                    },
+                )) = unsent.next()
             {
                 // A message for another subject would reach whoever listens there.
                 if !target.captures(subject) {
@@ -133,8 +146,10 @@ impl NatsSink {
                     }
                 }
             }
-            let Some((ticket, response)) =
-                requests.next(CONFIRMATION_TIMEOUT).await.map_err(|error| down(&error))?
+            let Some((ticket, response)) = requests
+                .next(CONFIRMATION_TIMEOUT)
+                .await
+                .map_err(|error| down(&error))?
             else {
                 return if in_flight.is_empty() {
                     Ok(())
@@ -142,8 +157,12 @@ impl NatsSink {
                     Err(Fault::transient("a confirmation is missing"))
                 };
             };
-            let Answer::Published(response) = response else { continue };
-            let Some((position, subject)) = in_flight.remove(&ticket) else { continue };
+            let Answer::Published(response) = response else {
+                continue;
+            };
+            let Some((position, subject)) = in_flight.remove(&ticket) else {
+                continue;
+            };
             match self.classify(&target, subject, response) {
                 Err(fault @ Fault::SinkDown { .. }) => return Err(fault),
                 result => call.report(position, result),
@@ -152,7 +171,12 @@ impl NatsSink {
     }
 
     /// What a response means for its message.
-    fn classify(&self, target: &Target, subject: &str, answer: Result<Stored, Refused>) -> Result<(), Fault> {
+    fn classify(
+        &self,
+        target: &Target,
+        subject: &str,
+        answer: Result<Stored, Refused>,
+    ) -> Result<(), Fault> {
         let expected = &self.stream;
         let refused = match answer {
             Ok(Stored { stream, domain, .. }) => {
@@ -160,7 +184,8 @@ impl NatsSink {
                 if stream == *expected && known.is_none_or(|(known, found)| known == found) {
                     return Ok(());
                 }
-                let domain = domain.map_or_else(String::new, |domain| format!(" of domain {domain}"));
+                let domain =
+                    domain.map_or_else(String::new, |domain| format!(" of domain {domain}"));
                 return Err(place_down(
                     subject,
                     format!("stream {stream}{domain} confirms it, and not the expected one"),
@@ -169,22 +194,25 @@ impl NatsSink {
             Err(refused) => refused,
         };
         Err(match refused {
-            Refused::Server { code, .. } if TOO_LARGE.contains(&code) => {
-                Fault::Refused(refusal(format!("stream {expected} refuses the message: {refused}")))
-            }
+            Refused::Server { code, .. } if TOO_LARGE.contains(&code) => Fault::Refused(refusal(
+                format!("stream {expected} refuses the message: {refused}"),
+            )),
             Refused::Denied => place_down(subject, refused.to_string()),
-            Refused::NobodyAnswers => Fault::sink_down(format!("stream {expected} does not answer")),
+            Refused::NobodyAnswers => {
+                Fault::sink_down(format!("stream {expected} does not answer"))
+            }
             // The stream can be read all the same, so a probe would pass. Other streams of the account can be the cause.
             Refused::Server { code, .. } if FULL.contains(&code) => Fault::PlaceDown {
                 place: format!("stream {expected}"),
                 detail: format!("it takes no message: {refused}"),
             },
-            Refused::Server { code: TOO_MANY_REQUESTS, .. } => {
-                Fault::throttled(format!("stream {expected} is busy: {refused}"))
-            }
-            Refused::Server { .. } | Refused::Malformed => {
-                Fault::transient(format!("stream {expected} does not take the message: {refused}"))
-            }
+            Refused::Server {
+                code: TOO_MANY_REQUESTS,
+                ..
+            } => Fault::throttled(format!("stream {expected} is busy: {refused}")),
+            Refused::Server { .. } | Refused::Malformed => Fault::transient(format!(
+                "stream {expected} does not take the message: {refused}"
+            )),
         })
     }
 }
@@ -207,7 +235,11 @@ impl Writer for Publisher<'_> {
         Vec::with_capacity(messages.len())
     }
 
-    fn encode(&self, copies: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
+    fn encode(
+        &self,
+        copies: &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
         copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(envelope)?);
         Ok(Destination::default())
     }
@@ -217,7 +249,10 @@ impl Writer for Publisher<'_> {
         copies: &'a mut Self::Request,
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(self.0.publish(copies.get(call.positions()).unwrap_or_default(), call))
+        Box::pin(
+            self.0
+                .publish(copies.get(call.positions()).unwrap_or_default(), call),
+        )
     }
 }
 
@@ -227,7 +262,10 @@ fn down(error: &NatsError) -> Fault {
 
 /// Messages with other subjects can still be published.
 fn place_down(subject: &str, detail: String) -> Fault {
-    Fault::PlaceDown { place: format!("subject {subject}"), detail }
+    Fault::PlaceDown {
+        place: format!("subject {subject}"),
+        detail,
+    }
 }
 
 impl Sink for NatsSink {
@@ -261,6 +299,9 @@ impl Sink for NatsSink {
 
 impl fmt::Debug for NatsSink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("NatsSink").field("stream", &self.stream).finish_non_exhaustive()
+        formatter
+            .debug_struct("NatsSink")
+            .field("stream", &self.stream)
+            .finish_non_exhaustive()
     }
 }

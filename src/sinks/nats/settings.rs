@@ -13,8 +13,8 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::envelope::{Envelope, SourceNames};
 use crate::nats::{
-    Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings, apply_context,
-    apply_urls,
+    Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
+    apply_context, apply_urls,
 };
 use crate::preflight::{Code, Finding};
 use crate::record::Template;
@@ -68,7 +68,10 @@ impl NatsSettings {
         } else {
             ConnectionSettings {
                 context: self.context.clone(),
-                sign_in: self.credentials.source().map_or(SignIn::Anonymous, SignIn::Credentials),
+                sign_in: self
+                    .credentials
+                    .source()
+                    .map_or(SignIn::Anonymous, SignIn::Credentials),
                 connect_timeout: own.connect_timeout,
                 request_timeout: own.request_timeout,
                 ping_interval: own.ping_interval,
@@ -93,10 +96,17 @@ impl NatsSettings {
         let opened = async { Connection::open(&self.connection()?, trouble).await }.await;
         opened.map_err(|error| {
             // The error names keys of `[nats]`.
-            let section =
-                if self.publishes_to_own_servers() { "" } else { "[sink.nats] instead of [nats]: " };
+            let section = if self.publishes_to_own_servers() {
+                ""
+            } else {
+                "[sink.nats] instead of [nats]: "
+            };
             let text = format!("{section}{error}");
-            if error.is_configuration() { OpenError::Refused(text.into()) } else { OpenError::Down(text) }
+            if error.is_configuration() {
+                OpenError::Refused(text.into())
+            } else {
+                OpenError::Down(text)
+            }
         })
     }
 
@@ -116,17 +126,26 @@ impl NatsSettings {
         if self.subject.is_fixed() {
             return self.subject.prefix().to_owned();
         }
-        self.subject.prefix().rsplit_once('.').map_or_else(|| ">".into(), |(fixed, _)| format!("{fixed}.>"))
+        self.subject
+            .prefix()
+            .rsplit_once('.')
+            .map_or_else(|| ">".into(), |(fixed, _)| format!("{fixed}.>"))
     }
 }
 
 impl SinkSettings for NatsSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         if self.subject.is_empty() {
-            checks.missing("subject", "write the subject of the copies, \"archive.{subject}\" for instance");
+            checks.missing(
+                "subject",
+                "write the subject of the copies, \"archive.{subject}\" for instance",
+            );
         }
         if self.stream.is_empty() {
-            checks.missing("stream", "write the name of the stream that stores the copies");
+            checks.missing(
+                "stream",
+                "write the name of the stream that stores the copies",
+            );
         }
         let example = self.subject.example();
         let is_subject = SubjectPattern::parse(&example).is_ok_and(|pattern| pattern.is_literal());
@@ -157,7 +176,10 @@ impl SinkSettings for NatsSettings {
 
     /// Each batch ends with a wait for the last confirmations, so large batches are faster.
     fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults { batch_size: Some(2000), ..BatchDefaults::default() }
+        BatchDefaults {
+            batch_size: Some(2000),
+            ..BatchDefaults::default()
+        }
     }
 
     fn use_connection(&mut self, own: &ConnectionSettings) {
@@ -168,15 +190,26 @@ impl SinkSettings for NatsSettings {
         if !self.publishes_to_own_servers() {
             return Vec::new();
         }
-        let api = self.domain.clone().map_or_else(|| self.own_servers.api.clone(), JetStreamApi::Domain);
-        vec![self.pattern(), format!("{}.STREAM.INFO.{}", api.prefix(), self.stream)]
+        let api = self
+            .domain
+            .clone()
+            .map_or_else(|| self.own_servers.api.clone(), JetStreamApi::Domain);
+        vec![
+            self.pattern(),
+            format!("{}.STREAM.INFO.{}", api.prefix(), self.stream),
+        ]
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        Copies::new(&self.subject, &self.stream).copy(envelope).err()
+        Copies::new(&self.subject, &self.stream)
+            .copy(envelope)
+            .err()
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             let connection = match self.connect(Arc::default()).await {
                 Ok(connection) => connection,
@@ -197,15 +230,19 @@ impl SinkSettings for NatsSettings {
             let mut check = target::check(&self.stream, &self.pattern(), found);
             if self.publishes_to_own_servers() && self.stream == source.stream {
                 let seen = format!("the nats sink copies stream {} into itself", self.stream);
-                let remedy =
-                    "filter the subjects of the copies out (consumer.filter_subjects), or they come back";
-                check.findings.push(Finding::warning(Code::SinkStream, seen, remedy));
+                let remedy = "filter the subjects of the copies out (consumer.filter_subjects), or they come back";
+                check
+                    .findings
+                    .push(Finding::warning(Code::SinkStream, seen, remedy));
             }
             check
         })
     }
 
-    fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             self.warn_of_optional_tls();
             let trouble = Arc::<LastTrouble>::default();
@@ -219,6 +256,9 @@ impl SinkSettings for NatsSettings {
 impl std::fmt::Debug for NatsSettings {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut shown = formatter.debug_struct("NatsSettings");
-        shown.field("subject", &self.subject).field("stream", &self.stream).finish_non_exhaustive()
+        shown
+            .field("subject", &self.subject)
+            .field("stream", &self.stream)
+            .finish_non_exhaustive()
     }
 }

@@ -11,35 +11,56 @@ use crate::sinks::DestinationCheck;
 use crate::subject::SubjectPattern;
 
 /// Findings about the stream `name`, which must capture `pattern`.
-pub(super) fn check(name: &str, pattern: &str, found: Result<StreamInfo, ApiError>) -> DestinationCheck {
+pub(super) fn check(
+    name: &str,
+    pattern: &str,
+    found: Result<StreamInfo, ApiError>,
+) -> DestinationCheck {
     let mut check = DestinationCheck::default();
     match found {
         Ok(stream) => {
             let config = &stream.config;
             if let Some((seen, remedy)) = loses_messages(config) {
-                check.findings.push(Finding::refusal(Code::SinkStream, seen, remedy));
+                check
+                    .findings
+                    .push(Finding::refusal(Code::SinkStream, seen, remedy));
             } else if let Some(seen) = closed(&stream) {
-                check.findings.push(Finding::warning(Code::SinkStream, seen, "jetsink waits until then"));
+                check.findings.push(Finding::warning(
+                    Code::SinkStream,
+                    seen,
+                    "jetsink waits until then",
+                ));
             }
             if !Target::new(&stream).captures_all(pattern) {
                 let seen = format!("stream {name} does not capture all subjects of {pattern}");
-                let remedy = "messages for the others become dead letters: add the subjects to the stream";
-                check.findings.push(Finding::warning(Code::SinkStream, seen, remedy));
+                let remedy =
+                    "messages for the others become dead letters: add the subjects to the stream";
+                check
+                    .findings
+                    .push(Finding::warning(Code::SinkStream, seen, remedy));
             }
             if let Some(fault) = may_forget(config) {
                 let seen = format!(
                     "stream {name} {fault}: a crash of its server can lose messages that jetsink has settled"
                 );
                 let remedy = "use file storage, with the usual persist_mode";
-                check.findings.push(Finding::warning(Code::SinkStream, seen, remedy));
+                check
+                    .findings
+                    .push(Finding::warning(Code::SinkStream, seen, remedy));
             }
             check.remembers_for = Some(Duration::from_nanos(config.duplicate_window));
             if stream.state.last_seq == 0 {
-                check.past = Past::New { empty_directory: None };
+                check.past = Past::New {
+                    empty_directory: None,
+                };
             }
         }
         Err(ApiError::StreamNotFound) => {
-            check.findings.push(Finding::warning(Code::SinkStream, missing(name), create(name, pattern)));
+            check.findings.push(Finding::warning(
+                Code::SinkStream,
+                missing(name),
+                create(name, pattern),
+            ));
         }
         Err(error) => {
             let seen = format!("stream {name} of the nats sink cannot be read: {error}");
@@ -73,8 +94,16 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(stream: &StreamInfo) -> Self {
-        let subjects = stream.config.subjects.iter().filter_map(|own| SubjectPattern::parse(own).ok());
-        Self { subjects: subjects.collect(), domain: stream.domain.clone(), read_at: Instant::now() }
+        let subjects = stream
+            .config
+            .subjects
+            .iter()
+            .filter_map(|own| SubjectPattern::parse(own).ok());
+        Self {
+            subjects: subjects.collect(),
+            domain: stream.domain.clone(),
+            read_at: Instant::now(),
+        }
     }
 
     /// Whether the stream stores messages with this subject.
@@ -84,7 +113,8 @@ impl Target {
 
     /// Whether the stream stores every message whose subject matches the pattern.
     fn captures_all(&self, pattern: &str) -> bool {
-        SubjectPattern::parse(pattern).is_ok_and(|wanted| self.subjects.iter().any(|own| own.covers(&wanted)))
+        SubjectPattern::parse(pattern)
+            .is_ok_and(|wanted| self.subjects.iter().any(|own| own.covers(&wanted)))
     }
 
     /// Whether the stream can store a message whose subject matches the pattern.
@@ -105,7 +135,9 @@ pub(super) fn closed(stream: &StreamInfo) -> Option<String> {
             "stream {name} refuses further messages of a subject (discard_new_per_subject): switch that off"
         ));
     }
-    stream.full(LEAST_COPY).map(|filled| format!("stream {name} is full: {filled}; raise the limit"))
+    stream
+        .full(LEAST_COPY)
+        .map(|filled| format!("stream {name} is full: {filled}; raise the limit"))
 }
 
 /// The smallest size of a copy, with its headers.
@@ -120,7 +152,11 @@ mod tests {
     fn stream(config: StreamConfig) -> StreamInfo {
         let subjects = vec!["archive.>".into()];
         StreamInfo {
-            config: StreamConfig { name: "ARCHIVE".into(), subjects, ..config },
+            config: StreamConfig {
+                name: "ARCHIVE".into(),
+                subjects,
+                ..config
+            },
             ..StreamInfo::default()
         }
     }
@@ -132,13 +168,25 @@ mod tests {
             found.findings.iter().map(|finding| finding.level).max()
         };
         assert_eq!(level(StreamConfig::default()), None);
-        assert_eq!(level(StreamConfig { no_ack: true, ..StreamConfig::default() }), Some(Level::Refusal));
         assert_eq!(
-            level(StreamConfig { retention: "interest".into(), ..StreamConfig::default() }),
+            level(StreamConfig {
+                no_ack: true,
+                ..StreamConfig::default()
+            }),
             Some(Level::Refusal)
         );
         assert_eq!(
-            level(StreamConfig { storage: "memory".into(), ..StreamConfig::default() }),
+            level(StreamConfig {
+                retention: "interest".into(),
+                ..StreamConfig::default()
+            }),
+            Some(Level::Refusal)
+        );
+        assert_eq!(
+            level(StreamConfig {
+                storage: "memory".into(),
+                ..StreamConfig::default()
+            }),
             Some(Level::Warning)
         );
     }

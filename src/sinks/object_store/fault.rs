@@ -14,8 +14,14 @@ const IDENTITIES: [(&[&str], &str); 3] = [
         &["/latest/api/token", "/latest/meta-data/iam"],
         "access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     ),
-    (&["/computeMetadata/"], "the variable GOOGLE_SERVICE_ACCOUNT with the path of its key file"),
-    (&["/metadata/identity/"], "the variable AZURE_STORAGE_ACCOUNT_KEY"),
+    (
+        &["/computeMetadata/"],
+        "the variable GOOGLE_SERVICE_ACCOUNT with the path of its key file",
+    ),
+    (
+        &["/metadata/identity/"],
+        "the variable AZURE_STORAGE_ACCOUNT_KEY",
+    ),
 ];
 /// The error codes of S3 and Azure for an object in an archive tier.
 const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
@@ -25,7 +31,10 @@ const LONGEST_TEXT: usize = 300;
 /// Classifies an error of the client.
 pub(super) fn fault(error: &Error) -> Fault {
     if let Some(busy) = causes(error).find_map(|cause| cause.downcast_ref::<Busy>()) {
-        return Fault::Throttled { detail: busy.to_string(), retry_after: busy.retry_after };
+        return Fault::Throttled {
+            detail: busy.to_string(),
+            retry_after: busy.retry_after,
+        };
     }
     let (text, whole) = (one_line(error), error.to_string());
     let requests = |paths: &[&str]| paths.iter().any(|path| whole.contains(path));
@@ -48,17 +57,24 @@ pub(super) fn fault(error: &Error) -> Fault {
     let mut http = causes(error).filter_map(|cause| cause.downcast_ref::<HttpError>());
     if http.any(|cause| matches!(cause.kind(), HttpErrorKind::Connect)) {
         // The store's error shows the URL of the request, with its user information.
-        let address = whole.split_once("://").and_then(|(_, rest)| rest.split(['/', ' ']).next());
+        let address = whole
+            .split_once("://")
+            .and_then(|(_, rest)| rest.split(['/', ' ']).next());
         let address = address.and_then(|authority| authority.rsplit('@').next());
-        return Fault::sink_down(format!("cannot connect to {}: {text}", address.unwrap_or("the store")));
+        return Fault::sink_down(format!(
+            "cannot connect to {}: {text}",
+            address.unwrap_or("the store")
+        ));
     }
     Fault::transient(text)
 }
 
 /// Whether the key lacks a permission, or is wrong.
 pub(super) fn is_denied(error: &Error) -> bool {
-    matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
-        || has_status(error, 401)
+    matches!(
+        error,
+        Error::PermissionDenied { .. } | Error::Unauthenticated { .. }
+    ) || has_status(error, 401)
         || has_status(error, 403)
 }
 
@@ -71,12 +87,16 @@ pub(super) fn demands_checksum(error: &Error) -> bool {
 /// Whether the object must be restored before it can be read.
 pub(super) fn is_archived(error: &Error) -> bool {
     let text = error.to_string();
-    ARCHIVED.iter().any(|code| text.contains(&format!("<Code>{code}</Code>")))
+    ARCHIVED
+        .iter()
+        .any(|code| text.contains(&format!("<Code>{code}</Code>")))
 }
 
 /// The client has no type for most statuses, and none at all for those of a listing. It only names them in its text.
 fn has_status(error: &Error, status: u16) -> bool {
-    error.to_string().contains(&format!("status code: {status}"))
+    error
+        .to_string()
+        .contains(&format!("status code: {status}"))
 }
 
 fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
@@ -85,8 +105,23 @@ fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
 
 /// What the store says, on one line: the message of an XML response, else the last cause.
 pub(super) fn one_line(error: &Error) -> String {
-    let text = causes(error).last().map_or_else(|| error.to_string(), ToString::to_string);
-    let message = |text: &str| Some(text.split_once("<Message>")?.1.split_once("</Message>")?.0.to_owned());
-    let text = message(&text).or_else(|| message(&error.to_string())).unwrap_or(text);
-    text.chars().map(|sign| if sign.is_control() { ' ' } else { sign }).take(LONGEST_TEXT).collect()
+    let text = causes(error)
+        .last()
+        .map_or_else(|| error.to_string(), ToString::to_string);
+    let message = |text: &str| {
+        Some(
+            text.split_once("<Message>")?
+                .1
+                .split_once("</Message>")?
+                .0
+                .to_owned(),
+        )
+    };
+    let text = message(&text)
+        .or_else(|| message(&error.to_string()))
+        .unwrap_or(text);
+    text.chars()
+        .map(|sign| if sign.is_control() { ' ' } else { sign })
+        .take(LONGEST_TEXT)
+        .collect()
 }

@@ -48,7 +48,11 @@ impl Format {
 
 /// An object that is being made.
 pub(super) enum Object {
-    Lines { lines: Vec<u8>, encoder: Box<RecordEncoder>, format: Format },
+    Lines {
+        lines: Vec<u8>,
+        encoder: Box<RecordEncoder>,
+        format: Format,
+    },
     Columns(Box<Columns>),
 }
 
@@ -59,11 +63,19 @@ impl Object {
         messages: impl ExactSizeIterator<Item = &'a Envelope>,
     ) -> Self {
         match settings.format {
-            Format::Parquet => Self::Columns(Box::new(Columns::new(&settings.columns, messages.len()))),
+            Format::Parquet => {
+                Self::Columns(Box::new(Columns::new(&settings.columns, messages.len())))
+            }
             format @ (Format::Ndjson | Format::NdjsonGzip | Format::NdjsonZstd) => {
                 let encoder = Box::new(RecordEncoder::new(Record::Full, settings.payload_mode));
-                let bytes = messages.map(|message| message.weight() + BYTES_PER_RECORD).sum();
-                Self::Lines { lines: Vec::with_capacity(bytes), encoder, format }
+                let bytes = messages
+                    .map(|message| message.weight() + BYTES_PER_RECORD)
+                    .sum();
+                Self::Lines {
+                    lines: Vec::with_capacity(bytes),
+                    encoder,
+                    format,
+                }
             }
         }
     }
@@ -84,12 +96,21 @@ impl Object {
         let text = |error: std::io::Error| error.to_string();
         match self {
             Self::Columns(columns) => columns.finish().map_err(|error| error.to_string()),
-            Self::Lines { lines, format: Format::NdjsonZstd, .. } => {
-                zstd::bulk::compress(&lines, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(text)
-            }
-            Self::Lines { lines, format: Format::NdjsonGzip, .. } => {
+            Self::Lines {
+                lines,
+                format: Format::NdjsonZstd,
+                ..
+            } => zstd::bulk::compress(&lines, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(text),
+            Self::Lines {
+                lines,
+                format: Format::NdjsonGzip,
+                ..
+            } => {
                 let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-                encoder.write_all(&lines).and_then(|()| encoder.finish()).map_err(text)
+                encoder
+                    .write_all(&lines)
+                    .and_then(|()| encoder.finish())
+                    .map_err(text)
             }
             Self::Lines { lines, .. } => Ok(lines),
         }
@@ -126,7 +147,8 @@ pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, ReadErro
     let text = |error: std::io::Error| ReadError::Damaged(error.to_string());
     let lines: Box<dyn Read> = match extension {
         "parquet" => {
-            return super::parquet::read(bytes).map_err(|error| ReadError::Damaged(error.to_string()));
+            return super::parquet::read(bytes)
+                .map_err(|error| ReadError::Damaged(error.to_string()));
         }
         "ndjson.zst" => Box::new(zstd::stream::read::Decoder::new(&*bytes).map_err(text)?),
         "ndjson.gz" => Box::new(MultiGzDecoder::new(&*bytes)),
@@ -135,13 +157,26 @@ pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, ReadErro
     };
     let (mut lines, mut line, mut messages) = (BufReader::new(lines), String::new(), Vec::new());
     while lines.read_line(&mut line).map_err(text)? > 0 {
-        let Line { stream_sequence: sequence, timestamp, subject } =
-            serde_json::from_str(&line).map_err(|error| {
-                ReadError::Damaged(format!("line {}, column {}", messages.len() + 1, error.column()))
-            })?;
+        let Line {
+            stream_sequence: sequence,
+            timestamp,
+            subject,
+        } = serde_json::from_str(&line).map_err(|error| {
+            ReadError::Damaged(format!(
+                "line {}, column {}",
+                messages.len() + 1,
+                error.column()
+            ))
+        })?;
         let stored_at = Timestamp::from_rfc3339(timestamp)
             .ok_or_else(|| ReadError::Damaged("a line without a time".into()))?;
-        messages.push(Entry { identity: Identity { sequence, stored_at }, subject: subject.into_owned() });
+        messages.push(Entry {
+            identity: Identity {
+                sequence,
+                stored_at,
+            },
+            subject: subject.into_owned(),
+        });
         line.clear();
     }
     Ok(messages)

@@ -8,7 +8,11 @@ const ELEMENTS: [(&str, &str); 2] = [("Contents", "Key"), ("Blob", "Name")];
 
 /// The XML of a listing without the entries that the library would reject.
 pub(super) fn without_invalid_keys(listing: &str) -> String {
-    ELEMENTS.iter().fold(listing.to_owned(), |listing, (entry, key)| filter(&listing, entry, key))
+    ELEMENTS
+        .iter()
+        .fold(listing.to_owned(), |listing, (entry, key)| {
+            filter(&listing, entry, key)
+        })
 }
 
 /// XML escapes each `<` in a key, so no key can imitate a tag.
@@ -37,7 +41,9 @@ fn split_element<'a>(text: &'a str, start: &str, end: &str) -> Option<(&'a str, 
 fn is_valid(key: &str) -> bool {
     let is_control = |reference: &str| {
         let number = reference.split(';').next().unwrap_or_default();
-        let byte = number.strip_prefix('x').map_or_else(|| number.parse(), |hex| u8::from_str_radix(hex, 16));
+        let byte = number
+            .strip_prefix('x')
+            .map_or_else(|| number.parse(), |hex| u8::from_str_radix(hex, 16));
         byte.is_ok_and(|byte| byte.is_ascii_control())
     };
     Path::parse(key).is_ok() && !key.split("&#").skip(1).any(is_control)
@@ -51,11 +57,24 @@ mod tests {
     fn only_entries_with_invalid_keys_are_removed() {
         for (entry, name) in ELEMENTS {
             let listing = |keys: &[&str]| {
-                let entries =
-                    keys.iter().map(|key| format!("<{entry}><{name}>{key}</{name}><Size>1</Size></{entry}>"));
-                format!("<List><Name>a//b</Name>{}<Next>c//d</Next></List>", entries.collect::<String>())
+                let entries = keys
+                    .iter()
+                    .map(|key| format!("<{entry}><{name}>{key}</{name}><Size>1</Size></{entry}>"));
+                format!(
+                    "<List><Name>a//b</Name>{}<Next>c//d</Next></List>",
+                    entries.collect::<String>()
+                )
             };
-            let all = ["a//b", "a/b", "a/../b", "it&#39;s/&amp;#1;", "a&#x1;", "a&#10;", "a\tb", "folder/"];
+            let all = [
+                "a//b",
+                "a/b",
+                "a/../b",
+                "it&#39;s/&amp;#1;",
+                "a&#x1;",
+                "a&#10;",
+                "a\tb",
+                "folder/",
+            ];
             assert_eq!(
                 without_invalid_keys(&listing(&all)),
                 listing(&["a/b", "it&#39;s/&amp;#1;", "folder/"])

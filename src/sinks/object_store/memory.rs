@@ -99,20 +99,34 @@ impl Memory {
     }
 
     /// The positions of those messages that the place has.
-    pub(super) async fn find(&self, place: Place<'_>, messages: &[Wanted<'_>]) -> Result<Vec<usize>, Fault> {
+    pub(super) async fn find(
+        &self,
+        place: Place<'_>,
+        messages: &[Wanted<'_>],
+    ) -> Result<Vec<usize>, Fault> {
         let sequences = || messages.iter().map(|message| message.identity.sequence);
-        let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return Ok(Vec::new()) };
+        let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else {
+            return Ok(Vec::new());
+        };
         let mut listed = if place.and_below {
             place.store.list(Some(place.folder))
         } else {
-            place.store.list_with_offset(Some(place.folder), &place.folder.clone().join(Name::before(first)))
+            place.store.list_with_offset(
+                Some(place.folder),
+                &place.folder.clone().join(Name::before(first)),
+            )
         };
         let mut searches = Vec::new();
         while let Some(object) = listed.next().await {
             let object = object.map_err(|error| fault(&error))?;
             let name = object.location.filename().and_then(Name::parse);
             if let Some(name) = name.filter(|name| name.overlaps(first, last)) {
-                searches.push(self.search(&*place.store, object, name.stream() == place.stream, messages));
+                searches.push(self.search(
+                    &*place.store,
+                    object,
+                    name.stream() == place.stream,
+                    messages,
+                ));
             }
         }
         let mut searches = stream::iter(searches).buffer_unordered(READS);
@@ -133,14 +147,19 @@ impl Memory {
     ) -> Result<u64, Fault> {
         let (first, last) = span.sequences.clone().into_inner();
         let (began, mut listed, mut found) = (Instant::now(), 0, RoaringTreemap::new());
-        let mut objects = stream::iter(offsets).flat_map(|offset| store.list_with_offset(Some(root), offset));
+        let mut objects =
+            stream::iter(offsets).flat_map(|offset| store.list_with_offset(Some(root), offset));
         while let Some(object) = objects.next().await {
             let object = object.map_err(|error| fault(&error))?.location;
             let name = object.filename().and_then(Name::parse);
             // Without the exact time, only the tag tells this stream from others that use the same sequences.
             if name.is_some_and(|name| name.stream() == span.stream && name.overlaps(first, last)) {
                 let sequences = self.stored_within(store, object, &span.stored_at).await?;
-                found.extend(sequences.iter().filter(|sequence| span.sequences.contains(sequence)));
+                found.extend(
+                    sequences
+                        .iter()
+                        .filter(|sequence| span.sequences.contains(sequence)),
+                );
                 if found.len() > last.saturating_sub(first) {
                     break;
                 }
@@ -166,12 +185,16 @@ impl Memory {
         time: &RangeInclusive<Timestamp>,
     ) -> Result<RoaringTreemap, Fault> {
         let known = self.0.lock().get(&object).cloned();
-        if let Some(content) =
-            known.filter(|content| time.contains(&content.times.0) && time.contains(&content.times.1))
+        if let Some(content) = known
+            .filter(|content| time.contains(&content.times.0) && time.contains(&content.times.1))
         {
             return Ok(content.sequences.clone());
         }
-        let identities: Vec<_> = download(store, &object).await?.iter().map(|entry| entry.identity).collect();
+        let identities: Vec<_> = download(store, &object)
+            .await?
+            .iter()
+            .map(|entry| entry.identity)
+            .collect();
         self.note(object, Arc::new(Content::of(&identities)));
         Ok(identities
             .iter()
@@ -204,7 +227,10 @@ impl Memory {
         let identities: Vec<_> = entries.iter().map(|entry| entry.identity).collect();
         self.note(object.location, Arc::new(Content::of(&identities)));
         // Another stream can have the same sequences in the same period, even in the same nanosecond, but not the same subjects.
-        let subjects: HashMap<_, _> = entries.iter().map(|entry| (entry.identity, &*entry.subject)).collect();
+        let subjects: HashMap<_, _> = entries
+            .iter()
+            .map(|entry| (entry.identity, &*entry.subject))
+            .collect();
         Ok(positions(messages, |message| {
             let stored = subjects.get(&message.identity);
             stored.is_some_and(|stored| {
@@ -225,8 +251,15 @@ fn positions(messages: &[Wanted<'_>], is_stored: impl Fn(&Wanted<'_>) -> bool) -
 
 /// Whether the object was written before the stream stored any of these messages.
 fn predates(object: &ObjectMeta, messages: &[Wanted<'_>]) -> bool {
-    let written = object.last_modified.timestamp_nanos_opt().map(|time| Timestamp(time).plus(CLOCK_SKEW));
-    written.is_some_and(|written| messages.iter().all(|message| written < message.identity.stored_at))
+    let written = object
+        .last_modified
+        .timestamp_nanos_opt()
+        .map(|time| Timestamp(time).plus(CLOCK_SKEW));
+    written.is_some_and(|written| {
+        messages
+            .iter()
+            .all(|message| written < message.identity.stored_at)
+    })
 }
 
 async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, Fault> {
@@ -236,11 +269,24 @@ async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, 
         ))
     };
     let failed = |error: Error| {
-        if is_archived(&error) { unreadable("it is in an archive storage class") } else { fault(&error) }
+        if is_archived(&error) {
+            unreadable("it is in an archive storage class")
+        } else {
+            fault(&error)
+        }
     };
-    let bytes = store.get(object).await.map_err(failed)?.bytes().await.map_err(failed)?;
-    let extension =
-        object.filename().and_then(|name| name.split_once('.')).map_or("", |(_, rest)| rest).to_owned();
+    let bytes = store
+        .get(object)
+        .await
+        .map_err(failed)?
+        .bytes()
+        .await
+        .map_err(failed)?;
+    let extension = object
+        .filename()
+        .and_then(|name| name.split_once('.'))
+        .map_or("", |(_, rest)| rest)
+        .to_owned();
     match spawn_blocking(move || read(&extension, bytes)).await {
         Ok(Ok(entries)) => Ok(entries),
         Ok(Err(ReadError::UnknownFormat)) => Err(Fault::sink_down(format!(

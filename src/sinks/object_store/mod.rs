@@ -81,7 +81,11 @@ impl Bucket {
     }
 
     fn access(&self) -> Access {
-        if self.may_read.load(Ordering::Relaxed) { Access::ReadAndWrite } else { Access::WriteOnly }
+        if self.may_read.load(Ordering::Relaxed) {
+            Access::ReadAndWrite
+        } else {
+            Access::WriteOnly
+        }
     }
 
     fn stream(&self) -> StreamTag {
@@ -89,12 +93,22 @@ impl Bucket {
     }
 
     /// The positions of those messages that jetsink sees in the folder with this path.
-    async fn find(&self, path: &str, and_below: bool, messages: &[Wanted<'_>]) -> Result<Vec<usize>, Fault> {
+    async fn find(
+        &self,
+        path: &str,
+        and_below: bool,
+        messages: &[Wanted<'_>],
+    ) -> Result<Vec<usize>, Fault> {
         if self.access() == Access::WriteOnly {
             return Ok(Vec::new());
         }
         let folder = &self.store.folder(path);
-        let place = Place { store: self.store.client(), folder, and_below, stream: self.stream() };
+        let place = Place {
+            store: self.store.client(),
+            folder,
+            and_below,
+            stream: self.stream(),
+        };
         self.memory.find(place, messages).await
     }
 
@@ -106,8 +120,13 @@ impl Bucket {
             return vec![root.clone().join(Name::before(*span.sequences.start()))];
         }
         let latest = SystemClock.now().min(*span.stored_at.end());
-        let recent = partition.folders_at(Timestamp(latest.0.saturating_sub(RECENT))).into_iter().next();
-        let recent = recent.filter(|(path, _)| !path.is_empty()).map(|(path, _)| self.store.folder(&path));
+        let recent = partition
+            .folders_at(Timestamp(latest.0.saturating_sub(RECENT)))
+            .into_iter()
+            .next();
+        let recent = recent
+            .filter(|(path, _)| !path.is_empty())
+            .map(|(path, _)| self.store.folder(&path));
         recent.into_iter().chain([root.clone()]).collect()
     }
 }
@@ -118,7 +137,10 @@ impl Sink for Bucket {
     }
 
     fn limits(&self) -> SinkLimits {
-        SinkLimits { max_records: 1_000_000, max_bytes: 256 << 20 }
+        SinkLimits {
+            max_records: 1_000_000,
+            max_bytes: 256 << 20,
+        }
     }
 
     fn guarantee(&self) -> Guarantee {
@@ -144,7 +166,10 @@ impl Sink for Bucket {
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             // The subject is not known, so the message can be in any folder below those that its time names.
-            let message = [Wanted { identity, subject: None }];
+            let message = [Wanted {
+                identity,
+                subject: None,
+            }];
             for (path, and_below) in self.store.settings.partition.folders_at(identity.stored_at) {
                 if !self.find(&path, and_below, &message).await.ok()?.is_empty() {
                     return Some(true);
@@ -163,8 +188,20 @@ impl Sink for Bucket {
             if self.access() == Access::WriteOnly {
                 return Some(0);
             }
-            let span = Span { sequences, stored_at, stream: self.stream() };
-            self.memory.count(&*self.store.client(), &self.store.root, &self.offsets(&span), &span).await.ok()
+            let span = Span {
+                sequences,
+                stored_at,
+                stream: self.stream(),
+            };
+            self.memory
+                .count(
+                    &*self.store.client(),
+                    &self.store.root,
+                    &self.offsets(&span),
+                    &span,
+                )
+                .await
+                .ok()
         })
     }
 

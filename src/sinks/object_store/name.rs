@@ -15,8 +15,16 @@ pub(super) struct StreamTag(u32);
 impl StreamTag {
     /// `created`: when the stream was created, in nanoseconds since 1970; 0 = not known.
     pub(super) fn of(stream: &str, created: i64) -> Self {
-        let digest = Sha256::new().chain_update(created.to_be_bytes()).chain_update(stream).finalize();
-        Self(digest.iter().take(4).fold(0, |number, byte| number << 8 | u32::from(*byte)))
+        let digest = Sha256::new()
+            .chain_update(created.to_be_bytes())
+            .chain_update(stream)
+            .finalize();
+        Self(
+            digest
+                .iter()
+                .take(4)
+                .fold(0, |number, byte| number << 8 | u32::from(*byte)),
+        )
     }
 }
 
@@ -38,12 +46,25 @@ impl Name {
     pub(super) fn of(stream: StreamTag, messages: &[Identity]) -> Option<Self> {
         let sequences = || messages.iter().map(|message| message.sequence);
         let mut digest = Sha256::new();
-        for Identity { sequence, stored_at: Timestamp(stored_at) } in messages {
+        for Identity {
+            sequence,
+            stored_at: Timestamp(stored_at),
+        } in messages
+        {
             digest.update(sequence.to_be_bytes());
             digest.update(stored_at.to_be_bytes());
         }
-        let digest = digest.finalize().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
-        Some(Self { last: sequences().max()?, first: sequences().min()?, stream, digest })
+        let digest = digest
+            .finalize()
+            .iter()
+            .take(8)
+            .fold(0, |number, byte| number << 8 | u64::from(*byte));
+        Some(Self {
+            last: sequences().max()?,
+            first: sequences().min()?,
+            stream,
+            digest,
+        })
     }
 
     /// Reads the name of an object, with or without its extension. `None`: the object is not from jetsink.
@@ -76,8 +97,16 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { last, first, stream: StreamTag(stream), digest } = self;
-        write!(formatter, "{last:020}-{first:020}-{stream:08x}-{digest:016x}")
+        let Self {
+            last,
+            first,
+            stream: StreamTag(stream),
+            digest,
+        } = self;
+        write!(
+            formatter,
+            "{last:020}-{first:020}-{stream:08x}-{digest:016x}"
+        )
     }
 }
 
@@ -88,7 +117,10 @@ mod tests {
     fn messages(sequences: &[u64], stored_at: i64) -> Vec<Identity> {
         sequences
             .iter()
-            .map(|sequence| Identity { sequence: *sequence, stored_at: Timestamp(stored_at) })
+            .map(|sequence| Identity {
+                sequence: *sequence,
+                stored_at: Timestamp(stored_at),
+            })
             .collect()
     }
 
@@ -114,7 +146,12 @@ mod tests {
         assert!(name.to_string() > Name::before(9) && name.to_string() < Name::before(10));
         let overlaps = |first, last| name.overlaps(first, last);
         assert_eq!(
-            [overlaps(1, 4), overlaps(1, 5), overlaps(9, 20), overlaps(10, 20)],
+            [
+                overlaps(1, 4),
+                overlaps(1, 5),
+                overlaps(9, 20),
+                overlaps(10, 20)
+            ],
             [false, true, true, false]
         );
     }

@@ -108,7 +108,10 @@ impl Columns {
                 ColumnType::Integer => ("INT64 @", Values::Integer(Vec::new())),
                 ColumnType::Double => ("DOUBLE @", Values::Double(Vec::new())),
                 ColumnType::Boolean => ("BOOLEAN @", Values::Boolean(Vec::new())),
-                ColumnType::Time => ("INT64 @ (TIMESTAMP(MICROS,true))", Values::Integer(Vec::new())),
+                ColumnType::Time => (
+                    "INT64 @ (TIMESTAMP(MICROS,true))",
+                    Values::Integer(Vec::new()),
+                ),
             };
             schema.push_str(&format!(" OPTIONAL {};", kind.replace('@', name)));
             (name.clone(), column.clone(), values)
@@ -118,7 +121,16 @@ impl Columns {
         let number = || Values::Integer(Vec::with_capacity(rows));
         Self {
             schema: schema + " }",
-            own: [number(), number(), number(), text(), text(), text(), text(), text()],
+            own: [
+                number(),
+                number(),
+                number(),
+                text(),
+                text(),
+                text(),
+                text(),
+                text(),
+            ],
             declared,
             encoder: RecordEncoder::new(Record::Full, PayloadMode::default()),
             headers: Vec::new(),
@@ -133,14 +145,21 @@ impl Columns {
         let mut declared = Vec::with_capacity(self.declared.len());
         for (name, column, _) in &self.declared {
             let mut text = String::new();
-            let text = column.value.write_with(envelope, &json, &mut text).then_some(text);
-            declared.push(text.map(|text| Value::parse(name, column.kind, text)).transpose()?);
+            let text = column
+                .value
+                .write_with(envelope, &json, &mut text)
+                .then_some(text);
+            declared.push(
+                text.map(|text| Value::parse(name, column.kind, text))
+                    .transpose()?,
+            );
         }
         for ((_, _, values), value) in self.declared.iter_mut().zip(declared) {
             values.push(value);
         }
         self.headers.clear();
-        self.encoder.write_headers(&envelope.headers, &mut self.headers);
+        self.encoder
+            .write_headers(&envelope.headers, &mut self.headers);
         let Timestamp(stored_at) = envelope.stored_at;
         let is_text = std::str::from_utf8(&envelope.payload).is_ok();
         let payload = (envelope.body == Body::Present).then_some(&envelope.payload);
@@ -149,14 +168,20 @@ impl Columns {
             Some(Value::Text(self.block.split().freeze().into()))
         };
         let own = [
-            i64::try_from(envelope.stream_sequence).ok().map(Value::Integer),
+            i64::try_from(envelope.stream_sequence)
+                .ok()
+                .map(Value::Integer),
             Some(Value::Integer(stored_at)),
             Some(Value::Integer(stored_at.div_euclid(1000))),
             text(envelope.subject.as_bytes()),
             envelope.message_id().and_then(|id| text(id.as_bytes())),
             text(&self.headers),
-            payload.filter(|_| is_text).map(|payload| Value::Text(payload.clone().into())),
-            payload.filter(|_| !is_text).and_then(|payload| text(STANDARD.encode(payload).as_bytes())),
+            payload
+                .filter(|_| is_text)
+                .map(|payload| Value::Text(payload.clone().into())),
+            payload
+                .filter(|_| !is_text)
+                .and_then(|payload| text(STANDARD.encode(payload).as_bytes())),
         ];
         for (values, value) in self.own.iter_mut().zip(own) {
             values.push(value);
@@ -180,15 +205,23 @@ impl Columns {
 }
 
 fn properties() -> WriterProperties {
-    let mut properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+    let mut properties =
+        WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
     // A dictionary saves nothing where nearly every row has another value.
-    for column in ["stream_sequence", "timestamp_ns", "timestamp", "message_id", "payload", "payload_base64"]
-    {
+    for column in [
+        "stream_sequence",
+        "timestamp_ns",
+        "timestamp",
+        "message_id",
+        "payload",
+        "payload_base64",
+    ] {
         properties = properties.set_column_dictionary_enabled(column.into(), false);
     }
     // Query engines skip pages by their minimum and maximum. Queries rarely filter on a whole payload or on all headers.
     for column in ["headers", "payload", "payload_base64"] {
-        properties = properties.set_column_statistics_enabled(column.into(), EnabledStatistics::None);
+        properties =
+            properties.set_column_statistics_enabled(column.into(), EnabledStatistics::None);
     }
     properties.build()
 }
@@ -206,9 +239,11 @@ impl Value {
         let value = match kind {
             ColumnType::Text => Some(Self::Text(text.into_bytes().into())),
             ColumnType::Integer => text.parse().ok().map(Self::Integer),
-            ColumnType::Double => {
-                text.parse().ok().filter(|number: &f64| number.is_finite()).map(Self::Double)
-            }
+            ColumnType::Double => text
+                .parse()
+                .ok()
+                .filter(|number: &f64| number.is_finite())
+                .map(Self::Double),
             ColumnType::Boolean => text.parse().ok().map(Self::Boolean),
             ColumnType::Time => microseconds(&text).map(Self::Integer),
         };
@@ -222,9 +257,13 @@ impl Value {
 /// Reads a time with its offset, as microseconds since 1970. Producers send the years 1 and 9999 for "never", which [`Timestamp`] cannot hold.
 fn microseconds(text: &str) -> Option<i64> {
     let pieces = Pieces::parse(text).ok()?;
-    let local = pieces.date().to_datetime(pieces.time()?).duration_since(date(1970, 1, 1).into());
+    let local = pieces
+        .date()
+        .to_datetime(pieces.time()?)
+        .duration_since(date(1970, 1, 1).into());
     Some(
-        i64::try_from(local.as_micros()).ok()? - i64::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000,
+        i64::try_from(local.as_micros()).ok()?
+            - i64::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000,
     )
 }
 
@@ -242,14 +281,22 @@ impl Values {
         }
     }
 
-    fn write(self, rows: &mut SerializedRowGroupWriter<'_, Vec<u8>>, is_required: bool) -> Result<()> {
+    fn write(
+        self,
+        rows: &mut SerializedRowGroupWriter<'_, Vec<u8>>,
+        is_required: bool,
+    ) -> Result<()> {
         macro_rules! write {
             ($values:ident, $Type:ty) => {{
-                let levels: Vec<i16> = $values.iter().map(|value| i16::from(value.is_some())).collect();
+                let levels: Vec<i16> = $values
+                    .iter()
+                    .map(|value| i16::from(value.is_some()))
+                    .collect();
                 let levels = (!is_required).then_some(&levels[..]);
                 let values: Vec<_> = $values.into_iter().flatten().collect();
-                let mut column =
-                    rows.next_column()?.ok_or_else(|| ParquetError::General("a column is missing".into()))?;
+                let mut column = rows
+                    .next_column()?
+                    .ok_or_else(|| ParquetError::General("a column is missing".into()))?;
                 column.typed::<$Type>().write_batch(&values, levels, None)?;
                 column.close()
             }};
@@ -270,12 +317,14 @@ pub(super) fn read(bytes: Bytes) -> Result<Vec<Entry>> {
     for group in 0..file.num_row_groups() {
         let rows = file.get_row_group(group)?;
         let count = usize::try_from(rows.metadata().num_rows()).unwrap_or(0);
-        let other_columns = || ParquetError::General("it has other columns than jetsink writes".into());
+        let other_columns =
+            || ParquetError::General("it has other columns than jetsink writes".into());
         if rows.num_columns() <= SUBJECT {
             return Err(other_columns());
         }
         let column = |number| {
-            let ColumnReader::Int64ColumnReader(mut column) = rows.get_column_reader(number)? else {
+            let ColumnReader::Int64ColumnReader(mut column) = rows.get_column_reader(number)?
+            else {
                 return Err(other_columns());
             };
             let mut values = Vec::with_capacity(count);
@@ -283,15 +332,21 @@ pub(super) fn read(bytes: Bytes) -> Result<Vec<Entry>> {
             Ok(values)
         };
         let (sequences, times) = (column(0)?, column(1)?);
-        let ColumnReader::ByteArrayColumnReader(mut column) = rows.get_column_reader(SUBJECT)? else {
+        let ColumnReader::ByteArrayColumnReader(mut column) = rows.get_column_reader(SUBJECT)?
+        else {
             return Err(other_columns());
         };
         let mut subjects = Vec::with_capacity(count);
         column.read_records(count, None, None, &mut subjects)?;
         for ((sequence, stored_at), subject) in sequences.into_iter().zip(times).zip(subjects) {
-            let identity =
-                Identity { sequence: u64::try_from(sequence).unwrap_or(0), stored_at: Timestamp(stored_at) };
-            messages.push(Entry { identity, subject: subject.as_utf8()?.to_owned() });
+            let identity = Identity {
+                sequence: u64::try_from(sequence).unwrap_or(0),
+                stored_at: Timestamp(stored_at),
+            };
+            messages.push(Entry {
+                identity,
+                subject: subject.as_utf8()?.to_owned(),
+            });
         }
     }
     Ok(messages)

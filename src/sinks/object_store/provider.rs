@@ -57,7 +57,9 @@ impl Provider {
             (Self::Google, _) => {
                 GoogleCloudStorageBuilder::from_env().get_config_value(&GoogleConfigKey::BaseUrl)
             }
-            (Self::Azure, _) => MicrosoftAzureBuilder::from_env().get_config_value(&AzureConfigKey::Endpoint),
+            (Self::Azure, _) => {
+                MicrosoftAzureBuilder::from_env().get_config_value(&AzureConfigKey::Endpoint)
+            }
         }
     }
 }
@@ -70,31 +72,53 @@ pub(super) fn open(
     settings: &ObjectStoreSettings,
     checksums: Checksums,
 ) -> Result<(Arc<dyn ObjectStore>, Path), String> {
-    let (provider, bucket, folder) = Provider::parse(settings.url.expose()).ok_or("the URL is wrong")?;
+    let (provider, bucket, folder) =
+        Provider::parse(settings.url.expose()).ok_or("the URL is wrong")?;
     let folder = Path::parse(folder).map_err(|error| error.to_string())?;
     let (connector, options) = (Connector::new(settings)?, Connector::options());
     // jetsink tries again by itself, and signs each request anew.
-    let retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let retries = RetryConfig {
+        max_retries: 0,
+        ..RetryConfig::default()
+    };
     // The first cause names the file or the value that is wrong.
     let refuse = |error: Error, variables: &str| {
-        let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+        let cause = error
+            .source()
+            .map_or_else(|| error.to_string(), ToString::to_string);
         format!("{cause}; check {variables}")
     };
     let store: Arc<dyn ObjectStore> = match provider {
         Provider::S3 => {
-            let store = s3(settings, checksums)?.with_bucket_name(bucket).with_retry(retries);
-            let store = store.with_client_options(options).with_http_connector(connector).build();
+            let store = s3(settings, checksums)?
+                .with_bucket_name(bucket)
+                .with_retry(retries);
+            let store = store
+                .with_client_options(options)
+                .with_http_connector(connector)
+                .build();
             Arc::new(store.map_err(|error| refuse(error, "the variables AWS_…"))?)
         }
         Provider::Google => {
-            let store = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket).with_retry(retries);
-            let store = store.with_client_options(options).with_http_connector(connector).build();
+            let store = GoogleCloudStorageBuilder::from_env()
+                .with_bucket_name(bucket)
+                .with_retry(retries);
+            let store = store
+                .with_client_options(options)
+                .with_http_connector(connector)
+                .build();
             Arc::new(store.map_err(|error| refuse(error, "the variable GOOGLE_SERVICE_ACCOUNT"))?)
         }
         Provider::Azure => {
-            let store = MicrosoftAzureBuilder::from_env().with_container_name(bucket).with_retry(retries);
-            let store = store.with_client_options(options).with_http_connector(connector).build();
-            let variables = "the variables AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY";
+            let store = MicrosoftAzureBuilder::from_env()
+                .with_container_name(bucket)
+                .with_retry(retries);
+            let store = store
+                .with_client_options(options)
+                .with_http_connector(connector)
+                .build();
+            let variables =
+                "the variables AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY";
             Arc::new(store.map_err(|error| refuse(error, variables))?)
         }
     };
@@ -113,10 +137,17 @@ fn s3(settings: &ObjectStoreSettings, checksums: Checksums) -> Result<AmazonS3Bu
     }
     if let (Some(id), Some(secret)) = (&settings.access_key_id, settings.secret_access_key()?) {
         let is_token_for_key = is_token_for(id, env::var("AWS_ACCESS_KEY_ID").ok().as_deref());
-        let token = store.get_config_value(&AmazonS3ConfigKey::Token).filter(|_| is_token_for_key);
-        let key = AwsCredential { key_id: id.clone(), secret_key: secret.expose().to_owned(), token };
-        store =
-            store.with_credentials(Arc::new(StaticCredentialProvider::new(key))).with_skip_signature(false);
+        let token = store
+            .get_config_value(&AmazonS3ConfigKey::Token)
+            .filter(|_| is_token_for_key);
+        let key = AwsCredential {
+            key_id: id.clone(),
+            secret_key: secret.expose().to_owned(),
+            token,
+        };
+        store = store
+            .with_credentials(Arc::new(StaticCredentialProvider::new(key)))
+            .with_skip_signature(false);
     }
     if checksums == Checksums::Sha256 {
         store = store.with_checksum_algorithm(Checksum::SHA256);
@@ -126,7 +157,10 @@ fn s3(settings: &ObjectStoreSettings, checksums: Checksums) -> Result<AmazonS3Bu
 
 /// Whether `AWS_SESSION_TOKEN` belongs to the configured key. The ids of Amazon's temporary keys begin with `ASIA`.
 fn is_token_for(configured_id: &str, id_in_environment: Option<&str>) -> bool {
-    id_in_environment.map_or_else(|| configured_id.starts_with("ASIA"), |id| id == configured_id)
+    id_in_environment.map_or_else(
+        || configured_id.starts_with("ASIA"),
+        |id| id == configured_id,
+    )
 }
 
 #[cfg(test)]
@@ -142,7 +176,10 @@ mod tests {
     #[test]
     fn a_url_names_provider_bucket_and_folder() {
         for (url, expected) in [
-            ("s3://events/orders/2026/", Some((Provider::S3, "events", "orders/2026"))),
+            (
+                "s3://events/orders/2026/",
+                Some((Provider::S3, "events", "orders/2026")),
+            ),
             ("gs://events", Some((Provider::Google, "events", ""))),
             ("az://events/a", Some((Provider::Azure, "events", "a"))),
             ("s3://", None),

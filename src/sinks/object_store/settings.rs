@@ -124,14 +124,21 @@ impl ObjectStoreSettings {
             let detail = format!(
                 "the URL and the folders of this message have {bytes} bytes; {LONGEST_PATH} are possible"
             );
-            return Err(Refusal { reason: ReasonCode::NameTooLong, detail });
+            return Err(Refusal {
+                reason: ReasonCode::NameTooLong,
+                detail,
+            });
         }
         Ok(folder)
     }
 
     /// Tools for tables take a folder such as `subject=…` for a column, which then collides with the one in the objects.
     fn warn_of_hidden_columns(&self, checks: &mut Checks<'_>) {
-        let taken: &[&str] = if self.format == Format::Parquet { &OWN_COLUMNS } else { &RECORD_FIELDS };
+        let taken: &[&str] = if self.format == Format::Parquet {
+            &OWN_COLUMNS
+        } else {
+            &RECORD_FIELDS
+        };
         for name in self.partition.columns() {
             if taken.iter().any(|column| column.eq_ignore_ascii_case(name)) {
                 checks.warn(format!(
@@ -151,22 +158,34 @@ impl ObjectStoreSettings {
                  key_file",
             );
         }
-        let forbids_http = env::var("AWS_ALLOW_HTTP").is_ok_and(|value| value.eq_ignore_ascii_case("false"));
-        let is_plain = provider.endpoint(self).is_some_and(|endpoint| endpoint.starts_with("http://"));
+        let forbids_http =
+            env::var("AWS_ALLOW_HTTP").is_ok_and(|value| value.eq_ignore_ascii_case("false"));
+        let is_plain = provider
+            .endpoint(self)
+            .is_some_and(|endpoint| endpoint.starts_with("http://"));
         if is_plain && (self.tls.is_set() || forbids_http) {
             checks.warn(
                 "the TLS files of sink.object_store, or AWS_ALLOW_HTTP=false, ask for TLS, but the endpoint of the store has none, \
                  so messages travel in the clear; write the endpoint with https://",
             );
         }
-        if provider == Provider::S3 && self.tls.ca_file.is_none() && env::var_os("AWS_CA_BUNDLE").is_some() {
-            checks.warn("jetsink does not read the variable AWS_CA_BUNDLE; set sink.object_store.ca_file");
+        if provider == Provider::S3
+            && self.tls.ca_file.is_none()
+            && env::var_os("AWS_CA_BUNDLE").is_some()
+        {
+            checks.warn(
+                "jetsink does not read the variable AWS_CA_BUNDLE; set sink.object_store.ca_file",
+            );
         }
     }
 
     /// These settings with the URL as it is now. An open sink keeps it, since what it knows of stored messages is about one bucket.
     fn with_current_url(&self) -> Result<Self, String> {
-        Ok(Self { url: self.current_url()?, url_source: UrlSource::default(), ..self.clone() })
+        Ok(Self {
+            url: self.current_url()?,
+            url_source: UrlSource::default(),
+            ..self.clone()
+        })
     }
 
     /// Reads the secret of the access key.
@@ -175,14 +194,25 @@ impl ObjectStoreSettings {
             .source()
             .map(|source| source.read())
             .transpose()
-            .map_err(|error| format!("the secret of sink.object_store.access_key_id: {}", chain(&error)))
+            .map_err(|error| {
+                format!(
+                    "the secret of sink.object_store.access_key_id: {}",
+                    chain(&error)
+                )
+            })
     }
 }
 
 /// Ends a check that the store does not answer. The HTTP client has no deadline, since an upload can take long.
 async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Result<T, Fault> {
-    let late = |_| Err(Fault::sink_down(format!("the store does not answer within {CHECK_TIMEOUT:?}")));
-    tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(late)
+    let late = |_| {
+        Err(Fault::sink_down(format!(
+            "the store does not answer within {CHECK_TIMEOUT:?}"
+        )))
+    };
+    tokio::time::timeout(CHECK_TIMEOUT, check)
+        .await
+        .unwrap_or_else(late)
 }
 
 impl UrlSettings for ObjectStoreSettings {
@@ -195,15 +225,23 @@ impl UrlSettings for ObjectStoreSettings {
 
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         let Some((provider, ..)) = Provider::parse(url.expose()) else {
-            return checks.refuse("url", "names no bucket", format!("write it like \"{}\"", Self::EXAMPLE));
+            return checks.refuse(
+                "url",
+                "names no bucket",
+                format!("write it like \"{}\"", Self::EXAMPLE),
+            );
         };
         let for_s3 = [
             ("endpoint", self.endpoint.is_some()),
             ("region", self.region.is_some()),
             ("access_key_id", self.access_key_id.is_some()),
         ];
-        if let Some((key, _)) = for_s3.into_iter().find(|(_, is_set)| *is_set && provider != Provider::S3) {
-            let remedy = "remove it; the guide about object storage names the variables for this store";
+        if let Some((key, _)) = for_s3
+            .into_iter()
+            .find(|(_, is_set)| *is_set && provider != Provider::S3)
+        {
+            let remedy =
+                "remove it; the guide about object storage names the variables for this store";
             checks.refuse(key, "is for s3:// alone", remedy);
         }
         self.warn_of_unused_tls_settings(provider, checks);
@@ -233,14 +271,22 @@ impl SinkSettings for ObjectStoreSettings {
                 .chain(self.columns.keys().map(String::as_str))
         };
         let is_column = |name: &str| {
-            names().filter(|other| other.eq_ignore_ascii_case(name)).count() == 1
+            names()
+                .filter(|other| other.eq_ignore_ascii_case(name))
+                .count()
+                == 1
                 && name.starts_with(|first: char| !first.is_ascii_digit())
-                && name.chars().all(|own| own.is_ascii_alphanumeric() || own == '_')
+                && name
+                    .chars()
+                    .all(|own| own.is_ascii_alphanumeric() || own == '_')
         };
         if let Some(name) = self.columns.keys().find(|name| !is_column(name)) {
-            let remedy =
-                "choose a name of letters, digits and _ that no other column and no folder of partition has";
-            checks.refuse("columns", format!("{name:?} cannot be the name of a column"), remedy);
+            let remedy = "choose a name of letters, digits and _ that no other column and no folder of partition has";
+            checks.refuse(
+                "columns",
+                format!("{name:?} cannot be the name of a column"),
+                remedy,
+            );
         }
         checks.require(
             self.columns.is_empty() || self.format == Format::Parquet,
@@ -274,35 +320,58 @@ impl SinkSettings for ObjectStoreSettings {
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let settings = self.with_current_url();
         let folder = settings.as_ref().unwrap_or(self).folder_of(envelope);
-        folder.and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope)).err()
+        folder
+            .and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope))
+            .err()
     }
 
-    fn check_destination<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let store = match self.with_current_url().and_then(|settings| Store::open(&settings)) {
+            let store = match self
+                .with_current_url()
+                .and_then(|settings| Store::open(&settings))
+            {
                 Ok(store) => store,
                 Err(wrong) => return DestinationCheck::refused(&wrong),
             };
             let check = async {
                 let access = Access::try_out(&store).await?;
                 let is_new = access == Access::ReadAndWrite && is_new(&store).await?;
-                let past = if is_new { Past::New { empty_directory: None } } else { Past::Unknown };
+                let past = if is_new {
+                    Past::New {
+                        empty_directory: None,
+                    }
+                } else {
+                    Past::Unknown
+                };
                 Ok(DestinationCheck {
                     past,
                     findings: vec![access.finding(&store.settings.url)],
                     remembers_for: None,
                 })
             };
-            in_time(check).await.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+            in_time(check)
+                .await
+                .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let store = self.with_current_url().and_then(|settings| Store::open(&settings));
+            let store = self
+                .with_current_url()
+                .and_then(|settings| Store::open(&settings));
             let store = store.map_err(|wrong| OpenError::Refused(wrong.into()))?;
             let bucket = Bucket::new(store, source);
-            in_time(bucket.try_out()).await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+            in_time(bucket.try_out())
+                .await
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(bucket) as Arc<dyn Sink>)
         })
     }

@@ -29,7 +29,11 @@ impl Store {
         Ok(Self::new(settings, root, client))
     }
 
-    pub(super) fn new(settings: &ObjectStoreSettings, root: Path, client: Arc<dyn ObjectStore>) -> Self {
+    pub(super) fn new(
+        settings: &ObjectStoreSettings,
+        root: Path,
+        client: Arc<dyn ObjectStore>,
+    ) -> Self {
         Self {
             settings: settings.clone(),
             root,
@@ -45,7 +49,11 @@ impl Store {
     /// Reads keys and certificates again. If that fails, the present client stays.
     pub(super) fn reopen(&self) {
         let needs_checksums = self.needs_checksums.load(Ordering::Relaxed);
-        let checksums = if needs_checksums { Checksums::Sha256 } else { Checksums::Default };
+        let checksums = if needs_checksums {
+            Checksums::Sha256
+        } else {
+            Checksums::Default
+        };
         if let Ok((client, _root)) = provider::open(&self.settings, checksums) {
             *self.client.lock() = client;
         }

@@ -15,9 +15,17 @@ use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, mess
 
 fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
     let settings: ObjectStoreSettings = toml::from_str(settings).unwrap();
-    let store = Store::new(&settings, Path::from("archive"), Arc::clone(store) as Arc<dyn ObjectStore>);
+    let store = Store::new(
+        &settings,
+        Path::from("archive"),
+        Arc::clone(store) as Arc<dyn ObjectStore>,
+    );
     let bucket = Bucket::new(store, &SourceNames::shared("ORDERS", "sink"));
-    Bucket { created: AtomicI64::new(EPOCH - 1), may_read: AtomicBool::new(true), ..bucket }
+    Bucket {
+        created: AtomicI64::new(EPOCH - 1),
+        may_read: AtomicBool::new(true),
+        ..bucket
+    }
 }
 
 /// The name and the messages of each object.
@@ -28,7 +36,10 @@ async fn objects(store: &InMemory) -> Vec<(String, Vec<Identity>)> {
         let path = object.unwrap().location;
         let bytes = store.get(&path).await.unwrap().bytes().await.unwrap();
         let extension = path.filename().unwrap().split_once('.').unwrap().1;
-        let messages = read(extension, bytes).unwrap().into_iter().map(|entry| entry.identity);
+        let messages = read(extension, bytes)
+            .unwrap()
+            .into_iter()
+            .map(|entry| entry.identity);
         found.push((path.to_string(), messages.collect()));
     }
     found
@@ -38,7 +49,10 @@ async fn objects(store: &InMemory) -> Vec<(String, Vec<Identity>)> {
 async fn it_conforms_in_each_format() {
     for format in ["ndjson.zst", "ndjson.gz", "ndjson", "parquet"] {
         let settings = format!("format = {format:?}\npayload_mode = \"json_only\"");
-        let refused = (format != "parquet").then(|| Envelope { payload: "no JSON".into(), ..message(3) });
+        let refused = (format != "parquet").then(|| Envelope {
+            payload: "no JSON".into(),
+            ..message(3)
+        });
         conformance::run(async || {
             let store = Arc::new(InMemory::new());
             let sink = Arc::new(bucket(&store, &settings));
@@ -51,7 +65,13 @@ async fn it_conforms_in_each_format() {
                     .collect()
             };
             let largest = large_message(2, 8 << 20);
-            Rig { sink, stored: Box::new(stored), ordered: false, refused: refused.clone(), largest }
+            Rig {
+                sink,
+                stored: Box::new(stored),
+                ordered: false,
+                refused: refused.clone(),
+                largest,
+            }
         })
         .await;
     }
@@ -60,13 +80,19 @@ async fn it_conforms_in_each_format() {
 #[tokio::test]
 async fn an_object_of_a_newer_format_is_named_and_its_messages_are_not_written_again() {
     let store = Arc::new(InMemory::new());
-    assert_eq!(write_now(&bucket(&store, "format = \"ndjson\""), messages(1..=1)).await, []);
+    assert_eq!(
+        write_now(&bucket(&store, "format = \"ndjson\""), messages(1..=1)).await,
+        []
+    );
     let (name, _) = objects(&store).await.remove(0);
     let [known, newer] =
         [name.clone(), name.replace(".ndjson", ".v2")].map(|name| Path::parse(name).unwrap());
     store.rename(&known, &newer).await.unwrap();
     let failed = write_now(&bucket(&store, ""), messages(1..=1)).await;
-    assert!(failed[0].1.detail().contains("made by a newer jetsink"), "{failed:?}");
+    assert!(
+        failed[0].1.detail().contains("made by a newer jetsink"),
+        "{failed:?}"
+    );
 }
 
 #[tokio::test]
@@ -76,8 +102,12 @@ async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
         assert_eq!(write_now(&bucket(&store, ""), messages(range)).await, []);
     }
     assert_eq!(write_now(&bucket(&store, ""), messages(5..=25)).await, []);
-    let mut sequences: Vec<_> =
-        objects(&store).await.iter().flat_map(|(_, all)| all).map(|one| one.sequence).collect();
+    let mut sequences: Vec<_> = objects(&store)
+        .await
+        .iter()
+        .flat_map(|(_, all)| all)
+        .map(|one| one.sequence)
+        .collect();
     sequences.sort_unstable();
     assert_eq!(sequences, (1..=25).collect::<Vec<_>>());
     let other = bucket(&store, "");
@@ -88,19 +118,31 @@ async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
 #[tokio::test]
 async fn stored_messages_are_counted_in_every_kind_of_folder() {
     let always = || Timestamp(0)..=Timestamp(i64::MAX);
-    for settings in ["", "partition = \"none\"", "partition = \"{subject}/{timestamp:%d}\""] {
+    for settings in [
+        "",
+        "partition = \"none\"",
+        "partition = \"{subject}/{timestamp:%d}\"",
+    ] {
         let store = Arc::new(InMemory::new());
         for batch in [messages([1, 2, 4]), messages(5..=6)] {
             assert_eq!(write_now(&bucket(&store, settings), batch).await, []);
         }
         let sink = bucket(&store, settings);
         for (sequences, count) in [(2..=5, 3), (3..=3, 0), (6..=6, 1), (7..=9, 0)] {
-            assert_eq!(sink.count_remembered(sequences, always()).await, Some(count), "{settings}");
+            assert_eq!(
+                sink.count_remembered(sequences, always()).await,
+                Some(count),
+                "{settings}"
+            );
         }
         let later = Timestamp(message(6).stored_at.0 + 1)..=Timestamp(i64::MAX);
         assert_eq!(sink.count_remembered(1..=9, later).await, Some(0));
         sink.note_stream(EPOCH - 2).await;
-        assert_eq!(sink.count_remembered(1..=9, always()).await, Some(0), "they are from another stream");
+        assert_eq!(
+            sink.count_remembered(1..=9, always()).await,
+            Some(0),
+            "they are from another stream"
+        );
     }
 }
 
@@ -110,9 +152,19 @@ async fn folders_follow_the_stored_time_and_the_subject() {
     assert_eq!(write_now(&bucket(&store, ""), messages([1])).await, []);
     let sink = bucket(&store, "partition = \"{timestamp:%Y}/{subject}\"");
     assert_eq!(write_now(&sink, messages([1])).await, []);
-    let names: Vec<_> = objects(&store).await.into_iter().map(|(name, _)| name).collect();
-    assert!(names[0].starts_with("archive/2026/orders.1/00000000000000000001-"), "{names:?}");
-    assert!(names[1].starts_with("archive/dt=2026-11-30/hour=22/00000000000000000001-"), "{names:?}");
+    let names: Vec<_> = objects(&store)
+        .await
+        .into_iter()
+        .map(|(name, _)| name)
+        .collect();
+    assert!(
+        names[0].starts_with("archive/2026/orders.1/00000000000000000001-"),
+        "{names:?}"
+    );
+    assert!(
+        names[1].starts_with("archive/dt=2026-11-30/hour=22/00000000000000000001-"),
+        "{names:?}"
+    );
     assert_eq!(
         sink.remembers(message(1).identity()).await,
         Some(true),
@@ -123,11 +175,16 @@ async fn folders_follow_the_stored_time_and_the_subject() {
 #[tokio::test]
 async fn a_publisher_can_neither_add_a_column_nor_make_a_key_too_long() {
     let store = Arc::new(InMemory::new());
-    let sink = bucket(&store, "partition = \"r={subject}/{subject}/{subject}/{subject}\"");
+    let sink = bucket(
+        &store,
+        "partition = \"r={subject}/{subject}/{subject}/{subject}\"",
+    );
     let mut batch = messages(1..=2);
     (batch[0].subject, batch[1].subject) = ("a=b".into(), "x".repeat(250));
     let failed = write_now(&sink, batch).await;
-    let [(2, Fault::Refused(refusal))] = &failed[..] else { panic!("{failed:?}") };
+    let [(2, Fault::Refused(refusal))] = &failed[..] else {
+        panic!("{failed:?}")
+    };
     assert_eq!(refusal.reason, ReasonCode::NameTooLong);
     let (name, _) = &objects(&store).await[0];
     assert!(name.starts_with("archive/r=a%3Db/a%3Db/"), "{name}");
@@ -135,11 +192,20 @@ async fn a_publisher_can_neither_add_a_column_nor_make_a_key_too_long() {
 
 #[test]
 fn a_column_needs_a_name_that_nothing_else_has() {
-    for (name, mistakes) in [("total", 0), ("", 1), ("1st", 1), ("Payload", 1), ("dt", 1), ("N", 1)] {
+    for (name, mistakes) in [
+        ("total", 0),
+        ("", 1),
+        ("1st", 1),
+        ("Payload", 1),
+        ("dt", 1),
+        ("N", 1),
+    ] {
         let columns = format!("n.value = 'subject'\n{name:?}.value = 'subject'");
         let text = format!("url = 's3://events'\nformat = 'parquet'\n[columns]\n{columns}");
         let mut checks = Checks::new("sink.object_store", Vec::new());
-        toml::from_str::<ObjectStoreSettings>(&text).unwrap().check_values(&mut checks);
+        toml::from_str::<ObjectStoreSettings>(&text)
+            .unwrap()
+            .check_values(&mut checks);
         assert_eq!(checks.into_findings().0.len(), mistakes, "{name}");
     }
 }
@@ -147,7 +213,14 @@ fn a_column_needs_a_name_that_nothing_else_has() {
 #[tokio::test]
 async fn messages_of_one_second_can_have_different_folders() {
     let store = Arc::new(InMemory::new());
-    assert_eq!(write_now(&bucket(&store, "partition = \"{timestamp:%f}\""), messages([1, 2])).await, []);
+    assert_eq!(
+        write_now(
+            &bucket(&store, "partition = \"{timestamp:%f}\""),
+            messages([1, 2])
+        )
+        .await,
+        []
+    );
     assert_eq!(objects(&store).await.len(), 2);
 }
 
@@ -162,16 +235,25 @@ async fn a_value_without_the_type_of_its_column_refuses_its_message_alone() {
     batch[1].payload = r#"{"n":"CANARY"}"#.into();
     batch[2].payload = "{}".into();
     let failed = write_now(&sink, batch).await;
-    let [(2, Fault::Refused(refusal))] = &failed[..] else { panic!("{failed:?}") };
+    let [(2, Fault::Refused(refusal))] = &failed[..] else {
+        panic!("{failed:?}")
+    };
     assert_eq!(refusal.reason, ReasonCode::SinkRefused);
-    assert_eq!(refusal.detail, "the value for column n is not a whole number in plain digits (type integer)");
+    assert_eq!(
+        refusal.detail,
+        "the value for column n is not a whole number in plain digits (type integer)"
+    );
     assert_eq!(objects(&store).await[0].1.len(), 2);
 }
 
 /// The sequences in all objects, sorted.
 async fn sequences(store: &InMemory) -> Vec<u64> {
-    let mut sequences: Vec<_> =
-        objects(store).await.iter().flat_map(|(_, all)| all).map(|one| one.sequence).collect();
+    let mut sequences: Vec<_> = objects(store)
+        .await
+        .iter()
+        .flat_map(|(_, all)| all)
+        .map(|one| one.sequence)
+        .collect();
     sequences.sort_unstable();
     sequences
 }
@@ -179,8 +261,14 @@ async fn sequences(store: &InMemory) -> Vec<u64> {
 #[tokio::test]
 async fn an_object_has_each_message_once_and_in_order() {
     let store = Arc::new(InMemory::new());
-    assert_eq!(write_now(&bucket(&store, ""), messages([3, 1, 2, 1])).await, []);
-    assert_eq!(objects(&store).await[0].1, [1, 2, 3].map(|sequence| message(sequence).identity()));
+    assert_eq!(
+        write_now(&bucket(&store, ""), messages([3, 1, 2, 1])).await,
+        []
+    );
+    assert_eq!(
+        objects(&store).await[0].1,
+        [1, 2, 3].map(|sequence| message(sequence).identity())
+    );
 }
 
 #[tokio::test]
@@ -204,12 +292,24 @@ async fn another_creation_time_of_the_stream_doubles_no_message() {
 async fn the_messages_of_another_stream_in_the_folder_are_not_mistaken_for_stored() {
     for settings in ["format = 'ndjson.zst'", "format = 'parquet'"] {
         let store = Arc::new(InMemory::new());
-        assert_eq!(write_now(&bucket(&store, settings), messages(1..=3)).await, []);
-        let other = Bucket { source: SourceNames::shared("INVOICES", "sink"), ..bucket(&store, settings) };
+        assert_eq!(
+            write_now(&bucket(&store, settings), messages(1..=3)).await,
+            []
+        );
+        let other = Bucket {
+            source: SourceNames::shared("INVOICES", "sink"),
+            ..bucket(&store, settings)
+        };
         let a_little_later = message(2).stored_at.plus(Duration::from_nanos(1));
         for message in [
-            Envelope { subject: "invoices.1".into(), ..message(1) },
-            Envelope { stored_at: a_little_later, ..message(2) },
+            Envelope {
+                subject: "invoices.1".into(),
+                ..message(1)
+            },
+            Envelope {
+                stored_at: a_little_later,
+                ..message(2)
+            },
         ] {
             assert_eq!(write_now(&other, vec![message]).await, []);
         }
@@ -220,21 +320,52 @@ async fn the_messages_of_another_stream_in_the_folder_are_not_mistaken_for_store
 #[tokio::test]
 async fn an_unreadable_object_stops_only_messages_that_it_can_have() {
     let store = Arc::new(InMemory::new());
-    let name = "archive/00000000000000000009-00000000000000000001-00000000-0000000000000000.parquet";
+    let name =
+        "archive/00000000000000000009-00000000000000000001-00000000-0000000000000000.parquet";
     store.put(&name.into(), "damaged".into()).await.unwrap();
     let now = crate::clock::Clock::now(&crate::clock::SystemClock);
     let sink = bucket(&store, "partition = 'none'");
-    let failed = write_now(&sink, vec![Envelope { stored_at: now, ..message(1) }]).await;
-    assert!(matches!(&failed[..], [(1, Fault::PlaceDown { .. })]), "{failed:?}");
+    let failed = write_now(
+        &sink,
+        vec![Envelope {
+            stored_at: now,
+            ..message(1)
+        }],
+    )
+    .await;
+    assert!(
+        matches!(&failed[..], [(1, Fault::PlaceDown { .. })]),
+        "{failed:?}"
+    );
     let next_month = now.plus(Duration::from_secs(30 * 86_400));
-    assert_eq!(write_now(&sink, vec![Envelope { stored_at: next_month, ..message(1) }]).await, []);
+    assert_eq!(
+        write_now(
+            &sink,
+            vec![Envelope {
+                stored_at: next_month,
+                ..message(1)
+            }]
+        )
+        .await,
+        []
+    );
 }
 
 #[tokio::test]
 async fn no_message_hides_its_folder_from_readers() {
     let store = Arc::new(InMemory::new());
     let sink = bucket(&store, "partition = '_raw/{subject}/s={subject}'");
-    assert_eq!(write_now(&sink, vec![Envelope { subject: "_sys".into(), ..message(1) }]).await, []);
+    assert_eq!(
+        write_now(
+            &sink,
+            vec![Envelope {
+                subject: "_sys".into(),
+                ..message(1)
+            }]
+        )
+        .await,
+        []
+    );
     let (name, _) = &objects(&store).await[0];
     assert!(name.starts_with("archive/_raw/%5Fsys/s=_sys/0"), "{name}");
 }
@@ -247,12 +378,18 @@ fn a_folder_with_the_name_of_a_column_gets_a_warning() {
         ("ndjson", "stream", 1),
         ("ndjson", "region", 0),
     ] {
-        let text = format!("url = 's3://events'\nformat = '{format}'\npartition = '{name}={{tokens[1]}}'");
+        let text =
+            format!("url = 's3://events'\nformat = '{format}'\npartition = '{name}={{tokens[1]}}'");
         let mut checks = Checks::new("sink.object_store", Vec::new());
-        toml::from_str::<ObjectStoreSettings>(&text).unwrap().check_values(&mut checks);
+        toml::from_str::<ObjectStoreSettings>(&text)
+            .unwrap()
+            .check_values(&mut checks);
         let (mistakes, found) = checks.into_findings();
         // Variables of the machine can add others.
-        let about_folders = found.iter().filter(|warning| warning.contains("has the folder")).count();
+        let about_folders = found
+            .iter()
+            .filter(|warning| warning.contains("has the folder"))
+            .count();
         assert_eq!((mistakes.len(), about_folders), (0, warnings), "{name}");
     }
 }
@@ -260,16 +397,26 @@ fn a_folder_with_the_name_of_a_column_gets_a_warning() {
 /// The names are those that version 0.1.0 gives these messages.
 #[tokio::test]
 async fn objects_in_the_former_folders_are_recognized() {
-    for (partition, former, folder) in
-        [("{timestamp:%Y/%m/%d}", "2026%2F11%2F30", "2026/11/30"), ("{subject}", "_sys", "%5Fsys")]
-    {
-        let hidden = |sequence| Envelope { subject: "_sys".into(), ..message(sequence) };
+    for (partition, former, folder) in [
+        ("{timestamp:%Y/%m/%d}", "2026%2F11%2F30", "2026/11/30"),
+        ("{subject}", "_sys", "%5Fsys"),
+    ] {
+        let hidden = |sequence| Envelope {
+            subject: "_sys".into(),
+            ..message(sequence)
+        };
         let store = Arc::new(InMemory::new());
         let settings = format!("partition = '{partition}'");
-        assert_eq!(write_now(&bucket(&store, &settings), vec![hidden(1)]).await, []);
+        assert_eq!(
+            write_now(&bucket(&store, &settings), vec![hidden(1)]).await,
+            []
+        );
         let name = objects(&store).await.remove(0).0;
         let moved = name.replace(folder, former);
-        store.rename(&Path::parse(&name).unwrap(), &Path::parse(&moved).unwrap()).await.unwrap();
+        store
+            .rename(&Path::parse(&name).unwrap(), &Path::parse(&moved).unwrap())
+            .await
+            .unwrap();
         let sink = bucket(&store, &settings);
         assert_eq!(sink.remembers(hidden(1).identity()).await, Some(true));
         assert_eq!(write_now(&sink, vec![hidden(1), hidden(2)]).await, []);

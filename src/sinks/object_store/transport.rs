@@ -55,8 +55,14 @@ impl Connector {
             .build()
             .map_err(|error| error.to_string())?;
         Ok(Self {
-            remote: Transport { client: remote, has_proxy: settings.proxy.is_some() },
-            local: Transport { client: local, has_proxy: false },
+            remote: Transport {
+                client: remote,
+                has_proxy: settings.proxy.is_some(),
+            },
+            local: Transport {
+                client: local,
+                has_proxy: false,
+            },
         })
     }
 
@@ -69,8 +75,15 @@ impl Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let is_local = options.get_config_value(&ClientConfigKey::AllowHttp).as_deref() == Some("true");
-        Ok(HttpClient::new(if is_local { self.local.clone() } else { self.remote.clone() }))
+        let is_local = options
+            .get_config_value(&ClientConfigKey::AllowHttp)
+            .as_deref()
+            == Some("true");
+        Ok(HttpClient::new(if is_local {
+            self.local.clone()
+        } else {
+            self.remote.clone()
+        }))
     }
 }
 
@@ -84,13 +97,26 @@ impl Transport {
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         remove_user_info(request.uri_mut());
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
-        let is_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
-        let response = self.client.call(request).await.map_err(|error| self.name_proxy(error))?;
+        let is_listing =
+            parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
+        let response = self
+            .client
+            .call(request)
+            .await
+            .map_err(|error| self.name_proxy(error))?;
         let status = response.status();
-        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
-            let seconds =
-                response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-            let busy = Busy { status, retry_after: seconds.map(Duration::from_secs) };
+        if matches!(
+            status,
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+        ) {
+            let seconds = response
+                .headers()
+                .get(RETRY_AFTER)
+                .and_then(|value| value.to_str().ok()?.parse().ok());
+            let busy = Busy {
+                status,
+                retry_after: seconds.map(Duration::from_secs),
+            };
             return Err(HttpError::new(HttpErrorKind::Unknown, busy));
         }
         if !is_listing || !status.is_success() {
@@ -107,13 +133,19 @@ impl Transport {
             return error;
         }
         let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-        HttpError::new(error.kind(), ProxyFailure(cause.map(ToString::to_string).unwrap_or_default()))
+        HttpError::new(
+            error.kind(),
+            ProxyFailure(cause.map(ToString::to_string).unwrap_or_default()),
+        )
     }
 }
 
 /// The HTTP library does not send the user information of an endpoint, but it logs it.
 fn remove_user_info(uri: &mut Uri) {
-    let Some((_, address)) = uri.authority().and_then(|authority| authority.as_str().rsplit_once('@')) else {
+    let Some((_, address)) = uri
+        .authority()
+        .and_then(|authority| authority.as_str().rsplit_once('@'))
+    else {
         return;
     };
     let mut parts = uri.clone().into_parts();

@@ -53,7 +53,9 @@ impl Access {
 
     /// Checks without writing that the store still accepts a key with this access. Passes if the response does not tell.
     pub(super) async fn probe(self, store: &Store) -> Result<(), Fault> {
-        let Err(error) = list_nothing(store).await else { return Ok(()) };
+        let Err(error) = list_nothing(store).await else {
+            return Ok(());
+        };
         match (self, fault(&error)) {
             (Self::WriteOnly, _) if is_denied(&error) => Ok(()),
             (Self::ReadAndWrite, _) if is_denied(&error) => Err(Fault::sink_down(format!(
@@ -71,7 +73,9 @@ impl Access {
         match self {
             Self::ReadAndWrite => Finding::info(
                 Code::SinkGuarantee,
-                format!("jetsink can put, get and list objects in {url}, so it stores each message once"),
+                format!(
+                    "jetsink can put, get and list objects in {url}, so it stores each message once"
+                ),
             ),
             Self::WriteOnly => Finding::warning(
                 Code::SinkGuarantee,
@@ -86,7 +90,13 @@ impl Access {
 }
 
 async fn list_nothing(store: &Store) -> Result<(), Error> {
-    store.client().list(Some(&store.folder(EMPTY_FOLDER))).next().await.transpose().map(drop)
+    store
+        .client()
+        .list(Some(&store.folder(EMPTY_FOLDER)))
+        .next()
+        .await
+        .transpose()
+        .map(drop)
 }
 
 /// Whether jetsink has written nothing below the URL yet, as far as the first thousand objects show.

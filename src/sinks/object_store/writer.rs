@@ -65,20 +65,27 @@ impl<'a> BatchWriter<'a> {
             messages.dedup_by_key(|(identity, _)| *identity);
         }
         let (identities, messages): (Vec<_>, Vec<_>) = messages.into_iter().unzip();
-        let Some(name) = Name::of(self.bucket.stream(), &identities) else { return Ok(()) };
+        let Some(name) = Name::of(self.bucket.stream(), &identities) else {
+            return Ok(());
+        };
         let object = match encoded {
             Some(object) => object,
             None => self.encode_again(&messages).await?,
         };
-        let bytes =
-            spawn_blocking(move || object.finish()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let bytes = spawn_blocking(move || object.finish())
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
         let bytes = bytes.map_err(|error| cannot_encode(&error))?;
         let store = &self.bucket.store;
-        let path = store.folder(&upload.folder).join(format!("{name}.{}", self.settings.format.extension()));
+        let path = store
+            .folder(&upload.folder)
+            .join(format!("{name}.{}", self.settings.format.extension()));
         #[cfg(feature = "testing")]
         crate::failpoint::hit("object_store.before_upload");
         store.put(&path, bytes.into()).await?;
-        self.bucket.memory.note(path, Arc::new(Content::of(&identities)));
+        self.bucket
+            .memory
+            .note(path, Arc::new(Content::of(&identities)));
         Ok(())
     }
 
@@ -89,18 +96,23 @@ impl<'a> BatchWriter<'a> {
         call: &Call<'m>,
     ) -> Result<Vec<(Identity, &'m Envelope)>, Fault> {
         let messages = call.messages();
-        let wanted = messages
-            .iter()
-            .map(|message| Wanted { identity: message.identity(), subject: Some(&message.subject) });
+        let wanted = messages.iter().map(|message| Wanted {
+            identity: message.identity(),
+            subject: Some(&message.subject),
+        });
         let wanted: Vec<_> = wanted.collect();
         let mut found = self.bucket.find(folder, false, &wanted).await?;
-        let former = messages.first().and_then(|first| self.settings.partition.former_table_folder_of(first));
+        let former = messages
+            .first()
+            .and_then(|first| self.settings.partition.former_table_folder_of(first));
         if let Some(former) = former.filter(|former| former != folder) {
             found.extend(self.bucket.find(&former, false, &wanted).await?);
         }
         found.sort_unstable();
         let mut missing = Vec::with_capacity(messages.len());
-        for (index, ((position, message), wanted)) in call.positions().zip(messages).zip(wanted).enumerate() {
+        for (index, ((position, message), wanted)) in
+            call.positions().zip(messages).zip(wanted).enumerate()
+        {
             if found.binary_search(&index).is_ok() {
                 call.report(position, Ok(()));
             } else {
@@ -114,7 +126,9 @@ impl<'a> BatchWriter<'a> {
     async fn encode_again(&self, messages: &[&Envelope]) -> Result<Object, Fault> {
         let mut object = Object::new(self.settings, messages.iter().copied());
         for message in messages {
-            object.add(message).map_err(|refusal| cannot_encode(&refusal.detail))?;
+            object
+                .add(message)
+                .map_err(|refusal| cannot_encode(&refusal.detail))?;
             tokio::task::coop::consume_budget().await;
         }
         Ok(object)
@@ -158,9 +172,16 @@ impl Writer for BatchWriter<'_> {
     }
 
     fn begin(&self, messages: &[&Envelope]) -> Upload {
-        let folder = messages.first().and_then(|first| self.partition(first).ok()).unwrap_or_default();
+        let folder = messages
+            .first()
+            .and_then(|first| self.partition(first).ok())
+            .unwrap_or_default();
         let object = Some(Object::new(self.settings, messages.iter().copied()));
-        Upload { destination: Destination::named(&folder), folder, object }
+        Upload {
+            destination: Destination::named(&folder),
+            folder,
+            object,
+        }
     }
 
     fn encode(&self, upload: &mut Upload, envelope: &Envelope) -> Result<Destination, Refusal> {
@@ -170,22 +191,34 @@ impl Writer for BatchWriter<'_> {
         Ok(upload.destination)
     }
 
-    fn store<'a>(&'a self, upload: &'a mut Upload, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+    fn store<'a>(
+        &'a self,
+        upload: &'a mut Upload,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let folder = Arc::clone(&upload.folder);
             let stored = async {
-                let Err(fault) = self.write(upload, call).await else { return Ok(()) };
+                let Err(fault) = self.write(upload, call).await else {
+                    return Ok(());
+                };
                 Err(self.diagnose(&folder, fault).await)
             };
             timeout(self.timeout, stored).await.unwrap_or_else(|_| {
-                Err(folder_down(&folder, &format!("the upload did not end within {:.0?}", self.timeout)))
+                Err(folder_down(
+                    &folder,
+                    &format!("the upload did not end within {:.0?}", self.timeout),
+                ))
             })
         })
     }
 }
 
 fn folder_down(folder: &str, detail: &str) -> Fault {
-    Fault::PlaceDown { place: format!("folder /{folder}"), detail: detail.into() }
+    Fault::PlaceDown {
+        place: format!("folder /{folder}"),
+        detail: detail.into(),
+    }
 }
 
 fn cannot_encode(cause: &str) -> Fault {

@@ -22,17 +22,27 @@ use crate::sinks::tls::Proof;
 use crate::sinks::url::UrlSettings as _;
 
 /// Connects to the first host that takes writes, without looking at the table.
-pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
+pub(super) async fn connect(
+    settings: &PostgresSettings,
+) -> Result<(Client, AbortOnDropHandle<()>), Fault> {
     let url = settings.current_url().map_err(Fault::sink_down)?;
     let down = |detail: String| Fault::sink_down(format!("cannot use {url}: {detail}"));
     let server = Server::parse(&url, &settings.tls, &Variables::of_process());
-    let Server { mut config, mut endpoints, connect_timeout, tls, files, .. } =
-        server.map_err(|wrong| down(wrong.what))?;
+    let Server {
+        mut config,
+        mut endpoints,
+        connect_timeout,
+        tls,
+        files,
+        ..
+    } = server.map_err(|wrong| down(wrong.what))?;
     if let Some(source) = settings.password.source() {
         config.password(source.read().map_err(|error| down(chain(&error)))?.expose());
     }
     // A client for TLS does no harm to a connection without it.
-    let mut tls = files.client("postgres", tls.unwrap_or(Proof::Nothing)).map_err(down)?;
+    let mut tls = files
+        .client("postgres", tls.unwrap_or(Proof::Nothing))
+        .map_err(down)?;
     if config.get_ssl_negotiation() == SslNegotiation::Direct {
         // The server accepts a direct handshake only with this protocol name.
         tls.alpn_protocols = vec![b"postgresql".to_vec()];
@@ -43,10 +53,12 @@ pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, Abor
     }
     let mut causes = Vec::new();
     for endpoint in &endpoints {
-        let attempts = attempts(&config, endpoint, connect_timeout).await.unwrap_or_else(|cause| {
-            causes.push(cause);
-            Vec::new()
-        });
+        let attempts = attempts(&config, endpoint, connect_timeout)
+            .await
+            .unwrap_or_else(|cause| {
+                causes.push(cause);
+                Vec::new()
+            });
         for attempt in attempts {
             match timeout(connect_timeout, attempt.connect(tls.clone())).await {
                 Ok(Ok((client, mut connection))) => {
@@ -54,11 +66,15 @@ pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, Abor
                     let mut notices = poll_fn(move |context| connection.poll_message(context));
                     // The client reports that the connection has ended.
                     let connection =
-                        tokio::spawn(async move { while let Some(Ok(_)) = notices.next().await {} });
+                        tokio::spawn(
+                            async move { while let Some(Ok(_)) = notices.next().await {} },
+                        );
                     return Ok((client, AbortOnDropHandle::new(connection)));
                 }
                 Ok(Err(error)) => causes.push(why_unusable(settings, &error)),
-                Err(_) => causes.push(format!("no response within {connect_timeout:?} (connect_timeout)")),
+                Err(_) => causes.push(format!(
+                    "no response within {connect_timeout:?} (connect_timeout)"
+                )),
             }
         }
     }
@@ -67,7 +83,11 @@ pub(super) async fn connect(settings: &PostgresSettings) -> Result<(Client, Abor
 }
 
 /// A configuration for each address of the endpoint.
-async fn attempts(common: &Config, endpoint: &Endpoint, limit: Duration) -> Result<Vec<Config>, String> {
+async fn attempts(
+    common: &Config,
+    endpoint: &Endpoint,
+    limit: Duration,
+) -> Result<Vec<Config>, String> {
     let mut config = common.clone();
     config.port(endpoint.port);
     if config.get_password().is_none()
@@ -86,8 +106,14 @@ async fn attempts(common: &Config, endpoint: &Endpoint, limit: Duration) -> Resu
             let resolved = timeout(limit, lookup_host((name.as_str(), endpoint.port))).await;
             let resolved =
                 resolved.map_err(|_| format!("the host name was not resolved within {limit:?}"))?;
-            resolved.map_err(|error| error.to_string())?.map(|address| address.ip()).collect()
+            resolved
+                .map_err(|error| error.to_string())?
+                .map(|address| address.ip())
+                .collect()
         }
     };
-    Ok(addresses.into_iter().map(|address| config.clone().hostaddr(address).clone()).collect())
+    Ok(addresses
+        .into_iter()
+        .map(|address| config.clone().hostaddr(address).clone())
+        .collect())
 }

@@ -24,10 +24,15 @@ pub(super) fn copy_text(rows: &Rows, numbers: Range<usize>) -> Bytes {
 }
 
 fn write_escaped(mut value: &[u8], out: &mut Vec<u8>) {
-    while let Some(at) = value.iter().position(|byte| matches!(byte, b'\\' | b'\t' | b'\n' | b'\r')) {
+    while let Some(at) = value
+        .iter()
+        .position(|byte| matches!(byte, b'\\' | b'\t' | b'\n' | b'\r'))
+    {
         let (plain, rest) = value.split_at(at);
         out.extend_from_slice(plain);
-        let Some((special, rest)) = rest.split_first() else { return };
+        let Some((special, rest)) = rest.split_first() else {
+            return;
+        };
         out.extend_from_slice(match special {
             b'\t' => b"\\t",
             b'\n' => b"\\n",

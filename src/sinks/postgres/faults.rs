@@ -52,7 +52,9 @@ impl Failure {
 impl Judge {
     /// The failure of a statement that stores rows.
     pub(super) fn failure(&self, error: &Error, way: Way) -> Failure {
-        let Some(error) = error.as_db_error() else { return Failure::Lost };
+        let Some(error) = error.as_db_error() else {
+            return Failure::Lost;
+        };
         let code = error.code().code();
         let of_row = |fault| match self.line(error) {
             Some(line) => Failure::Line(line, fault),
@@ -71,11 +73,16 @@ impl Judge {
             ("2200H" | "25006" | "3F000" | "42501" | "42703" | "42P01" | "42P10" | "53100", _)
             | (_, "58") => Failure::Fault(Fault::sink_down(detail)),
             ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => {
-                of_row(Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail }))
+                of_row(Fault::Refused(Refusal {
+                    reason: ReasonCode::SinkRefused,
+                    detail,
+                }))
             }
             ("42P05" | "26000", _) => Failure::NameTaken,
             // `statement_timeout` (57014) also ends a wait for a lock.
-            ("40001" | "40P01" | "53300" | "55P03" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
+            ("40001" | "40P01" | "53300" | "55P03" | "57014", _) => {
+                Failure::Fault(Fault::throttled(detail))
+            }
             (_, "08" | "57") => Failure::Lost,
             _ => of_row(Fault::transient(detail)),
         }
@@ -84,8 +91,10 @@ impl Judge {
     /// All new messages need the partition that belongs to their time. If a value of the message decides, one message with a wrong value must
     /// not stop the others.
     fn no_partition(&self, error: &DbError) -> Failure {
-        let detail =
-            format!("table {} has no partition for the message (SQLSTATE 23514): create it", self.table);
+        let detail = format!(
+            "table {} has no partition for the message (SQLSTATE 23514): create it",
+            self.table
+        );
         match self.line(error) {
             Some(line) if !self.is_partitioned_by_time => {
                 let place = format!("partition of table {}", self.table);
@@ -99,15 +108,20 @@ impl Judge {
     /// beginning is that of a trigger, and the rest can contain text of a publisher.
     fn line(&self, error: &DbError) -> Option<usize> {
         let rest = self.context(error)?;
-        let digits = rest.find(|sign: char| sign.is_ascii_digit()).and_then(|start| rest.get(start..))?;
-        let end = digits.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(digits.len());
+        let digits = rest
+            .find(|sign: char| sign.is_ascii_digit())
+            .and_then(|start| rest.get(start..))?;
+        let end = digits
+            .find(|sign: char| !sign.is_ascii_digit())
+            .unwrap_or(digits.len());
         digits.get(..end)?.parse::<usize>().ok()?.checked_sub(1)
     }
 
     fn context<'a>(&self, error: &'a DbError) -> Option<&'a str> {
         let context = error.where_()?.strip_prefix("COPY ")?;
-        let context =
-            context.strip_prefix(&self.table).or_else(|| context.strip_prefix(super::session::STAGE))?;
+        let context = context
+            .strip_prefix(&self.table)
+            .or_else(|| context.strip_prefix(super::session::STAGE))?;
         context.strip_prefix(", ")
     }
 
@@ -115,8 +129,15 @@ impl Judge {
     fn column<'a>(&'a self, error: &'a DbError) -> Option<&'a str> {
         error.column().or_else(|| {
             let (before, _) = self.context(error)?.split_once(": ")?;
-            let is_named = |name: &&str| before.strip_suffix(*name).is_some_and(|rest| rest.ends_with(' '));
-            self.layout.names().filter(is_named).max_by_key(|name| name.len())
+            let is_named = |name: &&str| {
+                before
+                    .strip_suffix(*name)
+                    .is_some_and(|rest| rest.ends_with(' '))
+            };
+            self.layout
+                .names()
+                .filter(is_named)
+                .max_by_key(|name| name.len())
         })
     }
 
@@ -143,7 +164,10 @@ impl Judge {
             _ => "the server refuses",
         };
         let mut text = format!("{what} (SQLSTATE {code}, table {}", self.table);
-        for (name, value) in [("column", self.column(error)), ("constraint", error.constraint())] {
+        for (name, value) in [
+            ("column", self.column(error)),
+            ("constraint", error.constraint()),
+        ] {
             if let Some(value) = value {
                 text.push_str(&format!(", {name} {value}"));
             }
@@ -159,7 +183,11 @@ fn is_row_security(error: &DbError) -> bool {
 
 /// The fault when jetsink cannot connect or cannot read the table.
 pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
-    Fault::sink_down(format!("cannot use {}: {}", settings.shown_url(), why_unusable(settings, error)))
+    Fault::sink_down(format!(
+        "cannot use {}: {}",
+        settings.shown_url(),
+        why_unusable(settings, error)
+    ))
 }
 
 /// The cause in such a fault.

@@ -42,7 +42,10 @@ struct Postgres {
 
 impl Postgres {
     fn new(settings: &PostgresSettings) -> Self {
-        Self { settings: settings.clone(), session: Mutex::default() }
+        Self {
+            settings: settings.clone(),
+            session: Mutex::default(),
+        }
     }
 
     /// Connects, and creates the table if jetsink knows its columns.
@@ -70,7 +73,10 @@ impl Postgres {
             // jetsink also drops the session when the sink is down. The next session reads the definition of the table
             // again, so its error can name what is missing.
             if session.is_usable()
-                && !matches!(written, Err(Failure::Lost | Failure::Fault(Fault::SinkDown { .. })))
+                && !matches!(
+                    written,
+                    Err(Failure::Lost | Failure::Fault(Fault::SinkDown { .. }))
+                )
             {
                 *slot = Some(session);
             }
@@ -88,9 +94,17 @@ impl Postgres {
 impl Database for Postgres {
     const NAME: &'static str = "postgres";
 
-    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let way = if rows.may_be_stored() { Way::Staged } else { Way::Direct };
+            let way = if rows.may_be_stored() {
+                Way::Staged
+            } else {
+                Way::Direct
+            };
             let written = self.write(copy_text(rows, call.positions()), way).await;
             if let Err(Failure::Line(line, _)) = &written {
                 call.aborted_by(call.positions().start + line);
@@ -101,9 +115,15 @@ impl Database for Postgres {
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
-            match self.write(copy_text(row, 0..1), Way::Rehearsal).await.map_err(Failure::into_fault) {
+            match self
+                .write(copy_text(row, 0..1), Way::Rehearsal)
+                .await
+                .map_err(Failure::into_fault)
+            {
                 Ok(()) => Some(true),
-                Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => Some(false),
+                Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => {
+                    Some(false)
+                }
                 Err(_) => None,
             }
         })
@@ -127,7 +147,10 @@ impl Database for Postgres {
         Box::pin(async move {
             let mut slot = self.session.lock().await;
             let (session, _) = self.take(&mut slot).await?;
-            let count = session.count(&condition).await.map_err(Failure::into_fault)?;
+            let count = session
+                .count(&condition)
+                .await
+                .map_err(Failure::into_fault)?;
             *slot = Some(session);
             Ok(count)
         })

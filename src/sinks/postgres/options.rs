@@ -54,7 +54,10 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn parse(query: &str, files: &TlsFiles) -> Result<Self, Wrong> {
         let decode = |text| percent_decode_str(text).decode_utf8_lossy();
-        let mut options = Self { files: files.clone(), ..Self::default() };
+        let mut options = Self {
+            files: files.clone(),
+            ..Self::default()
+        };
         // What follows a password can be the rest of it, behind an `&` that was not escaped.
         let mut may_be_secret = false;
         for option in query.split('&').filter(|option| !option.is_empty()) {
@@ -63,25 +66,38 @@ impl Options {
             match (&*name, &*decode(value)) {
                 ("host" | "hostaddr" | "port", _) => options.endpoints.push(option.into()),
                 (name, _) if OF_LIBRARY.contains(&name) => options.for_library.push(option.into()),
-                ("keepalives_count", _) => options.for_library.push(format!("keepalives_retries={value}")),
+                ("keepalives_count", _) => options
+                    .for_library
+                    .push(format!("keepalives_retries={value}")),
                 ("sslmode", mode) => {
-                    options.mode = options.mode.max(Some(Mode::parse(mode).ok_or_else(weak_mode)?))
+                    options.mode = options
+                        .mode
+                        .max(Some(Mode::parse(mode).ok_or_else(weak_mode)?))
                 }
                 // Any public authority signs for anyone's own name, so the name must be checked too.
                 ("sslrootcert", "system") => options.mode = Some(Mode::VerifyFull),
                 ("sslrootcert", path) => {
                     set_file(&mut options.files.ca_file, path, "sslrootcert", "ca_file")?
                 }
-                ("sslcert", path) => {
-                    set_file(&mut options.files.certificate_file, path, "sslcert", "certificate_file")?
+                ("sslcert", path) => set_file(
+                    &mut options.files.certificate_file,
+                    path,
+                    "sslcert",
+                    "certificate_file",
+                )?,
+                ("sslkey", path) => {
+                    set_file(&mut options.files.key_file, path, "sslkey", "key_file")?
                 }
-                ("sslkey", path) => set_file(&mut options.files.key_file, path, "sslkey", "key_file")?,
                 (name, _) if WITHOUT_EFFECT.contains(&name) => {}
                 ("gssencmode", "disable" | "prefer") | ("sslsni", "1") | ("schema", "public") => {}
-                ("client_encoding", encoding) if ["utf8", "utf-8"].contains(&&*encoding.to_lowercase()) => {}
+                ("client_encoding", encoding)
+                    if ["utf8", "utf-8"].contains(&&*encoding.to_lowercase()) => {}
                 ("schema", _) => {
                     let remedy = "remove it, and write the schema before the table: table = \"sales.orders\"";
-                    return Err(Wrong::new("has the option schema, which PostgreSQL does not know", remedy));
+                    return Err(Wrong::new(
+                        "has the option schema, which PostgreSQL does not know",
+                        remedy,
+                    ));
                 }
                 (name, _) => return Err(unknown(Some(name).filter(|_| !may_be_secret))),
             }
@@ -93,7 +109,10 @@ impl Options {
 
 fn set_file(file: &mut Option<PathBuf>, path: &str, option: &str, key: &str) -> Result<(), Wrong> {
     let path = crate::input::expand_home(path.as_ref()).into_owned();
-    if file.replace(path.clone()).is_some_and(|other| other != path) {
+    if file
+        .replace(path.clone())
+        .is_some_and(|other| other != path)
+    {
         return Err(Wrong::new(
             format!("has the option {option}, and {key} names another file"),
             "remove one of them",
@@ -110,15 +129,20 @@ fn weak_mode() -> Wrong {
 }
 
 fn unknown(name: Option<&str>) -> Wrong {
-    let is_plain =
-        |name: &&str| name.len() <= 40 && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_');
+    let is_plain = |name: &&str| {
+        name.len() <= 40
+            && name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
+    };
     match name.filter(is_plain) {
         Some(name) => Wrong::new(
             format!("has the option {name}, which jetsink does not support with this value"),
             "remove it",
         ),
-        None => {
-            Wrong::new("has an option that jetsink does not know", "remove it; in a password, write & as %26")
-        }
+        None => Wrong::new(
+            "has an option that jetsink does not know",
+            "remove it; in a password, write & as %26",
+        ),
     }
 }

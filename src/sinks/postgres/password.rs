@@ -16,23 +16,38 @@ pub(super) fn of_environment(config: &Config, endpoint: &Endpoint) -> Option<Zer
         return Some(password.into());
     }
     let path = PathBuf::from(variable("PGPASSFILE").as_deref().unwrap_or("~/.pgpass"));
-    let file = Input::File(&crate::input::expand_home(&path)).secret().ok()?;
+    let file = Input::File(&crate::input::expand_home(&path))
+        .secret()
+        .ok()?;
     let host = match &endpoint.host {
         Host::Tcp(name) => name,
         Host::Unix(_) => "localhost",
     };
     let user = config.get_user().unwrap_or_default();
-    find(&file, [host, &endpoint.port.to_string(), config.get_dbname().unwrap_or(user), user])
+    find(
+        &file,
+        [
+            host,
+            &endpoint.port.to_string(),
+            config.get_dbname().unwrap_or(user),
+            user,
+        ],
+    )
 }
 
 /// The password of the first line `host:port:database:user:password` that matches. `*` matches anything.
 fn find(file: &str, wanted: [&str; 4]) -> Option<Zeroizing<String>> {
-    file.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let mut fields = fields(line).into_iter();
-        let matches =
-            wanted.iter().all(|value| fields.next().is_some_and(|field| *field == "*" || *field == *value));
-        fields.next().filter(|_| matches)
-    })
+    file.lines()
+        .filter(|line| !line.starts_with('#'))
+        .find_map(|line| {
+            let mut fields = fields(line).into_iter();
+            let matches = wanted.iter().all(|value| {
+                fields
+                    .next()
+                    .is_some_and(|field| *field == "*" || *field == *value)
+            });
+            fields.next().filter(|_| matches)
+        })
 }
 
 /// Splits a line at its colons. A backslash escapes the next character.
@@ -57,7 +72,8 @@ mod tests {
     #[test]
     fn the_first_matching_line_gives_the_password() {
         let file = "#db:*:*:*:comment\ndb:5433:*:me:other port\n\\:\\:1:*:*:*:six\ndb:*:app:me:a\\:b\\\\c\n*:*:*:me:any\nshort:line";
-        let password = |host, user| find(file, [host, "5432", "app", user]).map(|found| found.to_string());
+        let password =
+            |host, user| find(file, [host, "5432", "app", user]).map(|found| found.to_string());
         assert_eq!(password("db", "me").as_deref(), Some("a:b\\c"));
         assert_eq!(password("::1", "you").as_deref(), Some("six"));
         assert_eq!(password("db2", "me").as_deref(), Some("any"));

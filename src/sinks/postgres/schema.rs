@@ -49,7 +49,10 @@ impl Schema {
         if let Some(namespace) = namespace
             && let Some(missing) = read_namespace(client, namespace).await?
         {
-            return Ok(Self { namespace: Some(missing), ..Self::default() });
+            return Ok(Self {
+                namespace: Some(missing),
+                ..Self::default()
+            });
         }
         let mut schema = Self::default();
         let mut index = String::new();
@@ -57,11 +60,19 @@ impl Schema {
             match what.as_str() {
                 "volatile" => schema.is_volatile = name == "off",
                 "column" | "needed" => {
-                    let column = TableColumn { name, kind: more, needs_value: what == "needed" };
+                    let column = TableColumn {
+                        name,
+                        kind: more,
+                        needs_value: what == "needed",
+                    };
                     schema.table.get_or_insert_default().columns.push(column);
                 }
                 "nullable" => schema.table.get_or_insert_default().nullable.push(name),
-                "partitions" => schema.table.get_or_insert_default().partitioned_by.push(name),
+                "partitions" => schema
+                    .table
+                    .get_or_insert_default()
+                    .partitioned_by
+                    .push(name),
                 "identity" => schema.identity_columns.push(name),
                 "generated" => schema.generated_columns.push(name),
                 "no table" => schema.is_no_table = true,
@@ -76,7 +87,10 @@ impl Schema {
                         index = more;
                         indexes.push(Vec::new());
                     }
-                    indexes.last_mut().into_iter().for_each(|columns| columns.push(name.clone()));
+                    indexes
+                        .last_mut()
+                        .into_iter()
+                        .for_each(|columns| columns.push(name.clone()));
                 }
             }
         }
@@ -87,22 +101,41 @@ impl Schema {
     pub(super) fn warnings(&self, name: &str, layout: &Layout) -> Vec<Finding> {
         let mut warnings = Vec::new();
         if self.is_volatile {
-            let seen =
-                "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
-            warnings.push(Finding::warning(Code::SinkTable, seen, "set fsync = on in postgresql.conf"));
+            let seen = "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
+            warnings.push(Finding::warning(
+                Code::SinkTable,
+                seen,
+                "set fsync = on in postgresql.conf",
+            ));
         }
         if !self.unlogged.is_empty() {
             let what = format!(
                 "table {} is UNLOGGED: a crash of PostgreSQL removes all its rows, also those that jetsink has acknowledged",
                 self.unlogged.join(", ")
             );
-            let sql: Vec<_> =
-                self.unlogged.iter().map(|table| format!("ALTER TABLE {table} SET LOGGED;")).collect();
-            warnings.push(Missing { what, sql: sql.join(" ") }.finding("run"));
+            let sql: Vec<_> = self
+                .unlogged
+                .iter()
+                .map(|table| format!("ALTER TABLE {table} SET LOGGED;"))
+                .collect();
+            warnings.push(
+                Missing {
+                    what,
+                    sql: sql.join(" "),
+                }
+                .finding("run"),
+            );
         }
-        if let Some(column) = self.table.as_ref().and_then(|table| table.nullable_in_index(layout)) {
-            let remedy =
-                format!("run: ALTER TABLE {} ALTER COLUMN {} SET NOT NULL;", qualified(name), quoted(column));
+        if let Some(column) = self
+            .table
+            .as_ref()
+            .and_then(|table| table.nullable_in_index(layout))
+        {
+            let remedy = format!(
+                "run: ALTER TABLE {} ALTER COLUMN {} SET NOT NULL;",
+                qualified(name),
+                quoted(column)
+            );
             warnings.push(nullable_warning(name, column, remedy));
         }
         warnings
@@ -110,33 +143,57 @@ impl Schema {
 
     /// Whether jetsink can create the table, which does not exist.
     pub(super) fn can_create(&self, layout: &Layout) -> bool {
-        self.namespace.is_none() && self.table.is_none() && layout.is_own && self.grant_to_create.is_empty()
+        self.namespace.is_none()
+            && self.table.is_none()
+            && layout.is_own
+            && self.grant_to_create.is_empty()
     }
 
     /// What the table or the user lacks.
     pub(super) fn missing(&self, name: &str, layout: &Layout) -> Option<Finding> {
-        self.find_missing(name, layout).map(|missing| missing.finding("run"))
+        self.find_missing(name, layout)
+            .map(|missing| missing.finding("run"))
     }
 
     fn find_missing(&self, name: &str, layout: &Layout) -> Option<Missing> {
-        if let Some(missing) = self.namespace.clone().or_else(|| self.unwritable(name, layout)) {
+        if let Some(missing) = self
+            .namespace
+            .clone()
+            .or_else(|| self.unwritable(name, layout))
+        {
             return Some(missing);
         }
         if self.table.is_none() && layout.is_own && !self.grant_to_create.is_empty() {
             let what = format!("table {name} does not exist, and the user may not create it");
-            return Some(Missing { what, sql: self.grant_to_create.clone() });
+            return Some(Missing {
+                what,
+                sql: self.grant_to_create.clone(),
+            });
         }
-        DIALECT.missing(&qualified(name), self.table.as_ref(), layout).or_else(|| {
-            let what = format!("the user lacks a privilege for table {name}");
-            (!self.grants.is_empty()).then(|| Missing { what, sql: self.grants.join(" ") })
-        })
+        DIALECT
+            .missing(&qualified(name), self.table.as_ref(), layout)
+            .or_else(|| {
+                let what = format!("the user lacks a privilege for table {name}");
+                (!self.grants.is_empty()).then(|| Missing {
+                    what,
+                    sql: self.grants.join(" "),
+                })
+            })
     }
 
     /// Why the server would refuse every row.
     fn unwritable(&self, name: &str, layout: &Layout) -> Option<Missing> {
-        let written =
-            |columns: &[String]| layout.names().find(|name| columns.iter().any(|column| column == name));
-        let without_sql = |what| Some(Missing { what, sql: String::new() });
+        let written = |columns: &[String]| {
+            layout
+                .names()
+                .find(|name| columns.iter().any(|column| column == name))
+        };
+        let without_sql = |what| {
+            Some(Missing {
+                what,
+                sql: String::new(),
+            })
+        };
         if self.is_no_table {
             return without_sql(format!(
                 "{name} is a view or a foreign table, which cannot have a unique index: name a table"
@@ -174,7 +231,9 @@ async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, 
             FROM (SELECT (SELECT oid FROM pg_namespace WHERE nspname = {})) namespace (oid)",
         literal(name)
     );
-    let Some([user, oid, may_use]) = rows(client, &sql).await?.pop() else { return Ok(None) };
+    let Some([user, oid, may_use]) = rows(client, &sql).await?.pop() else {
+        return Ok(None);
+    };
     let (what, sql) = match (oid.is_empty(), may_use.as_str()) {
         (true, _) => (
             format!("schema {name} does not exist"),
@@ -192,7 +251,8 @@ async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, 
 /// The questions about the table. Each row of the result begins with what it is.
 fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String {
     let table = format!("to_regclass({})", literal(&qualified(name)));
-    let columns = format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");
+    let columns =
+        format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");
     // A trigger can fill in a value. `to_jsonb` reads fields of the catalog that older servers lack.
     format!(
         "SELECT 'volatile', current_setting('fsync'), '';
@@ -234,9 +294,21 @@ pub(super) async fn rows<const COLUMNS: usize>(
     client: &Client,
     sql: &str,
 ) -> Result<Vec<[String; COLUMNS]>, Error> {
-    let rows = client.simple_query(sql).await?.into_iter().filter_map(|message| {
-        let SimpleQueryMessage::Row(row) = message else { return None };
-        Some(std::array::from_fn(|column| row.try_get(column).ok().flatten().unwrap_or_default().to_owned()))
-    });
+    let rows = client
+        .simple_query(sql)
+        .await?
+        .into_iter()
+        .filter_map(|message| {
+            let SimpleQueryMessage::Row(row) = message else {
+                return None;
+            };
+            Some(std::array::from_fn(|column| {
+                row.try_get(column)
+                    .ok()
+                    .flatten()
+                    .unwrap_or_default()
+                    .to_owned()
+            }))
+        });
     Ok(rows.collect())
 }

@@ -46,32 +46,66 @@ pub(super) struct Endpoint {
 impl Server {
     /// Reads the URL. It shows nothing of it but the name of an option, since a password with odd characters can stand anywhere.
     pub(super) fn parse(url: &Url, files: &TlsFiles, variables: &Variables) -> Result<Self, Wrong> {
-        let invalid = || Wrong::new("is not a URL of PostgreSQL, or an option has a wrong value", EXAMPLE);
+        let invalid = || {
+            Wrong::new(
+                "is not a URL of PostgreSQL, or an option has a wrong value",
+                EXAMPLE,
+            )
+        };
         let url = PostgresUrl::split(url.expose()).ok_or_else(invalid)?;
-        let Options { endpoints, for_library, mode, files } = Options::parse(url.query, files)?;
-        let with_hosts = client_config(url, &[&*endpoints, &*for_library].concat()).ok_or_else(invalid)?;
+        let Options {
+            endpoints,
+            for_library,
+            mode,
+            files,
+        } = Options::parse(url.query, files)?;
+        let with_hosts =
+            client_config(url, &[&*endpoints, &*for_library].concat()).ok_or_else(invalid)?;
         let endpoints = Endpoint::all(&with_hosts)?;
         let (tls, warnings) = ssl_mode::choose(mode, &with_hosts, &files, variables);
 
-        let mut config = client_config(PostgresUrl { hosts: "", ..url }, &for_library).ok_or_else(invalid)?;
-        config.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
+        let mut config =
+            client_config(PostgresUrl { hosts: "", ..url }, &for_library).ok_or_else(invalid)?;
+        config.ssl_mode(if tls.is_some() {
+            SslMode::Require
+        } else {
+            SslMode::Disable
+        });
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        config.keepalives_idle(KEEPALIVE).tcp_user_timeout(UNCONFIRMED);
+        config
+            .keepalives_idle(KEEPALIVE)
+            .tcp_user_timeout(UNCONFIRMED);
         if config.get_application_name().is_none() {
             config.application_name("jetsink");
         }
-        let connect_timeout = config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-        Ok(Self { config, endpoints, connect_timeout, tls, files, warnings })
+        let connect_timeout = config
+            .get_connect_timeout()
+            .copied()
+            .unwrap_or(CONNECT_TIMEOUT);
+        Ok(Self {
+            config,
+            endpoints,
+            connect_timeout,
+            tls,
+            files,
+            warnings,
+        })
     }
 }
 
 impl Endpoint {
     fn all(config: &Config) -> Result<Vec<Self>, Wrong> {
-        let (hosts, addresses, ports) = (config.get_hosts(), config.get_hostaddrs(), config.get_ports());
+        let (hosts, addresses, ports) = (
+            config.get_hosts(),
+            config.get_hostaddrs(),
+            config.get_ports(),
+        );
         if hosts.is_empty() {
             return Err(Wrong::new("names no host", EXAMPLE));
         }
-        if ![0, hosts.len()].contains(&addresses.len()) || ![0, 1, hosts.len()].contains(&ports.len()) {
+        if ![0, hosts.len()].contains(&addresses.len())
+            || ![0, 1, hosts.len()].contains(&ports.len())
+        {
             return Err(Wrong::new(
                 "has not one hostaddr and one port for each host",
                 "write each port behind its host",
@@ -80,7 +114,11 @@ impl Endpoint {
         let endpoint = |(index, host): (usize, &Host)| Self {
             host: host.clone(),
             address: addresses.get(index).copied(),
-            port: ports.get(index).or_else(|| ports.first()).copied().unwrap_or(DEFAULT_PORT),
+            port: ports
+                .get(index)
+                .or_else(|| ports.first())
+                .copied()
+                .unwrap_or(DEFAULT_PORT),
         };
         Ok(hosts.iter().enumerate().map(endpoint).collect())
     }
@@ -89,8 +127,16 @@ impl Endpoint {
 /// The client library ends the user information at the first `@` anywhere, and would look up the rest of a password as a host.
 fn client_config(url: PostgresUrl<'_>, options: &[String]) -> Option<Config> {
     let escape = |text: &str| text.replace('@', "%40");
-    let user_info = url.user_info.map(|info| format!("{}@", escape(info))).unwrap_or_default();
-    let rest = escape(&format!("{}/{}?{}", url.hosts, url.database, options.join("&")));
+    let user_info = url
+        .user_info
+        .map(|info| format!("{}@", escape(info)))
+        .unwrap_or_default();
+    let rest = escape(&format!(
+        "{}/{}?{}",
+        url.hosts,
+        url.database,
+        options.join("&")
+    ));
     format!("postgres://{user_info}{rest}").parse().ok()
 }
 
@@ -99,7 +145,11 @@ mod tests {
     use super::*;
 
     fn parse(url: &str) -> Result<Server, Wrong> {
-        Server::parse(&url.to_owned().into(), &TlsFiles::default(), &Variables::default())
+        Server::parse(
+            &url.to_owned().into(),
+            &TlsFiles::default(),
+            &Variables::default(),
+        )
     }
 
     #[test]
@@ -110,16 +160,28 @@ mod tests {
                 "postgresql://me:a%40b@db:5433,db2:5432/app?sslmode=verify-full&connect_timeout=3",
                 Some(Proof::Host),
             ),
-            ("postgres://me@db/app?application_name=x&sslmode=verify-ca", Some(Proof::Authority)),
+            (
+                "postgres://me@db/app?application_name=x&sslmode=verify-ca",
+                Some(Proof::Authority),
+            ),
             ("postgres://me@db/app?sslmode=require", Some(Proof::Nothing)),
             ("postgres://me@db/app?sslmode=disable", None),
             ("postgres://me@localhost/app", None),
             ("postgres://me@127.0.0.1,[::1]/app", None),
             ("postgres://me@%2Frun%2Fpostgresql/app", None),
             ("postgres://me@/app?host=/run/postgresql", None),
-            ("postgres://me:a?b@localhost/app?sslmode=require", Some(Proof::Nothing)),
-            ("postgres://me@localhost/app?ssl%6Dode=verify%2Dca", Some(Proof::Authority)),
-            ("postgres://me@db/app?sslmode=disable&sslmode=verify-full&sslmode=require", Some(Proof::Host)),
+            (
+                "postgres://me:a?b@localhost/app?sslmode=require",
+                Some(Proof::Nothing),
+            ),
+            (
+                "postgres://me@localhost/app?ssl%6Dode=verify%2Dca",
+                Some(Proof::Authority),
+            ),
+            (
+                "postgres://me@db/app?sslmode=disable&sslmode=verify-full&sslmode=require",
+                Some(Proof::Host),
+            ),
         ] {
             assert_eq!(parse(url).unwrap().tls, expected, "{url}");
         }
@@ -127,14 +189,28 @@ mod tests {
 
     #[test]
     fn options_of_providers_are_taken_and_others_are_named() {
-        let with = |options: &str| parse(&format!("postgres://me@db/app?sslmode=require&{options}"));
+        let with =
+            |options: &str| parse(&format!("postgres://me@db/app?sslmode=require&{options}"));
         let known = "supa=base-pooler.x&pgbouncer=true&schema=public&keepalives_count=3&gssencmode=disable&target_session_attrs=primary";
-        assert_eq!(with(known).unwrap().config.get_keepalives_retries(), Some(3));
+        assert_eq!(
+            with(known).unwrap().config.get_keepalives_retries(),
+            Some(3)
+        );
         assert_eq!(with("sslrootcert=system").unwrap().tls, Some(Proof::Host));
         let server = with("sslrootcert=%2Fetc%2Frds.pem").unwrap();
-        assert_eq!((server.tls, server.files.ca_file), (Some(Proof::Authority), Some("/etc/rds.pem".into())));
+        assert_eq!(
+            (server.tls, server.files.ca_file),
+            (Some(Proof::Authority), Some("/etc/rds.pem".into()))
+        );
         for name in ["gssencmode", "schema", "sslcrl", "conect_timeout"] {
-            assert!(with(&format!("{name}=require")).err().unwrap().what.contains(name), "{name}");
+            assert!(
+                with(&format!("{name}=require"))
+                    .err()
+                    .unwrap()
+                    .what
+                    .contains(name),
+                "{name}"
+            );
         }
     }
 
@@ -143,12 +219,27 @@ mod tests {
         for password in ["a@b", "12/34", "a?b", "a?b=c", "12?3", "a#b", "a:b"] {
             let in_query = format!("postgres://db/app?user=me&password={password}");
             for url in [format!("postgres://me:{password}@db/app"), in_query] {
-                let Server { config, endpoints, .. } = parse(&url).unwrap();
-                let hosts: Vec<_> = endpoints.into_iter().map(|endpoint| endpoint.host).collect();
-                let read = (config.get_user(), config.get_password(), hosts, config.get_dbname());
+                let Server {
+                    config, endpoints, ..
+                } = parse(&url).unwrap();
+                let hosts: Vec<_> = endpoints
+                    .into_iter()
+                    .map(|endpoint| endpoint.host)
+                    .collect();
+                let read = (
+                    config.get_user(),
+                    config.get_password(),
+                    hosts,
+                    config.get_dbname(),
+                );
                 assert_eq!(
                     read,
-                    (Some("me"), Some(password.as_bytes()), vec![Host::Tcp("db".into())], Some("app")),
+                    (
+                        Some("me"),
+                        Some(password.as_bytes()),
+                        vec![Host::Tcp("db".into())],
+                        Some("app")
+                    ),
                     "{url}"
                 );
             }

@@ -52,8 +52,11 @@ impl Session {
     pub(super) async fn connect(settings: &PostgresSettings, creates: bool) -> Result<Self, Fault> {
         let (client, connection) = connect(settings).await?;
         let (name, layout) = (&settings.table.table, Layout::new(&settings.table));
-        let read =
-            async || Schema::read(&client, name, &layout).await.map_err(|error| cannot_use(settings, &error));
+        let read = async || {
+            Schema::read(&client, name, &layout)
+                .await
+                .map_err(|error| cannot_use(settings, &error))
+        };
         let mut schema = read().await?;
         if creates && schema.can_create(&layout) {
             client
@@ -66,15 +69,20 @@ impl Session {
             return Err(Fault::sink_down(missing.text()));
         }
         let table = qualified(name);
-        let (columns, index) =
-            (layout.columns_in_sql(), schema.table.as_ref().and_then(|own| own.index_for(&layout)));
+        let (columns, index) = (
+            layout.columns_in_sql(),
+            schema.table.as_ref().and_then(|own| own.index_for(&layout)),
+        );
         let on_conflict = layout.on_conflict(&table, index.unwrap_or_default());
         let rows = if layout.key.is_empty() {
             format!("SELECT {columns} FROM {STAGE}")
         } else {
             // The newest message of each key. All writers lock the rows in the same order.
             let key = list(layout.unique());
-            let newest = layout.version().into_iter().map(|own| format!("{} DESC", list([own])));
+            let newest = layout
+                .version()
+                .into_iter()
+                .map(|own| format!("{} DESC", list([own])));
             let newest = newest.collect::<Vec<_>>().join(", ");
             format!("SELECT DISTINCT ON ({key}) {columns} FROM {STAGE} ORDER BY {key}, {newest}")
         };
@@ -82,7 +90,9 @@ impl Session {
             client,
             is_broken: false,
             _connection: connection,
-            insert: format!("INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"),
+            insert: format!(
+                "INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"
+            ),
             judge: Judge {
                 table: name.rsplit('.').next().unwrap_or(name).to_owned(),
                 is_partitioned_by_time: schema
@@ -98,7 +108,11 @@ impl Session {
 
     /// Stores lines in one transaction.
     pub(super) async fn write(&mut self, lines: Bytes, way: Way) -> Result<(), Failure> {
-        let way = if way == Way::Direct && !self.judge.layout.key.is_empty() { Way::Staged } else { way };
+        let way = if way == Way::Direct && !self.judge.layout.key.is_empty() {
+            Way::Staged
+        } else {
+            way
+        };
         let written = async {
             self.client.batch_execute(BEGIN).await?;
             if way == Way::Direct {
@@ -109,7 +123,10 @@ impl Session {
             if way == Way::Staged {
                 return self.client.batch_execute("COMMIT").await.map(|()| true);
             }
-            self.client.batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK").await.map(|()| inserted > 0)
+            self.client
+                .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
+                .await
+                .map(|()| inserted > 0)
         };
         let error = match written.await {
             Ok(true) => return Ok(()),
@@ -132,7 +149,11 @@ impl Session {
         self.copy(STAGE, lines).await?;
         let responses = self.client.simple_query(&self.insert).await?;
         let changed = responses.iter().find_map(|response| {
-            if let SimpleQueryMessage::CommandComplete(rows) = response { Some(*rows) } else { None }
+            if let SimpleQueryMessage::CommandComplete(rows) = response {
+                Some(*rows)
+            } else {
+                None
+            }
         });
         Ok(changed.unwrap_or_default())
     }
@@ -143,19 +164,31 @@ impl Session {
     }
 
     async fn copy(&self, table: &str, lines: Bytes) -> Result<(), Error> {
-        let sql = format!("COPY {table} ({}) FROM STDIN", self.judge.layout.columns_in_sql());
+        let sql = format!(
+            "COPY {table} ({}) FROM STDIN",
+            self.judge.layout.columns_in_sql()
+        );
         let mut sink = pin!(self.client.copy_in::<_, Bytes>(&sql).await?);
         sink.send(lines).await?;
         sink.finish().await.map(drop)
     }
 
     /// The rows of the query. A value that is no integer counts as NULL.
-    pub(super) async fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+    pub(super) async fn epochs(
+        &self,
+        query: &EpochQuery,
+    ) -> Result<Vec<Vec<Option<i64>>>, Failure> {
         let response = self.client.simple_query(&query.sql(&self.table)).await;
         let response = response.map_err(|error| self.judge.failure(&error, Way::Staged))?;
         let rows = response.iter().filter_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else { return None };
-            Some((0..row.len()).map(|column| row.try_get(column).ok()??.parse().ok()).collect())
+            let SimpleQueryMessage::Row(row) = message else {
+                return None;
+            };
+            Some(
+                (0..row.len())
+                    .map(|column| row.try_get(column).ok()??.parse().ok())
+                    .collect(),
+            )
         });
         Ok(rows.collect())
     }
@@ -163,8 +196,9 @@ impl Session {
     /// How many rows match the condition.
     pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
         let sql = format!("SELECT count(*) FROM {} WHERE {condition}", self.table);
-        let counts =
-            rows(&self.client, &sql).await.map_err(|error| self.judge.failure(&error, Way::Staged))?;
+        let counts = rows(&self.client, &sql)
+            .await
+            .map_err(|error| self.judge.failure(&error, Way::Staged))?;
         let count = counts.first().and_then(|[count]| count.parse().ok());
         count.ok_or(Failure::Lost)
     }

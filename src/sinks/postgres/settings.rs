@@ -47,7 +47,9 @@ impl PostgresSettings {
         let schema = Schema::read(&client, name, &layout).await;
         let schema = schema.map_err(|error| cannot_use(self, &error))?;
         check.findings = schema.warnings(name, &layout);
-        check.past = Past::New { empty_directory: None };
+        check.past = Past::New {
+            empty_directory: None,
+        };
         if schema.can_create(&layout) {
             return Ok(check);
         }
@@ -73,12 +75,23 @@ impl UrlSettings for PostgresSettings {
 
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
         match Server::parse(url, &self.tls, &Variables::of_process()) {
-            Ok(Server { tls, files, warnings, .. }) => {
+            Ok(Server {
+                tls,
+                files,
+                warnings,
+                ..
+            }) => {
                 if files != self.tls {
                     files.check(checks);
                 }
-                files.check_scheme(tls.is_some(), "write sslmode=verify-full in the URL", checks);
-                warnings.into_iter().for_each(|warning| checks.warn(warning));
+                files.check_scheme(
+                    tls.is_some(),
+                    "write sslmode=verify-full in the URL",
+                    checks,
+                );
+                warnings
+                    .into_iter()
+                    .for_each(|warning| checks.warn(warning));
             }
             Err(wrong) => checks.refuse("url", wrong.what, wrong.remedy),
         }
@@ -94,7 +107,10 @@ impl SinkSettings for PostgresSettings {
 
     /// Each batch costs several answers of the server and one wait for its disk.
     fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults { batch_size: Some(2000), ..BatchDefaults::default() }
+        BatchDefaults {
+            batch_size: Some(2000),
+            ..BatchDefaults::default()
+        }
     }
 
     fn destination(&self) -> String {
@@ -105,16 +121,27 @@ impl SinkSettings for PostgresSettings {
         self.table.refuses(envelope)
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            self.look(source).await.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+            self.look(source)
+                .await
+                .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let database = Postgres::new(self);
-            database.open().await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+            database
+                .open()
+                .await
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
         })
     }

@@ -20,7 +20,12 @@ pub(super) enum Mode {
 
 impl Mode {
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let all = [Self::Disable, Self::Require, Self::VerifyCa, Self::VerifyFull];
+        let all = [
+            Self::Disable,
+            Self::Require,
+            Self::VerifyCa,
+            Self::VerifyFull,
+        ];
         all.into_iter().find(|mode| mode.name() == text)
     }
 
@@ -50,7 +55,9 @@ impl Variables {
             let name = name.to_string_lossy();
             if name == MODE_VARIABLE {
                 variables.mode = Some(value.to_string_lossy().into_owned());
-            } else if name.starts_with("PGSSL") || ["PGREQUIRESSL", "PGCHANNELBINDING"].contains(&&*name) {
+            } else if name.starts_with("PGSSL")
+                || ["PGREQUIRESSL", "PGCHANNELBINDING"].contains(&&*name)
+            {
                 variables.unsupported.push(name.into_owned());
             }
         }
@@ -110,7 +117,9 @@ fn default_mode(config: &Config, files: &TlsFiles, in_variable: Option<Mode>) ->
         return Mode::Disable;
     }
     if files.is_set() || has_tls_options(config) {
-        return in_variable.filter(|mode| *mode != Mode::Disable).unwrap_or(Mode::VerifyFull);
+        return in_variable
+            .filter(|mode| *mode != Mode::Disable)
+            .unwrap_or(Mode::VerifyFull);
     }
     in_variable.unwrap_or(Mode::Disable)
 }
@@ -123,7 +132,10 @@ fn has_tls_options(config: &Config) -> bool {
 fn is_this_machine(host: &Host) -> bool {
     match host {
         Host::Tcp(name) => {
-            name == "localhost" || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+            name == "localhost"
+                || name
+                    .parse::<IpAddr>()
+                    .is_ok_and(|address| address.is_loopback())
         }
         Host::Unix(path) => path.is_absolute(),
     }
@@ -136,18 +148,37 @@ mod tests {
 
     /// The proof, and how many warnings there are.
     fn choice(url: &str, files: &TlsFiles, variable: Option<&str>) -> (Option<Proof>, usize) {
-        let variables = Variables { mode: variable.map(str::to_owned), ..Variables::default() };
-        let server = Server::parse(&format!("postgres://me@{url}").into(), files, &variables).unwrap();
+        let variables = Variables {
+            mode: variable.map(str::to_owned),
+            ..Variables::default()
+        };
+        let server =
+            Server::parse(&format!("postgres://me@{url}").into(), files, &variables).unwrap();
         (server.tls, server.warnings.len())
     }
 
     #[test]
     fn a_ca_file_is_always_used() {
-        let files = TlsFiles { ca_file: Some("ca.pem".into()), ..TlsFiles::default() };
-        assert_eq!(choice("db/app?sslmode=require", &files, None), (Some(Proof::Authority), 0));
-        assert_eq!(choice("localhost/app", &files, None), (Some(Proof::Host), 0));
-        assert_eq!(choice("localhost/app", &files, Some("require")), (Some(Proof::Authority), 0));
-        assert_eq!(choice("localhost/app", &files, Some("disable")), (Some(Proof::Host), 1));
+        let files = TlsFiles {
+            ca_file: Some("ca.pem".into()),
+            ..TlsFiles::default()
+        };
+        assert_eq!(
+            choice("db/app?sslmode=require", &files, None),
+            (Some(Proof::Authority), 0)
+        );
+        assert_eq!(
+            choice("localhost/app", &files, None),
+            (Some(Proof::Host), 0)
+        );
+        assert_eq!(
+            choice("localhost/app", &files, Some("require")),
+            (Some(Proof::Authority), 0)
+        );
+        assert_eq!(
+            choice("localhost/app", &files, Some("disable")),
+            (Some(Proof::Host), 1)
+        );
     }
 
     #[test]
@@ -161,7 +192,11 @@ mod tests {
             ("db/app?sslmode=disable", "verify-full", (None, 1)),
             ("%2Frun%2Fpostgresql/app", "verify-full", (None, 1)),
         ] {
-            assert_eq!(choice(url, &TlsFiles::default(), Some(variable)), expected, "{url} {variable}");
+            assert_eq!(
+                choice(url, &TlsFiles::default(), Some(variable)),
+                expected,
+                "{url} {variable}"
+            );
         }
     }
 
@@ -171,8 +206,14 @@ mod tests {
             ("localhost/app?hostaddr=192.0.2.1", (Some(Proof::Host), 0)),
             ("localhost/app?hostaddr=127.0.0.1", (None, 0)),
             ("db/app?hostaddr=127.0.0.1", (Some(Proof::Host), 0)),
-            ("localhost/app?sslnegotiation=direct", (Some(Proof::Host), 0)),
-            ("localhost/app?channel_binding=require", (Some(Proof::Host), 0)),
+            (
+                "localhost/app?sslnegotiation=direct",
+                (Some(Proof::Host), 0),
+            ),
+            (
+                "localhost/app?channel_binding=require",
+                (Some(Proof::Host), 0),
+            ),
             ("db/app?sslnegotiation=direct&sslmode=disable", (None, 1)),
         ] {
             assert_eq!(choice(url, &TlsFiles::default(), None), expected, "{url}");

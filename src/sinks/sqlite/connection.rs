@@ -53,8 +53,11 @@ impl Connection {
         let name = quoted(&settings.table.table);
         let on_conflict = layout.on_conflict(&name, table.index_for(&layout).unwrap_or_default());
         let places = vec!["?"; layout.names().count()].join(", ");
-        let is_number =
-            |own: &str| table.type_of(own).is_some_and(|kind| kind.to_uppercase().contains("INT"));
+        let is_number = |own: &str| {
+            table
+                .type_of(own)
+                .is_some_and(|kind| kind.to_uppercase().contains("INT"))
+        };
         Ok(Self {
             inner,
             file: file_id(&settings.path),
@@ -72,20 +75,26 @@ impl Connection {
     /// Stores some rows in one transaction. They are safe on the disk when this returns.
     pub(super) fn store(&mut self, rows: &Rows, numbers: Range<usize>) -> Result<Stored, Fault> {
         let mut refused = Vec::new();
-        let transaction =
-            self.inner.transaction_with_behavior(TransactionBehavior::Immediate).map_err(fault_of)?;
+        let transaction = self
+            .inner
+            .transaction_with_behavior(TransactionBehavior::Immediate)
+            .map_err(fault_of)?;
         let mut insert = transaction.prepare_cached(&self.insert).map_err(fault_of)?;
         for row in numbers {
             match execute(&mut insert, rows.row(row), &self.has_numbers).map_err(fault_of) {
                 Ok(_) => {}
                 // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a trigger says RAISE(ROLLBACK).
-                Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => refused.push((row, fault)),
-                Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => return Err(fault),
+                Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => {
+                    refused.push((row, fault))
+                }
+                Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => {
+                    return Err(fault);
+                }
                 Err(fault) => {
                     // A table that was dropped or changed has the same error as a wrong value.
-                    transaction
-                        .prepare(&self.insert)
-                        .map_err(|_| Fault::sink_down(format!("table {} has changed", self.table)))?;
+                    transaction.prepare(&self.insert).map_err(|_| {
+                        Fault::sink_down(format!("table {} has changed", self.table))
+                    })?;
                     return Ok(Stored::Nothing { row, fault });
                 }
             }
@@ -101,10 +110,15 @@ impl Connection {
         // SQLite checks deferred foreign keys only in a commit. After that check it calls this hook, which forces a rollback.
         self.inner.commit_hook(Some(|| true)).map_err(fault_of)?;
         let mut changed = 0;
-        let rehearsed =
-            self.inner.transaction_with_behavior(TransactionBehavior::Immediate).and_then(|transaction| {
-                changed =
-                    execute(&mut *transaction.prepare_cached(&self.insert)?, row.row(0), &self.has_numbers)?;
+        let rehearsed = self
+            .inner
+            .transaction_with_behavior(TransactionBehavior::Immediate)
+            .and_then(|transaction| {
+                changed = execute(
+                    &mut *transaction.prepare_cached(&self.insert)?,
+                    row.row(0),
+                    &self.has_numbers,
+                )?;
                 transaction.commit()
             });
         self.inner
@@ -132,7 +146,9 @@ impl Connection {
         let place = self.path.display();
         match file_id(&self.path) {
             found if found == self.file => Ok(()),
-            Some(_) => Err(Fault::sink_down(format!("{place} was replaced while jetsink had it open"))),
+            Some(_) => Err(Fault::sink_down(format!(
+                "{place} was replaced while jetsink had it open"
+            ))),
             None => Err(Fault::sink_down(format!(
                 "{place} was removed: put it back; or put {place}-wal beside the file, then restart jetsink to begin a new one"
             ))),
@@ -141,17 +157,24 @@ impl Connection {
 
     /// The rows of the query. A value that is no integer counts as NULL.
     pub(super) fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Fault> {
-        let mut statement = self.inner.prepare(&query.sql(&self.table)).map_err(fault_of)?;
+        let mut statement = self
+            .inner
+            .prepare(&query.sql(&self.table))
+            .map_err(fault_of)?;
         let columns = statement.column_count();
-        let rows =
-            statement.query_map([], |row| Ok((0..columns).map(|column| row.get(column).ok()).collect()));
+        let rows = statement.query_map([], |row| {
+            Ok((0..columns).map(|column| row.get(column).ok()).collect())
+        });
         rows.and_then(Iterator::collect).map_err(fault_of)
     }
 
     /// How many rows match the condition.
     pub(super) fn count(&mut self, condition: &str) -> Result<u64, Fault> {
         let sql = format!("SELECT count(*) FROM {} WHERE {condition}", self.table);
-        let count: i64 = self.inner.query_row(&sql, [], |row| row.get(0)).map_err(fault_of)?;
+        let count: i64 = self
+            .inner
+            .query_row(&sql, [], |row| row.get(0))
+            .map_err(fault_of)?;
         Ok(count.unsigned_abs())
     }
 
@@ -159,9 +182,13 @@ impl Connection {
     /// whether the disk accepts writes.
     pub(super) fn probe(&mut self) -> Result<(), Fault> {
         if !self.is_writable {
-            let version: i64 =
-                self.inner.pragma_query_value(None, "user_version", |row| row.get(0)).map_err(fault_of)?;
-            self.inner.pragma_update(None, "user_version", version).map_err(fault_of)?;
+            let version: i64 = self
+                .inner
+                .pragma_query_value(None, "user_version", |row| row.get(0))
+                .map_err(fault_of)?;
+            self.inner
+                .pragma_update(None, "user_version", version)
+                .map_err(fault_of)?;
             self.is_writable = true;
         }
         self.check_is_in_place()
@@ -202,13 +229,20 @@ pub(super) fn check_log(path: &Path) -> Result<(), Fault> {
 type FileId = (u64, u64);
 
 fn file_id(path: &Path) -> Option<FileId> {
-    std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
+    std::fs::metadata(path)
+        .ok()
+        .map(|file| (file.dev(), file.ino()))
 }
 
 /// Opens the file so that a commit is on the disk when it returns.
-pub(super) fn connect(settings: &SqliteSettings, flags: OpenFlags) -> rusqlite::Result<rusqlite::Connection> {
-    let connection =
-        rusqlite::Connection::open_with_flags(&settings.path, flags | OpenFlags::SQLITE_OPEN_NO_MUTEX)?;
+pub(super) fn connect(
+    settings: &SqliteSettings,
+    flags: OpenFlags,
+) -> rusqlite::Result<rusqlite::Connection> {
+    let connection = rusqlite::Connection::open_with_flags(
+        &settings.path,
+        flags | OpenFlags::SQLITE_OPEN_NO_MUTEX,
+    )?;
     connection.busy_timeout(BUSY)?;
     if flags.contains(OpenFlags::SQLITE_OPEN_READ_WRITE) {
         connection.pragma_update(None, "journal_mode", "wal")?;
@@ -218,7 +252,10 @@ pub(super) fn connect(settings: &SqliteSettings, flags: OpenFlags) -> rusqlite::
 }
 
 /// Reads the columns and the unique indexes of a table; `None` if it does not exist.
-pub(super) fn read_table(connection: &rusqlite::Connection, name: &str) -> rusqlite::Result<Option<Table>> {
+pub(super) fn read_table(
+    connection: &rusqlite::Connection,
+    name: &str,
+) -> rusqlite::Result<Option<Table>> {
     let mut table = Table::default();
     let mut key = Vec::new();
     // An INTEGER PRIMARY KEY gets its value by itself.
@@ -234,7 +271,11 @@ pub(super) fn read_table(connection: &rusqlite::Connection, name: &str) -> rusql
         if row.get(4)? {
             table.nullable.push(column.clone());
         }
-        table.columns.push(TableColumn { name: column, kind: row.get(1)?, needs_value: row.get(3)? });
+        table.columns.push(TableColumn {
+            name: column,
+            kind: row.get(1)?,
+            needs_value: row.get(3)?,
+        });
     }
     if table.columns.is_empty() {
         return Ok(None);

@@ -13,7 +13,12 @@ pub(super) fn fault_of(error: Error) -> Fault {
     let Error::SqliteFailure(failure, text) = &error else {
         return Fault::transient(format!("SQLite fails: {}", in_words(&error)));
     };
-    let refused = |detail: String| Fault::Refused(Refusal { reason: ReasonCode::SinkRefused, detail });
+    let refused = |detail: String| {
+        Fault::Refused(Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail,
+        })
+    };
     let code = failure.extended_code.get();
     match (code, code & 0xff) {
         // These texts name the table, the column or the constraint, and no value.
@@ -24,16 +29,21 @@ pub(super) fn fault_of(error: Error) -> Fault {
             | ffi::SQLITE_CONSTRAINT_PRIMARYKEY
             | ffi::SQLITE_CONSTRAINT_DATATYPE,
             _,
-        ) => refused(text.clone().unwrap_or_else(|| "a constraint of the table".into())),
-        (ffi::SQLITE_CONSTRAINT_FOREIGNKEY, _) => {
-            Fault::MissingReference { detail: "FOREIGN KEY constraint failed".into() }
-        }
+        ) => refused(
+            text.clone()
+                .unwrap_or_else(|| "a constraint of the table".into()),
+        ),
+        (ffi::SQLITE_CONSTRAINT_FOREIGNKEY, _) => Fault::MissingReference {
+            detail: "FOREIGN KEY constraint failed".into(),
+        },
         // The text of a trigger can quote values.
         (_, ffi::SQLITE_CONSTRAINT) => {
             refused("a trigger or a constraint of the table refuses the row".into())
         }
         (_, ffi::SQLITE_TOOBIG) => refused("the row is larger than SQLite allows".into()),
-        (_, ffi::SQLITE_MISMATCH) => refused("the value for an INTEGER PRIMARY KEY is no integer".into()),
+        (_, ffi::SQLITE_MISMATCH) => {
+            refused("the value for an INTEGER PRIMARY KEY is no integer".into())
+        }
         (_, ffi::SQLITE_BUSY | ffi::SQLITE_LOCKED) => {
             Fault::throttled("another program writes to the database for longer than 5 seconds")
         }
@@ -58,9 +68,12 @@ pub(super) fn is_code(error: &Error, code: std::ffi::c_int) -> bool {
 
 /// Whether the row has a unique value of another row.
 pub(super) fn is_conflict(error: &Error) -> bool {
-    [ffi::SQLITE_CONSTRAINT_UNIQUE, ffi::SQLITE_CONSTRAINT_PRIMARYKEY]
-        .into_iter()
-        .any(|code| is_code(error, code))
+    [
+        ffi::SQLITE_CONSTRAINT_UNIQUE,
+        ffi::SQLITE_CONSTRAINT_PRIMARYKEY,
+    ]
+    .into_iter()
+    .any(|code| is_code(error, code))
 }
 
 /// The fault when the file cannot be opened or its table cannot be read.
@@ -69,11 +82,16 @@ pub(super) fn cannot_use(settings: &SqliteSettings, error: &Error) -> Fault {
         Some(ffi::ErrorCode::CannotOpen) => "; does its folder exist, and may jetsink write there?",
         _ => "",
     };
-    Fault::sink_down(format!("cannot use {}: {}{remedy}", settings.path.display(), in_words(error)))
+    Fault::sink_down(format!(
+        "cannot use {}: {}{remedy}",
+        settings.path.display(),
+        in_words(error)
+    ))
 }
 
 /// What the error means, without the text of the statement.
 fn in_words(error: &Error) -> String {
     let code = error.sqlite_extended_error_code();
-    code.map_or("an error of the driver", ffi::code_to_str).to_owned()
+    code.map_or("an error of the driver", ffi::code_to_str)
+        .to_owned()
 }

@@ -25,7 +25,10 @@ struct Sqlite {
 
 impl Sqlite {
     fn new(settings: &SqliteSettings) -> Self {
-        Self { settings: settings.clone(), connection: Arc::default() }
+        Self {
+            settings: settings.clone(),
+            connection: Arc::default(),
+        }
     }
 
     /// Opens the file, and creates the table if jetsink knows its columns.
@@ -52,7 +55,8 @@ impl Sqlite {
             done
         });
         Box::pin(async {
-            done.await.unwrap_or_else(|_| Err(Fault::transient("the thread of the database has ended")))
+            done.await
+                .unwrap_or_else(|_| Err(Fault::transient("the thread of the database has ended")))
         })
     }
 }
@@ -60,13 +64,19 @@ impl Sqlite {
 impl Database for Sqlite {
     const NAME: &'static str = "sqlite";
 
-    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
         let (rows, numbers) = (Arc::clone(rows), call.positions());
         let stored = self.run(move |connection| connection.store(&rows, numbers));
         Box::pin(async {
             match stored.await? {
                 Stored::Except(refused) => {
-                    refused.into_iter().for_each(|(row, fault)| call.report(row, Err(fault)));
+                    refused
+                        .into_iter()
+                        .for_each(|(row, fault)| call.report(row, Err(fault)));
                     Ok(())
                 }
                 Stored::Nothing { row, fault } => {
@@ -85,7 +95,9 @@ impl Database for Sqlite {
 
     fn microseconds(time: &str) -> String {
         // The fraction is read apart, since SQLite rounds times to milliseconds.
-        format!("unixepoch(substr({time}, 1, 19)) * 1000000 + CAST(substr({time}, 21, 6) AS INTEGER)")
+        format!(
+            "unixepoch(substr({time}, 1, 19)) * 1000000 + CAST(substr({time}, 21, 6) AS INTEGER)"
+        )
     }
 
     fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {

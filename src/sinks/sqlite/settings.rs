@@ -15,7 +15,9 @@ use crate::disposition::{Fault, Refusal};
 use crate::envelope::{Envelope, SourceNames};
 use crate::preflight::{Code, Finding, Past};
 use crate::setting::{Checks, is_not_set};
-use crate::sinks::table::{Dialect, Layout, Table, TableSettings, TableSink, nullable_warning, quoted};
+use crate::sinks::table::{
+    Dialect, Layout, Table, TableSettings, TableSink, nullable_warning, quoted,
+};
 use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
 
 const DIALECT: Dialect<'_> = Dialect {
@@ -25,7 +27,11 @@ const DIALECT: Dialect<'_> = Dialect {
     more_columns: "",
     ending: " STRICT",
     // A column of another type would compare 10 and 9 as texts.
-    is_number: |kind| ["INT", "NUM", "DEC"].iter().any(|name| kind.to_uppercase().contains(name)),
+    is_number: |kind| {
+        ["INT", "NUM", "DEC"]
+            .iter()
+            .any(|name| kind.to_uppercase().contains(name))
+    },
     // SQLite keeps the text as it is.
     is_time: |_| true,
     can_change_types: false,
@@ -46,7 +52,8 @@ pub struct SqliteSettings {
 impl SqliteSettings {
     /// What the table lacks.
     pub(super) fn missing(&self, table: Option<&Table>) -> Option<Finding> {
-        let missing = DIALECT.missing(&quoted(&self.table.table), table, &Layout::new(&self.table))?;
+        let missing =
+            DIALECT.missing(&quoted(&self.table.table), table, &Layout::new(&self.table))?;
         Some(missing.finding(&format!("run this in {}", self.path.display())))
     }
 
@@ -56,9 +63,15 @@ impl SqliteSettings {
         let create = || {
             let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
             let connection = connect(self, flags)?;
-            if Layout::new(&self.table).is_own && read_table(&connection, &self.table.table)?.is_none() {
+            if Layout::new(&self.table).is_own
+                && read_table(&connection, &self.table.table)?.is_none()
+            {
                 let name = quoted(&self.table.table);
-                connection.execute_batch(&DIALECT.create(&name, &Layout::new(&self.table), None))?;
+                connection.execute_batch(&DIALECT.create(
+                    &name,
+                    &Layout::new(&self.table),
+                    None,
+                ))?;
             }
             Ok(())
         };
@@ -67,11 +80,17 @@ impl SqliteSettings {
 
     /// Looks at the file without changing it.
     fn look(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
-        let mut check =
-            DestinationCheck { past: Past::New { empty_directory: None }, ..DestinationCheck::default() };
+        let mut check = DestinationCheck {
+            past: Past::New {
+                empty_directory: None,
+            },
+            ..DestinationCheck::default()
+        };
         if !self.path.exists() {
-            let folder =
-                self.path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
+            let folder = self
+                .path
+                .parent()
+                .filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
             check.findings.extend(folder.map(|folder| {
                 let seen = format!("the folder {} does not exist", folder.display());
                 Finding::warning(Code::SinkTable, seen, "create it")
@@ -91,9 +110,14 @@ impl SqliteSettings {
             return Ok(check);
         }
         let layout = Layout::new(&self.table);
-        if let Some(column) = table.as_ref().and_then(|table| table.nullable_in_index(&layout)) {
+        if let Some(column) = table
+            .as_ref()
+            .and_then(|table| table.nullable_in_index(&layout))
+        {
             let remedy = "declare the column NOT NULL, or add a unique index without it".to_owned();
-            check.findings.push(nullable_warning(&self.table.table, column, remedy));
+            check
+                .findings
+                .push(nullable_warning(&self.table.table, column, remedy));
         }
         let has_rows = layout.has_rows(&quoted(&self.table.table), &source.stream);
         if connection.query_row(&has_rows, [], |row| row.get(0))? {
@@ -105,10 +129,16 @@ impl SqliteSettings {
 
 impl SinkSettings for SqliteSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        checks.path("path", &mut self.path, "write the path of the database file");
+        checks.path(
+            "path",
+            &mut self.path,
+            "write the path of the database file",
+        );
         let path = self.path.to_string_lossy();
         checks.require(
-            !(path == ":memory:" || path.starts_with("file::memory:") || path.contains("mode=memory")),
+            !(path == ":memory:"
+                || path.starts_with("file::memory:")
+                || path.contains("mode=memory")),
             &["path"],
             "names a database in memory, which would lose every message",
             "write the path of a database file",
@@ -124,20 +154,29 @@ impl SinkSettings for SqliteSettings {
         self.table.refuses(envelope)
     }
 
-    fn check_destination<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, DestinationCheck> {
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
         let (settings, source) = (self.clone(), Arc::clone(source));
         let looked = tokio::task::spawn_blocking(move || {
-            settings
-                .look(&source)
-                .unwrap_or_else(|error| DestinationCheck::down(cannot_use(&settings, &error).detail()))
+            settings.look(&source).unwrap_or_else(|error| {
+                DestinationCheck::down(cannot_use(&settings, &error).detail())
+            })
         });
         Box::pin(async { looked.await.unwrap_or_default() })
     }
 
-    fn open<'a>(&'a self, source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let database = Sqlite::new(self);
-            database.open().await.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+            database
+                .open()
+                .await
+                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
             Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
         })
     }

@@ -10,23 +10,35 @@ use crate::testing::conformance::{self, Rig, large_message, message, messages, w
 
 fn settings(folder: &TempDir, lines: &str) -> SqliteSettings {
     let path = folder.path().join("orders.db");
-    toml::from_str(&format!("path = {:?}\ntable = \"orders\"\n{lines}", path.display().to_string())).unwrap()
+    toml::from_str(&format!(
+        "path = {:?}\ntable = \"orders\"\n{lines}",
+        path.display().to_string()
+    ))
+    .unwrap()
 }
 
 async fn open(settings: &SqliteSettings) -> Arc<dyn Sink> {
-    settings.open(&SourceNames::shared("ORDERS", "sink")).await.unwrap()
+    settings
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
+        .unwrap()
 }
 
 /// The answer of SQL, a line for each row.
 fn ask(folder: &TempDir, sql: &str) -> Vec<String> {
     let connection = Connection::open(folder.path().join("orders.db")).unwrap();
-    let mut statement = connection.prepare(&format!("SELECT json_array({sql}")).unwrap();
+    let mut statement = connection
+        .prepare(&format!("SELECT json_array({sql}"))
+        .unwrap();
     let rows = statement.query_map([], |row| row.get(0)).unwrap();
     rows.map(Result::unwrap).collect()
 }
 
 fn make(folder: &TempDir, sql: &str) {
-    Connection::open(folder.path().join("orders.db")).unwrap().execute_batch(sql).unwrap();
+    Connection::open(folder.path().join("orders.db"))
+        .unwrap()
+        .execute_batch(sql)
+        .unwrap();
 }
 
 #[tokio::test]
@@ -38,10 +50,15 @@ async fn sqlite_conforms() {
             sink: open(&settings).await,
             stored: Box::new(move || {
                 let rows = ask(&folder, "stream_sequence) FROM orders ORDER BY rowid");
-                rows.iter().map(|row| row.trim_matches(['[', ']']).parse().unwrap()).collect()
+                rows.iter()
+                    .map(|row| row.trim_matches(['[', ']']).parse().unwrap())
+                    .collect()
             }),
             ordered: true,
-            refused: Some(Envelope { payload: "no JSON".into(), ..message(3) }),
+            refused: Some(Envelope {
+                payload: "no JSON".into(),
+                ..message(3)
+            }),
             largest: large_message(2, 8 << 20),
         }
     })
@@ -59,13 +76,23 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         &folder,
         "CREATE TABLE orders (id INTEGER NOT NULL UNIQUE, total REAL CHECK (total > 0), paid INTEGER, region TEXT, note TEXT DEFAULT 'none') STRICT",
     );
-    let Err(OpenError::Down(why)) = settings.open(&SourceNames::shared("ORDERS", "sink")).await else {
+    let Err(OpenError::Down(why)) = settings.open(&SourceNames::shared("ORDERS", "sink")).await
+    else {
         panic!("the table lacks columns")
     };
-    let sql = why.split_once("run this in ").unwrap().1.split_once(": ").unwrap().1;
+    let sql = why
+        .split_once("run this in ")
+        .unwrap()
+        .1
+        .split_once(": ")
+        .unwrap()
+        .1;
     make(&folder, sql);
     let sink = open(&settings).await;
-    let order = |sequence, body: &str| Envelope { payload: body.to_owned().into(), ..message(sequence) };
+    let order = |sequence, body: &str| Envelope {
+        payload: body.to_owned().into(),
+        ..message(sequence)
+    };
     let batch = vec![
         order(1, r#"{"id":7,"total":1.5,"paid":true}"#),
         order(2, r#"{"id":"x","total":1}"#),
@@ -75,7 +102,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         order(6, r#"{"id":9}"#),
     ];
     let failed = write_now(&*sink, batch).await;
-    let reasons: Vec<_> = failed.iter().map(|(sequence, fault)| (*sequence, fault.detail())).collect();
+    let reasons: Vec<_> = failed
+        .iter()
+        .map(|(sequence, fault)| (*sequence, fault.detail()))
+        .collect();
     assert_eq!(
         reasons,
         [
@@ -85,9 +115,16 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
             (5, "UNIQUE constraint failed: orders.id"),
         ]
     );
-    assert!(failed.iter().all(|(_, fault)| matches!(fault, Fault::Refused(_))));
+    assert!(
+        failed
+            .iter()
+            .all(|(_, fault)| matches!(fault, Fault::Refused(_)))
+    );
     assert_eq!(
-        ask(&folder, "id, total, paid, region, note, stream_sequence) FROM orders"),
+        ask(
+            &folder,
+            "id, total, paid, region, note, stream_sequence) FROM orders"
+        ),
         [r#"[7,1.5,1,"1","none",1]"#, r#"[9,null,null,"0","none",6]"#]
     );
 }
@@ -98,11 +135,26 @@ async fn the_newest_message_of_a_key_wins() {
     let sink = open(&settings(&folder, "key = [\"subject\"]")).await;
     sink.note_stream(1).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
-    assert_eq!(write_now(&*sink, messages([2, 4])).await, [], "old messages that come again change nothing");
+    assert_eq!(
+        write_now(&*sink, messages([2, 4])).await,
+        [],
+        "old messages that come again change nothing"
+    );
     let rows = "subject, stream_sequence) FROM orders ORDER BY subject";
-    assert_eq!(ask(&folder, rows), [r#"["orders.0",6]"#, r#"["orders.1",4]"#, r#"["orders.2",5]"#]);
+    assert_eq!(
+        ask(&folder, rows),
+        [
+            r#"["orders.0",6]"#,
+            r#"["orders.1",4]"#,
+            r#"["orders.2",5]"#
+        ]
+    );
     sink.note_stream(2_000_000_000).await;
-    assert_eq!(write_now(&*sink, messages([1])).await, [], "a stream that was created again");
+    assert_eq!(
+        write_now(&*sink, messages([1])).await,
+        [],
+        "a stream that was created again"
+    );
     assert_eq!(ask(&folder, rows)[1], r#"["orders.1",1]"#);
 }
 
@@ -123,13 +175,22 @@ async fn a_message_whose_age_nobody_knows_replaces_no_row() {
     assert_eq!(write_now(&*sink, vec![replayed.clone()]).await, []);
     sink.note_stream(replayed.stored_at.0 + 1).await;
     let failed = write_now(&*sink, vec![replayed]).await;
-    assert!(matches!(&failed[..], [(1, Fault::Refused(_))]), "{failed:?}");
+    assert!(
+        matches!(&failed[..], [(1, Fault::Refused(_))]),
+        "{failed:?}"
+    );
     make(
         &folder,
         "DROP TABLE orders; CREATE TABLE orders (subject PRIMARY KEY, stream_sequence text, stream_created, stream, timestamp, message_id, headers, payload)",
     );
-    let why = super::connection::Connection::open(&settings).map(drop).unwrap_err();
-    assert!(why.detail().contains("stream_sequence of table \"orders\" has the type"), "{why:?}");
+    let why = super::connection::Connection::open(&settings)
+        .map(drop)
+        .unwrap_err();
+    assert!(
+        why.detail()
+            .contains("stream_sequence of table \"orders\" has the type"),
+        "{why:?}"
+    );
 }
 
 #[tokio::test]
@@ -140,9 +201,15 @@ async fn a_dropped_table_is_a_sink_that_is_down_until_it_is_back() {
     make(&folder, "ALTER TABLE orders RENAME TO away");
     make(&folder, "CREATE TABLE orders (id)");
     let failed = write_now(&*sink, messages([2])).await;
-    assert!(matches!(failed[..], [(2, Fault::SinkDown { .. })]), "{failed:?}");
+    assert!(
+        matches!(failed[..], [(2, Fault::SinkDown { .. })]),
+        "{failed:?}"
+    );
     assert!(sink.probe().await.is_err());
-    make(&folder, "DROP TABLE orders; ALTER TABLE away RENAME TO orders");
+    make(
+        &folder,
+        "DROP TABLE orders; ALTER TABLE away RENAME TO orders",
+    );
     sink.probe().await.unwrap();
     assert_eq!(write_now(&*sink, messages([2])).await, []);
     assert_eq!(sink.remembers(message(2).identity()).await, Some(true));
@@ -157,7 +224,10 @@ async fn a_file_that_was_removed_or_replaced_is_noticed() {
     let path = folder.path().join("orders.db");
     std::fs::rename(&path, folder.path().join("moved.db")).unwrap();
     let failed = write_now(&*sink, messages([2])).await;
-    assert!(matches!(failed[..], [(2, Fault::SinkDown { .. })]), "{failed:?}");
+    assert!(
+        matches!(failed[..], [(2, Fault::SinkDown { .. })]),
+        "{failed:?}"
+    );
     assert!(sink.probe().await.is_err());
     std::fs::rename(folder.path().join("moved.db"), path).unwrap();
     sink.probe().await.unwrap();
@@ -179,7 +249,10 @@ async fn no_new_file_begins_beside_the_log_of_an_old_one() {
     drop(sink);
     std::fs::rename(place("kept"), place("orders.db-wal")).unwrap();
     let why = settings.create().unwrap_err();
-    assert!(why.detail().contains("orders.db-wal has rows of it"), "{why:?}");
+    assert!(
+        why.detail().contains("orders.db-wal has rows of it"),
+        "{why:?}"
+    );
     std::fs::rename(place("orders.db-wal"), place("moved.db-wal")).unwrap();
     settings.create().unwrap();
 }
@@ -205,7 +278,9 @@ impl Misbehave for Triggered {
             "CREATE TRIGGER fails AFTER INSERT ON orders WHEN {condition} BEGIN SELECT json('{{'); END"
         );
         connection
-            .execute_batch(&format!("BEGIN IMMEDIATE; DROP TRIGGER IF EXISTS fails; {trigger}; COMMIT"))
+            .execute_batch(&format!(
+                "BEGIN IMMEDIATE; DROP TRIGGER IF EXISTS fails; {trigger}; COMMIT"
+            ))
             .unwrap();
         if behaviour == Behaviour::Throttles {
             connection.execute_batch("BEGIN IMMEDIATE").unwrap();
@@ -221,9 +296,17 @@ async fn sqlite_follows_the_rule_of_blame() {
     let other_program = Mutex::new(Connection::open(folder.path().join("orders.db")).unwrap());
     let stored = move || {
         let rows = ask(&folder, "stream_sequence) FROM orders");
-        rows.iter().map(|row| row.trim_matches(['[', ']']).parse().unwrap()).collect()
+        rows.iter()
+            .map(|row| row.trim_matches(['[', ']']).parse().unwrap())
+            .collect()
     };
-    let rig = Rig { sink, stored: Box::new(stored), ordered: true, refused: None, largest: message(2) };
+    let rig = Rig {
+        sink,
+        stored: Box::new(stored),
+        ordered: true,
+        refused: None,
+        largest: message(2),
+    };
     blame::run(&rig, &Triggered { other_program }).await;
 }
 
@@ -237,15 +320,33 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
              stream text, stream_sequence integer, timestamp text, PRIMARY KEY (stream, stream_sequence, timestamp))",
     );
     let sink = open(&settings(&folder, "columns = { n = \"payload.n\" }")).await;
-    assert_eq!(sink.rehearse().await, None, "no row is known to be good yet");
+    assert_eq!(
+        sink.rehearse().await,
+        None,
+        "no row is known to be good yet"
+    );
     assert_eq!(write_now(&*sink, messages([1])).await, []);
     assert_eq!(sink.rehearse().await, Some(true));
     let failed = write_now(&*sink, messages([2])).await;
-    assert!(matches!(failed[..], [(2, Fault::MissingReference { .. })]), "{failed:?}");
+    assert!(
+        matches!(failed[..], [(2, Fault::MissingReference { .. })]),
+        "{failed:?}"
+    );
     make(&folder, "PRAGMA foreign_keys = off; DELETE FROM parents");
-    assert_eq!(sink.rehearse().await, Some(false), "a deferred constraint counts");
-    make(&folder, "INSERT INTO parents VALUES (1), (2); CREATE UNIQUE INDEX one_each ON orders (n)");
-    assert_eq!(sink.rehearse().await, None, "a unique conflict proves nothing");
+    assert_eq!(
+        sink.rehearse().await,
+        Some(false),
+        "a deferred constraint counts"
+    );
+    make(
+        &folder,
+        "INSERT INTO parents VALUES (1), (2); CREATE UNIQUE INDEX one_each ON orders (n)",
+    );
+    assert_eq!(
+        sink.rehearse().await,
+        None,
+        "a unique conflict proves nothing"
+    );
     assert_eq!(write_now(&*sink, messages([2])).await, []);
     assert_eq!(ask(&folder, "stream_sequence) FROM orders"), ["[1]", "[2]"]);
 }
@@ -260,5 +361,8 @@ async fn a_row_that_ends_the_transaction_takes_no_other_with_it() {
     );
     let failed = write_now(&*sink, messages(1..=5)).await;
     assert!(matches!(failed[..], [(3, Fault::Refused(_))]), "{failed:?}");
-    assert_eq!(ask(&folder, "stream_sequence) FROM orders ORDER BY rowid"), ["[1]", "[2]", "[4]", "[5]"]);
+    assert_eq!(
+        ask(&folder, "stream_sequence) FROM orders ORDER BY rowid"),
+        ["[1]", "[2]", "[4]", "[5]"]
+    );
 }

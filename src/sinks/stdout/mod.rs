@@ -44,7 +44,10 @@ impl StdoutSink {
     }
 
     fn with_output(settings: StdoutSettings, pipe: Box<dyn Write + Send>) -> Self {
-        Self { settings, output: Arc::new(Mutex::new(Output { pipe, torn: false })) }
+        Self {
+            settings,
+            output: Arc::new(Mutex::new(Output { pipe, torn: false })),
+        }
     }
 
     /// Writes on the blocking pool. A reader that does not read would block a thread of the runtime.
@@ -78,7 +81,10 @@ fn fault(error: &io::Error) -> Fault {
     let kind = error.kind();
     if kind == io::ErrorKind::BrokenPipe {
         Fault::sink_down("standard output is closed: its reader has gone")
-    } else if matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+    } else if matches!(
+        kind,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    ) {
         Fault::sink_down(format!("cannot write to standard output: {error}"))
     } else if kind == io::ErrorKind::WouldBlock {
         Fault::throttled("standard output is full: its reader is too slow")
@@ -95,7 +101,10 @@ impl Writer for StdoutSink {
     }
 
     fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
-        (RecordEncoder::new(self.settings.record, self.settings.payload_mode), Vec::new())
+        (
+            RecordEncoder::new(self.settings.record, self.settings.payload_mode),
+            Vec::new(),
+        )
     }
 
     fn encode(
@@ -103,7 +112,9 @@ impl Writer for StdoutSink {
         (encoder, lines): &mut Self::Request,
         envelope: &Envelope,
     ) -> Result<Destination, Refusal> {
-        encoder.write_line(envelope, lines).map(|()| Destination::default())
+        encoder
+            .write_line(envelope, lines)
+            .map(|()| Destination::default())
     }
 
     fn store<'a>(
@@ -144,7 +155,10 @@ impl Sink for StdoutSink {
 
 impl fmt::Debug for StdoutSink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("StdoutSink").field("settings", &self.settings).finish_non_exhaustive()
+        formatter
+            .debug_struct("StdoutSink")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
     }
 }
 
@@ -189,10 +203,14 @@ mod tests {
     async fn stdout_conforms() {
         conformance::run(async || {
             let pipe = pipe(usize::MAX);
-            let settings = StdoutSettings { record: Record::Full, payload_mode: PayloadMode::JsonOnly };
+            let settings = StdoutSettings {
+                record: Record::Full,
+                payload_mode: PayloadMode::JsonOnly,
+            };
             let sequences = |text: String| {
                 let sequence = |line| {
-                    serde_json::from_str::<serde_json::Value>(line).unwrap()["stream_sequence"].as_u64()
+                    serde_json::from_str::<serde_json::Value>(line).unwrap()["stream_sequence"]
+                        .as_u64()
                 };
                 text.lines().map(|line| sequence(line).unwrap()).collect()
             };
@@ -200,7 +218,10 @@ mod tests {
                 sink: Arc::new(StdoutSink::with_output(settings, Box::new(pipe.clone()))),
                 stored: Box::new(move || sequences(text(&pipe))),
                 ordered: true,
-                refused: Some(Envelope { payload: "{\"n\":3,\"n\":3}".into(), ..message(3) }),
+                refused: Some(Envelope {
+                    payload: "{\"n\":3,\"n\":3}".into(),
+                    ..message(3)
+                }),
                 largest: large_message(2, 9 << 20),
             }
         })
@@ -210,16 +231,26 @@ mod tests {
     #[tokio::test]
     async fn a_closed_pipe_is_a_sink_that_is_down_and_a_torn_line_is_ended() {
         let pipe = pipe(20);
-        let settings = StdoutSettings { record: Record::Payload, ..StdoutSettings::default() };
+        let settings = StdoutSettings {
+            record: Record::Payload,
+            ..StdoutSettings::default()
+        };
         let sink = StdoutSink::with_output(settings, Box::new(pipe.clone()));
         let failed = write_now(&sink, messages(1..=5)).await;
         assert_eq!(failed.len(), 5);
-        assert!(failed.iter().all(|(_, fault)| matches!(fault, Fault::SinkDown { .. })));
+        assert!(
+            failed
+                .iter()
+                .all(|(_, fault)| matches!(fault, Fault::SinkDown { .. }))
+        );
         assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
         pipe.0.lock().unwrap().1 = usize::MAX;
         assert_eq!(sink.probe().await, Ok(()));
         assert_eq!(write_now(&sink, messages(1..=5)).await, []);
         let text = text(&pipe);
-        assert!(text.ends_with("\n{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n{\"n\":4}\n{\"n\":5}\n"), "{text}");
+        assert!(
+            text.ends_with("\n{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n{\"n\":4}\n{\"n\":5}\n"),
+            "{text}"
+        );
     }
 }

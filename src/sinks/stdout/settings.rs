@@ -35,17 +35,24 @@ impl SinkSettings for StdoutSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        RecordEncoder::new(self.record, self.payload_mode).write_line(envelope, &mut Vec::new()).err()
+        RecordEncoder::new(self.record, self.payload_mode)
+            .write_line(envelope, &mut Vec::new())
+            .err()
     }
 
     fn writes_to_stdout(&self) -> bool {
         true
     }
 
-    fn open<'a>(&'a self, _source: &'a Arc<SourceNames>) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let opened = StdoutSink::new(*self);
         Box::pin(async move {
-            opened.map(|sink| Arc::new(sink) as _).map_err(|error| OpenError::Refused(error.into()))
+            opened
+                .map(|sink| Arc::new(sink) as _)
+                .map_err(|error| OpenError::Refused(error.into()))
         })
     }
 }

@@ -42,15 +42,22 @@ impl EpochQuery {
         let column = |source| layout.column_of(&source).map(quoted);
         let created = column(Source::StreamCreated).unwrap_or_default();
         let sequence = column(Source::StreamSequence).unwrap_or_default();
-        let mut columns =
-            vec![microseconds(&created), format!("min({sequence})"), format!("max({sequence})")];
+        let mut columns = vec![
+            microseconds(&created),
+            format!("min({sequence})"),
+            format!("max({sequence})"),
+        ];
         columns.extend(column(Source::Timestamp).map(|time| microseconds(&format!("max({time})"))));
-        let of_stream = column(Source::Stream).map(|name| format!("WHERE {name} = {}", literal(stream)));
+        let of_stream =
+            column(Source::Stream).map(|name| format!("WHERE {name} = {}", literal(stream)));
         let clauses = format!(
             "{} GROUP BY {created} ORDER BY {created} DESC LIMIT 1000",
             of_stream.unwrap_or_default()
         );
-        Self { columns: columns.join(", "), clauses }
+        Self {
+            columns: columns.join(", "),
+            clauses,
+        }
     }
 
     pub(in crate::sinks) fn sql(&self, table: &str) -> String {
@@ -75,12 +82,20 @@ impl Epoch {
 impl Epochs {
     /// For a stream whose creation time is not in doubt.
     pub(super) const fn since(created: Timestamp) -> Self {
-        Self { began: created, closed: Vec::new(), current: created }
+        Self {
+            began: created,
+            closed: Vec::new(),
+            current: created,
+        }
     }
 
     /// For a stream that is older than the server says. `last_sequence` is that of the stream, read after the table.
     pub(super) fn recover(mut in_table: Vec<Epoch>, age: StreamAge, last_sequence: u64) -> Self {
-        let StreamAge { created, existed_at, is_proof_lasting } = age;
+        let StreamAge {
+            created,
+            existed_at,
+            is_proof_lasting,
+        } = age;
         in_table.retain(|epoch| epoch.created <= created);
         in_table.sort_by_key(|epoch| epoch.created);
         // Tables keep microseconds.
@@ -88,10 +103,16 @@ impl Epochs {
         let mut epochs: Vec<Epoch> = Vec::new();
         while let Some(epoch) = in_table.pop() {
             // Taking the rows of an earlier stream for this one's would make its messages lose against them.
-            let is_in_order = epochs.last().map_or(epoch.last_sequence <= last_sequence, |next| {
-                epoch.last_sequence < next.first_sequence
-            });
-            if !is_in_order || epoch.last_stored_at.is_some_and(|stored_at| stored_at < existed_at) {
+            let is_in_order = epochs
+                .last()
+                .map_or(epoch.last_sequence <= last_sequence, |next| {
+                    epoch.last_sequence < next.first_sequence
+                });
+            if !is_in_order
+                || epoch
+                    .last_stored_at
+                    .is_some_and(|stored_at| stored_at < existed_at)
+            {
                 break;
             }
             epochs.push(epoch);
@@ -100,11 +121,19 @@ impl Epochs {
             }
         }
         epochs.reverse();
-        let began = epochs.first().map_or(existed_at, |first| first.created.min(existed_at));
+        let began = epochs
+            .first()
+            .map_or(existed_at, |first| first.created.min(existed_at));
         // All daemons must agree on the time for new messages. One that starts when the proof is gone takes the server's time, and
         // one that has run since before the change keeps the old time.
-        let current = epochs.pop_if(|_| is_proof_lasting).map_or(created, |last| last.created);
-        Self { began, closed: epochs, current }
+        let current = epochs
+            .pop_if(|_| is_proof_lasting)
+            .map_or(created, |last| last.created);
+        Self {
+            began,
+            closed: epochs,
+            current,
+        }
     }
 
     /// The time for the message with this sequence.
@@ -126,8 +155,14 @@ mod tests {
     }
 
     fn times_with_proof(rows: &[&[i64]], is_proof_lasting: bool) -> [i64; 3] {
-        let age = StreamAge { created: Timestamp(90_000), existed_at: Timestamp(50_000), is_proof_lasting };
-        let rows = rows.iter().map(|row| row.iter().copied().map(Some).collect::<Vec<_>>());
+        let age = StreamAge {
+            created: Timestamp(90_000),
+            existed_at: Timestamp(50_000),
+            is_proof_lasting,
+        };
+        let rows = rows
+            .iter()
+            .map(|row| row.iter().copied().map(Some).collect::<Vec<_>>());
         let in_table = rows.filter_map(|row| Epoch::read(&row)).collect();
         let epochs = Epochs::recover(in_table, age, 20);
         [3, 8, 12].map(|sequence| epochs.created_for(sequence).0 / 1000)
@@ -138,7 +173,11 @@ mod tests {
         assert_eq!(times(&[]), [90; 3]);
         assert_eq!(times(&[&[40, 1, 10]]), [40; 3]);
         assert_eq!(times(&[&[40, 2, 10, 60], &[10, 1, 1, 20]]), [40; 3]);
-        assert_eq!(times(&[&[40, 2, 10], &[10, 1, 1]]), [40; 3], "10 is an earlier stream");
+        assert_eq!(
+            times(&[&[40, 2, 10], &[10, 1, 1]]),
+            [40; 3],
+            "10 is an earlier stream"
+        );
     }
 
     #[test]
@@ -148,13 +187,28 @@ mod tests {
 
     #[test]
     fn rows_with_several_times_keep_their_order() {
-        assert_eq!(times(&[&[40, 1, 5], &[70, 6, 9], &[90, 11, 11]]), [40, 70, 90]);
+        assert_eq!(
+            times(&[&[40, 1, 5], &[70, 6, 9], &[90, 11, 11]]),
+            [40, 70, 90]
+        );
     }
 
     #[test]
     fn a_stream_that_was_created_again_still_wins() {
-        assert_eq!(times(&[&[10, 1, 21]]), [90; 3], "the table has a sequence that the stream never had");
-        assert_eq!(times(&[&[10, 1, 10, 45]]), [90; 3], "all rows are older than the stream");
-        assert_eq!(times(&[&[10, 1, 10], &[90, 1, 2]]), [90; 3], "the sequences began again");
+        assert_eq!(
+            times(&[&[10, 1, 21]]),
+            [90; 3],
+            "the table has a sequence that the stream never had"
+        );
+        assert_eq!(
+            times(&[&[10, 1, 10, 45]]),
+            [90; 3],
+            "all rows are older than the stream"
+        );
+        assert_eq!(
+            times(&[&[10, 1, 10], &[90, 1, 2]]),
+            [90; 3],
+            "the sequences began again"
+        );
     }
 }

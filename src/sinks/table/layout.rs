@@ -13,8 +13,15 @@ use crate::record::FieldPath;
 use crate::record::time_text::TimeText;
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
-const OWN: [&str; 7] =
-    ["stream", "stream_sequence", "timestamp", "subject", "message_id", "headers", "payload"];
+const OWN: [&str; 7] = [
+    "stream",
+    "stream_sequence",
+    "timestamp",
+    "subject",
+    "message_id",
+    "headers",
+    "payload",
+];
 /// The fields that tell a message from all others. The sequence alone is not enough: a stream that was created again counts from 1.
 const IDENTITY: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// With `key`, this column says when the stream of the row was created: messages of a newer stream replace those of an older one.
@@ -68,14 +75,20 @@ impl Column {
             "payload" => Source::Payload,
             _ => Source::Other(path.clone()),
         };
-        Self { name: name.to_owned(), source }
+        Self {
+            name: name.to_owned(),
+            source,
+        }
     }
 }
 
 impl Layout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
-        let mut columns: Vec<_> =
-            settings.columns.iter().map(|(name, path)| Column::new(name, path)).collect();
+        let mut columns: Vec<_> = settings
+            .columns
+            .iter()
+            .map(|(name, path)| Column::new(name, path))
+            .collect();
         let is_upsert = !settings.key.is_empty();
         let needed: &[&str] = match (columns.is_empty(), is_upsert) {
             (true, _) => &OWN,
@@ -85,12 +98,23 @@ impl Layout {
         };
         for name in needed {
             let column = FieldPath::parse(name).map(|path| Column::new(name, &path));
-            columns.extend(column.ok().filter(|own| !columns.iter().any(|other| other.source == own.source)));
+            columns.extend(
+                column
+                    .ok()
+                    .filter(|own| !columns.iter().any(|other| other.source == own.source)),
+            );
         }
         if is_upsert {
-            columns.push(Column { name: STREAM_CREATED.to_owned(), source: Source::StreamCreated });
+            columns.push(Column {
+                name: STREAM_CREATED.to_owned(),
+                source: Source::StreamCreated,
+            });
         }
-        Self { is_own: settings.columns.is_empty(), columns, key: settings.key.clone() }
+        Self {
+            is_own: settings.columns.is_empty(),
+            columns,
+            key: settings.key.clone(),
+        }
     }
 
     /// The names of the columns.
@@ -100,14 +124,20 @@ impl Layout {
 
     /// The column with this value.
     pub(super) fn column_of(&self, source: &Source) -> Option<&str> {
-        self.columns.iter().find(|column| column.source == *source).map(|column| column.name.as_str())
+        self.columns
+            .iter()
+            .find(|column| column.source == *source)
+            .map(|column| column.name.as_str())
     }
 
     /// The columns that no two rows may share.
     pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
             let identity = [Source::Stream, Source::StreamSequence, Source::Timestamp];
-            identity.iter().filter_map(|source| self.column_of(source)).collect()
+            identity
+                .iter()
+                .filter_map(|source| self.column_of(source))
+                .collect()
         } else {
             self.key.iter().map(String::as_str).collect()
         }
@@ -115,7 +145,10 @@ impl Layout {
 
     /// The columns that say which of two messages is newer, for tables with a `key`.
     pub(in crate::sinks) fn version(&self) -> Vec<&str> {
-        [Source::StreamCreated, Source::StreamSequence].iter().filter_map(|own| self.column_of(own)).collect()
+        [Source::StreamCreated, Source::StreamSequence]
+            .iter()
+            .filter_map(|own| self.column_of(own))
+            .collect()
     }
 
     /// The column with the time at which the stream stored a message.
@@ -125,25 +158,49 @@ impl Layout {
 
     /// The places of stream, sequence and time among the columns, if these tell the rows apart.
     pub(in crate::sinks) fn identity(&self) -> Option<[usize; 3]> {
-        let place = |source| self.columns.iter().position(|column| column.source == source);
-        let places = [place(Source::Stream)?, place(Source::StreamSequence)?, place(Source::Timestamp)?];
+        let place = |source| {
+            self.columns
+                .iter()
+                .position(|column| column.source == source)
+        };
+        let places = [
+            place(Source::Stream)?,
+            place(Source::StreamSequence)?,
+            place(Source::Timestamp)?,
+        ];
         self.key.is_empty().then_some(places)
     }
 
     /// The SQL condition for the rows of these messages. `time`: how the database reads a time.
-    pub(in crate::sinks) fn condition(&self, scope: &Scope<'_>, time: fn(&str) -> String) -> String {
+    pub(in crate::sinks) fn condition(
+        &self,
+        scope: &Scope<'_>,
+        time: fn(&str) -> String,
+    ) -> String {
         let at = |time_of: Timestamp| time(&time_text(time_of));
         let parts = self.columns.iter().filter_map(|column| {
             let value = match column.source {
                 Source::Stream => format!("= {}", literal(scope.stream)),
                 Source::StreamCreated => {
-                    format!("BETWEEN {} AND {}", at(*scope.created.start()), at(*scope.created.end()))
+                    format!(
+                        "BETWEEN {} AND {}",
+                        at(*scope.created.start()),
+                        at(*scope.created.end())
+                    )
                 }
                 Source::StreamSequence => {
-                    format!("BETWEEN '{}' AND '{}'", scope.sequences.start(), scope.sequences.end())
+                    format!(
+                        "BETWEEN '{}' AND '{}'",
+                        scope.sequences.start(),
+                        scope.sequences.end()
+                    )
                 }
                 Source::Timestamp => {
-                    format!("BETWEEN {} AND {}", at(*scope.stored_at.start()), at(*scope.stored_at.end()))
+                    format!(
+                        "BETWEEN {} AND {}",
+                        at(*scope.stored_at.start()),
+                        at(*scope.stored_at.end())
+                    )
                 }
                 Source::Headers | Source::Payload | Source::Other(_) => return None,
             };
@@ -168,7 +225,9 @@ impl Layout {
         let redriven = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
         // No durable has delivered a message that `dlq redrive --through-pipeline` writes.
         let replayed = (envelope.consumer_sequence == 0).then_some((envelope.stored_at, own.1));
-        let original = redriven.map(|origin| (origin.stored_at, origin.sequence)).or(replayed);
+        let original = redriven
+            .map(|origin| (origin.stored_at, origin.sequence))
+            .or(replayed);
         match original.filter(|_| !self.key.is_empty()) {
             Some((stored_at, _)) if stored_at < epochs.began => Err(Refusal {
                 reason: ReasonCode::SinkRefused,
@@ -205,10 +264,16 @@ mod tests {
     fn a_table_of_the_operator_gets_its_columns_and_those_that_tell_messages_apart() {
         let layout = |text: &str| Layout::new(&toml::from_str(text).unwrap());
         let own = layout("columns = { id = \"payload.id\", seq = \"stream_sequence\" }");
-        assert_eq!(own.names().collect::<Vec<_>>(), ["id", "seq", "stream", "timestamp"]);
+        assert_eq!(
+            own.names().collect::<Vec<_>>(),
+            ["id", "seq", "stream", "timestamp"]
+        );
         assert_eq!(own.unique(), ["stream", "seq", "timestamp"]);
         let newest = layout("columns = { id = \"payload.id\" }\nkey = [\"id\"]");
-        assert_eq!(newest.names().collect::<Vec<_>>(), ["id", "stream_sequence", "stream_created"]);
+        assert_eq!(
+            newest.names().collect::<Vec<_>>(),
+            ["id", "stream_sequence", "stream_created"]
+        );
         assert_eq!(
             (newest.unique(), newest.version()),
             (vec!["id"], vec!["stream_created", "stream_sequence"])

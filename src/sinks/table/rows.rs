@@ -49,7 +49,12 @@ pub(super) struct RowEncoder<'a> {
 impl Rows {
     pub(super) fn new(layout: &Layout) -> Self {
         let columns = layout.columns.len();
-        Self { text: Vec::new(), values: Vec::new(), columns, may_be_stored: false }
+        Self {
+            text: Vec::new(),
+            values: Vec::new(),
+            columns,
+            may_be_stored: false,
+        }
     }
 
     /// How many rows there are.
@@ -65,11 +70,18 @@ impl Rows {
     /// The values of a row, in the order of the columns. `None` is NULL.
     pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = Option<&[u8]>> {
         let first = number * self.columns;
-        let before = first.checked_sub(1).and_then(|before| self.values.get(before));
+        let before = first
+            .checked_sub(1)
+            .and_then(|before| self.values.get(before));
         let mut start = before.map_or(0, |value| value.end);
-        let values = self.values.get(first..first + self.columns).unwrap_or_default();
+        let values = self
+            .values
+            .get(first..first + self.columns)
+            .unwrap_or_default();
         values.iter().map(move |value| {
-            let text = self.text.get(std::mem::replace(&mut start, value.end)..value.end);
+            let text = self
+                .text
+                .get(std::mem::replace(&mut start, value.end)..value.end);
             text.filter(|_| !value.is_null)
         })
     }
@@ -78,7 +90,11 @@ impl Rows {
     pub(super) fn as_new_message(&self, number: usize, layout: &Layout) -> Option<Self> {
         let mut alone = Self::new(layout);
         for (value, column) in self.row(number).zip(&layout.columns) {
-            let value = if column.source == Source::StreamSequence { Some(UNUSED_SEQUENCE) } else { value };
+            let value = if column.source == Source::StreamSequence {
+                Some(UNUSED_SEQUENCE)
+            } else {
+                value
+            };
             alone.text.extend_from_slice(value.unwrap_or_default());
             alone.end_value(value.is_none());
         }
@@ -86,7 +102,10 @@ impl Rows {
     }
 
     fn end_value(&mut self, is_null: bool) {
-        self.values.push(Value { end: self.text.len(), is_null });
+        self.values.push(Value {
+            end: self.text.len(),
+            is_null,
+        });
     }
 }
 
@@ -176,8 +195,14 @@ impl<'a> RowEncoder<'a> {
                 }
             };
             if !has_value && self.layout.key.contains(&column.name) {
-                let detail = format!("the message has no value for {}, a column of the key", column.name);
-                return Err(Refusal { reason: ReasonCode::SinkRefused, detail });
+                let detail = format!(
+                    "the message has no value for {}, a column of the key",
+                    column.name
+                );
+                return Err(Refusal {
+                    reason: ReasonCode::SinkRefused,
+                    detail,
+                });
             }
             rows.end_value(!has_value);
         }
@@ -196,10 +221,18 @@ fn expects_json(envelope: &Envelope) -> bool {
 }
 
 fn unreadable_body(column: &str, envelope: &Envelope) -> Refusal {
-    let body = envelope.payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&envelope.payload);
-    let detail =
-        format!("column {column} reads from the body, which is not JSON: {}", json::why_not_strict(body));
-    Refusal { reason: ReasonCode::SinkRefused, detail }
+    let body = envelope
+        .payload
+        .strip_prefix(BYTE_ORDER_MARK)
+        .unwrap_or(&envelope.payload);
+    let detail = format!(
+        "column {column} reads from the body, which is not JSON: {}",
+        json::why_not_strict(body)
+    );
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail,
+    }
 }
 
 /// No double has as many digits.
@@ -218,7 +251,10 @@ fn remove_nul(text: &mut Vec<u8>, start: usize) {
     let mut clean = String::from_utf8_lossy(value).replace('\0', "\u{fffd}");
     if is_json {
         // A backslash that is escaped itself does not begin an escape.
-        let parts: Vec<_> = clean.split("\\\\").map(|part| part.replace("\\u0000", "\\ufffd")).collect();
+        let parts: Vec<_> = clean
+            .split("\\\\")
+            .map(|part| part.replace("\\u0000", "\\ufffd"))
+            .collect();
         clean = parts.join("\\\\");
     }
     text.truncate(start);
@@ -228,7 +264,9 @@ fn remove_nul(text: &mut Vec<u8>, start: usize) {
 /// Whether a number has an exponent of four digits, or thousands of digits. Most readers of JSON take such a number for 0, and PostgreSQL
 /// refuses it.
 fn has_odd_number(json: &[u8]) -> bool {
-    let has_exponent = json.windows(2).any(|pair| matches!(pair, [b'0'..=b'9', b'e' | b'E']));
+    let has_exponent = json
+        .windows(2)
+        .any(|pair| matches!(pair, [b'0'..=b'9', b'e' | b'E']));
     if !has_exponent && json.len() < MOST_DIGITS {
         return false;
     }
@@ -267,7 +305,10 @@ fn contains(json: &[u8], escape: &[u8]) -> bool {
 /// Shows no values.
 impl fmt::Debug for Rows {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Rows").field("len", &self.len()).finish_non_exhaustive()
+        formatter
+            .debug_struct("Rows")
+            .field("len", &self.len())
+            .finish_non_exhaustive()
     }
 }
 

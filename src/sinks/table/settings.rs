@@ -38,7 +38,11 @@ impl TableSettings {
         }
         let layout = Layout::new(self);
         let names: Vec<_> = layout.names().collect();
-        for name in self.columns.keys().filter(|name| names.iter().filter(|own| *own == name).count() > 1) {
+        for name in self
+            .columns
+            .keys()
+            .filter(|name| names.iter().filter(|own| *own == name).count() > 1)
+        {
             checks.refuse(
                 "columns",
                 format!(
@@ -47,9 +51,17 @@ impl TableSettings {
                 format!("give the field another column, with a line such as nats_{name} = \"{name}\""),
             );
         }
-        for name in self.key.iter().filter(|name| !layout.names().any(|own| own == name.as_str())) {
+        for name in self
+            .key
+            .iter()
+            .filter(|name| !layout.names().any(|own| own == name.as_str()))
+        {
             let remedy = "add the column to columns, or name one that is there";
-            checks.refuse("key", format!("{name} is not a column that jetsink writes"), remedy);
+            checks.refuse(
+                "key",
+                format!("{name} is not a column that jetsink writes"),
+                remedy,
+            );
         }
     }
 
@@ -70,17 +82,31 @@ mod tests {
         let settings: TableSettings = toml::from_str(text).unwrap();
         let mut checks = Checks::new("sink.sqlite", Vec::new());
         settings.check(&mut checks);
-        checks.into_findings().0.into_iter().map(|mistake| mistake.wrong.what).collect()
+        checks
+            .into_findings()
+            .0
+            .into_iter()
+            .map(|mistake| mistake.wrong.what)
+            .collect()
     }
 
     #[test]
     fn columns_that_jetsink_needs_itself_are_refused() {
         assert_eq!(mistakes("table = \"a\""), [""; 0]);
-        assert_eq!(mistakes("table = \"a\"\ncolumns = { id = \"payload.id\" }\nkey = [\"id\"]"), [""; 0]);
+        assert_eq!(
+            mistakes("table = \"a\"\ncolumns = { id = \"payload.id\" }\nkey = [\"id\"]"),
+            [""; 0]
+        );
         assert_eq!(mistakes(""), ["is missing"]);
         let own = "table = \"a\"\ncolumns = { stream = \"stream\", timestamp = \"payload.time\" }";
         assert_eq!(mistakes(own).len(), 1);
-        assert_eq!(mistakes(&own.replace("stream =", "at = \"timestamp\", stream =")), [""; 0]);
-        assert_eq!(mistakes("table = \"a\"\nkey = [\"id\"]"), ["id is not a column that jetsink writes"]);
+        assert_eq!(
+            mistakes(&own.replace("stream =", "at = \"timestamp\", stream =")),
+            [""; 0]
+        );
+        assert_eq!(
+            mistakes("table = \"a\"\nkey = [\"id\"]"),
+            ["id is not a column that jetsink writes"]
+        );
     }
 }

@@ -32,7 +32,11 @@ pub(in crate::sinks) trait Database: Send + Sync {
     const CONCURRENCY: usize = 1;
 
     /// Stores the rows at the positions of the call, as [`Writer::store`] does. A row that is there already stays as it is.
-    fn store<'a>(&'a self, rows: &'a Arc<Rows>, call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>>;
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>>;
 
     /// Whether the database would store this row: inserts it with all triggers and constraints, and rolls back. `None`: it cannot
     /// find out, or the row conflicts with another one, which proves nothing.
@@ -83,7 +87,11 @@ struct Stream {
 }
 
 impl<D: Database> TableSink<D> {
-    pub(in crate::sinks) fn new(database: D, settings: &TableSettings, source: &Arc<SourceNames>) -> Self {
+    pub(in crate::sinks) fn new(
+        database: D,
+        settings: &TableSettings,
+        source: &Arc<SourceNames>,
+    ) -> Self {
         Self {
             database,
             layout: Layout::new(settings),
@@ -101,13 +109,23 @@ impl<D: Database> TableSink<D> {
     /// The creation times in the rows of the stream. If the server's time is wrong, the first call reads the whole table.
     async fn epochs<'a>(&self, stream: &'a Stream) -> Result<&'a Epochs, Fault> {
         let read = async || {
-            let Some((age, end)) = stream.correction.as_ref().filter(|_| !self.layout.key.is_empty()) else {
+            let Some((age, end)) = stream
+                .correction
+                .as_ref()
+                .filter(|_| !self.layout.key.is_empty())
+            else {
                 return Ok(Epochs::since(stream.created));
             };
             let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
-            let rows = self.database.epochs(query).await.map_err(|fault| Fault::sink_down(fault.detail()))?;
+            let rows = self
+                .database
+                .epochs(query)
+                .await
+                .map_err(|fault| Fault::sink_down(fault.detail()))?;
             let last_sequence = end.last_sequence().await.ok_or_else(|| {
-                Fault::sink_down("jetsink cannot read the stream, so it cannot tell which rows are from it")
+                Fault::sink_down(
+                    "jetsink cannot read the stream, so it cannot tell which rows are from it",
+                )
             })?;
             let in_table = rows.iter().filter_map(|row| Epoch::read(row)).collect();
             Ok(Epochs::recover(in_table, *age, last_sequence))
@@ -143,11 +161,22 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
 
     fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
         let encoder = RowEncoder::new(&self.sink.layout, self.sink.payload_mode, self.epochs);
-        Insert { encoder, rows: Rows::new(&self.sink.layout), shared: None }
+        Insert {
+            encoder,
+            rows: Rows::new(&self.sink.layout),
+            shared: None,
+        }
     }
 
-    fn encode(&self, insert: &mut Self::Request, envelope: &Envelope) -> Result<Destination, Refusal> {
-        insert.encoder.write(envelope, &mut insert.rows).map(|()| Destination::default())
+    fn encode(
+        &self,
+        insert: &mut Self::Request,
+        envelope: &Envelope,
+    ) -> Result<Destination, Refusal> {
+        insert
+            .encoder
+            .write(envelope, &mut insert.rows)
+            .map(|()| Destination::default())
     }
 
     fn store<'a>(
@@ -156,11 +185,13 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         let Insert { rows, shared, .. } = insert;
-        let rows =
-            &*shared.get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.sink.layout))));
+        let rows = &*shared
+            .get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.sink.layout))));
         Box::pin(async move {
             self.sink.database.store(rows, call).await?;
-            let stored = call.positions().find(|position| !call.has_failed(*position));
+            let stored = call
+                .positions()
+                .find(|position| !call.has_failed(*position));
             if let Some(row) = stored.and_then(|row| rows.as_new_message(row, &self.sink.layout)) {
                 *self.sink.known_good.lock() = Some(Arc::new(row));
             }
@@ -211,12 +242,23 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
         // With a key the row would update the stored one, which says nothing about new rows.
-        if self.layout.key.is_empty() { self.still_accepts() } else { Box::pin(std::future::ready(None)) }
+        if self.layout.key.is_empty() {
+            self.still_accepts()
+        } else {
+            Box::pin(std::future::ready(None))
+        }
     }
 
     fn remembers(&self, message: Identity) -> BoxFuture<'_, Option<bool>> {
-        let (sequences, times) = (message.sequence..=message.sequence, message.stored_at..=message.stored_at);
-        Box::pin(async move { self.count_remembered(sequences, times).await.map(|count| count > 0) })
+        let (sequences, times) = (
+            message.sequence..=message.sequence,
+            message.stored_at..=message.stored_at,
+        );
+        Box::pin(async move {
+            self.count_remembered(sequences, times)
+                .await
+                .map(|count| count > 0)
+        })
     }
 
     fn count_remembered(
@@ -228,19 +270,33 @@ impl<D: Database> Sink for TableSink<D> {
             let stream = self.stream();
             let epochs = self.epochs(&stream).await.ok()?;
             let created = epochs.created_for(*sequences.start())..=epochs.current;
-            let scope = Scope { stream: &self.source.stream, created, sequences, stored_at };
-            self.database.count(self.layout.condition(&scope, D::time)).await.ok()
+            let scope = Scope {
+                stream: &self.source.stream,
+                created,
+                sequences,
+                stored_at,
+            };
+            self.database
+                .count(self.layout.condition(&scope, D::time))
+                .await
+                .ok()
         })
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        *self.stream.lock() = Arc::new(Stream { created: Timestamp(created), ..Stream::default() });
+        *self.stream.lock() = Arc::new(Stream {
+            created: Timestamp(created),
+            ..Stream::default()
+        });
         Box::pin(std::future::ready(()))
     }
 
     fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
-        *self.stream.lock() =
-            Arc::new(Stream { created: age.created, correction: Some((age, end)), ..Stream::default() });
+        *self.stream.lock() = Arc::new(Stream {
+            created: age.created,
+            correction: Some((age, end)),
+            ..Stream::default()
+        });
         Box::pin(std::future::ready(()))
     }
 
@@ -254,6 +310,9 @@ impl<D: Database> Sink for TableSink<D> {
 
 impl<D> fmt::Debug for TableSink<D> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("TableSink").field("layout", &self.layout).finish_non_exhaustive()
+        formatter
+            .debug_struct("TableSink")
+            .field("layout", &self.layout)
+            .finish_non_exhaustive()
     }
 }

@@ -57,7 +57,11 @@ pub(in crate::sinks) struct Missing {
 impl Missing {
     /// The finding that names what is missing. `run`: where to run the SQL.
     pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
-        let remedy = if self.sql.is_empty() { String::new() } else { format!("{run}: {}", self.sql) };
+        let remedy = if self.sql.is_empty() {
+            String::new()
+        } else {
+            format!("{run}: {}", self.sql)
+        };
         Finding::warning(Code::SinkTable, self.what, remedy)
     }
 }
@@ -80,29 +84,43 @@ impl Table {
     /// The column of exactly this name, or else one whose name differs only in case.
     fn column(&self, name: &str) -> Option<&TableColumn> {
         let exact = self.columns.iter().find(|column| column.name == name);
-        exact.or_else(|| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+        exact.or_else(|| {
+            self.columns
+                .iter()
+                .find(|column| column.name.eq_ignore_ascii_case(name))
+        })
     }
 
     /// A column of the unique index that is NULL for a message without its value. The index then does not recognize that message.
     pub(in crate::sinks) fn nullable_in_index(&self, layout: &Layout) -> Option<&str> {
         let always_set = layout.unique();
         let may_be_null = |name: &&String| {
-            self.nullable.contains(name) && !always_set.iter().any(|set| set.eq_ignore_ascii_case(name))
+            self.nullable.contains(name)
+                && !always_set.iter().any(|set| set.eq_ignore_ascii_case(name))
         };
-        self.index_for(layout)?.iter().find(may_be_null).map(String::as_str)
+        self.index_for(layout)?
+            .iter()
+            .find(may_be_null)
+            .map(String::as_str)
     }
 
     /// A column with a similar name, for a name that is perhaps misspelt.
     fn similar(&self, name: &str) -> Option<&str> {
-        let similar =
-            self.columns.iter().map(|own| (strsim::damerau_levenshtein(name, &own.name), &*own.name));
-        similar.filter(|(distance, _)| distance * 3 <= name.len()).min().map(|(_, name)| name)
+        let similar = self
+            .columns
+            .iter()
+            .map(|own| (strsim::damerau_levenshtein(name, &own.name), &*own.name));
+        similar
+            .filter(|(distance, _)| distance * 3 <= name.len())
+            .min()
+            .map(|(_, name)| name)
     }
 
     /// The unique index by which the database recognizes a message or its key. An index for messages can have more columns that jetsink
     /// writes: a partitioned table needs the column of its partitions in each unique index, and a message always has the same value there.
     pub(in crate::sinks) fn index_for(&self, layout: &Layout) -> Option<&[String]> {
-        let is_in = |names: &[String], name: &str| names.iter().any(|own| own.eq_ignore_ascii_case(name));
+        let is_in =
+            |names: &[String], name: &str| names.iter().any(|own| own.eq_ignore_ascii_case(name));
         let written: Vec<_> = layout.names().map(str::to_owned).collect();
         let wanted = layout.unique();
         let fits = |index: &&Vec<String>| {
@@ -110,7 +128,11 @@ impl Table {
                 && index.iter().all(|name| is_in(&written, name))
                 && (layout.key.is_empty() || index.len() == wanted.len())
         };
-        self.unique.iter().filter(fits).min_by_key(|index| index.len()).map(Vec::as_slice)
+        self.unique
+            .iter()
+            .filter(fits)
+            .min_by_key(|index| index.len())
+            .map(Vec::as_slice)
     }
 }
 
@@ -124,16 +146,26 @@ impl Dialect<'_> {
     ) -> Option<Missing> {
         let Some(table) = table else {
             let what = format!("table {name} does not exist");
-            return Some(Missing { what, sql: self.create(name, layout, None) });
+            return Some(Missing {
+                what,
+                sql: self.create(name, layout, None),
+            });
         };
-        let absent = layout.columns.iter().filter(|own| table.type_of(&own.name).is_none());
-        let absent: Vec<_> = absent.map(|own| (own.name.as_str(), self.type_for(&own.source))).collect();
+        let absent = layout
+            .columns
+            .iter()
+            .filter(|own| table.type_of(&own.name).is_none());
+        let absent: Vec<_> = absent
+            .map(|own| (own.name.as_str(), self.type_for(&own.source)))
+            .collect();
         if let Some(unfit) = self.unfit(name, table, layout) {
             return Some(unfit);
         }
         let mut sql: Vec<_> = absent
             .iter()
-            .map(|(column, kind)| format!("ALTER TABLE {name} ADD COLUMN {} {kind};", quoted(column)))
+            .map(|(column, kind)| {
+                format!("ALTER TABLE {name} ADD COLUMN {} {kind};", quoted(column))
+            })
             .collect();
         let has_index = table.index_for(layout).is_some();
         if !has_index {
@@ -144,17 +176,25 @@ impl Dialect<'_> {
         }
         let what = match (absent.as_slice(), has_index) {
             ([], true) => return None,
-            ([], false) => format!("table {name} has no unique index on {}", layout.unique().join(", ")),
+            ([], false) => format!(
+                "table {name} has no unique index on {}",
+                layout.unique().join(", ")
+            ),
             (absent, _) => {
-                let names = absent.iter().map(|(column, _)| match table.similar(column) {
-                    Some(similar) => format!("{column} (did you mean {similar}?)"),
-                    None => (*column).to_owned(),
-                });
+                let names = absent
+                    .iter()
+                    .map(|(column, _)| match table.similar(column) {
+                        Some(similar) => format!("{column} (did you mean {similar}?)"),
+                        None => (*column).to_owned(),
+                    });
                 let names: Vec<_> = names.collect();
                 format!("table {name} has no column {}", names.join(", "))
             }
         };
-        Some(Missing { what, sql: sql.join(" ") })
+        Some(Missing {
+            what,
+            sql: sql.join(" "),
+        })
     }
 
     /// A column that would make jetsink lose or refuse messages.
@@ -168,16 +208,30 @@ impl Dialect<'_> {
                 "table {name} has no column {wanted}, but {found}, and the case matters: write {found} in the setting columns, or rename \
                  the column"
             );
-            return Some(Missing { what, sql: String::new() });
+            return Some(Missing {
+                what,
+                sql: String::new(),
+            });
         }
-        let written = |column: &TableColumn| layout.names().any(|own| own.eq_ignore_ascii_case(&column.name));
-        if let Some(column) = table.columns.iter().find(|column| column.needs_value && !written(column)) {
+        let written = |column: &TableColumn| {
+            layout
+                .names()
+                .any(|own| own.eq_ignore_ascii_case(&column.name))
+        };
+        if let Some(column) = table
+            .columns
+            .iter()
+            .find(|column| column.needs_value && !written(column))
+        {
             let what = format!(
                 "column {} of table {name} is NOT NULL and has no default, and jetsink writes no value: name the column in the setting \
                  columns, or give it a default",
                 column.name
             );
-            return Some(Missing { what, sql: String::new() });
+            return Some(Missing {
+                what,
+                sql: String::new(),
+            });
         }
         layout.columns.iter().find_map(|own| {
             let is_fit = match own.source {
@@ -198,18 +252,35 @@ impl Dialect<'_> {
 
     /// The SQL that creates the table. A configured column gets the type that it has in the existing table `old`, or else the
     /// text type.
-    pub(in crate::sinks) fn create(&self, name: &str, layout: &Layout, old: Option<&Table>) -> String {
-        let needed: Vec<_> = layout.unique().into_iter().chain(layout.version()).collect();
+    pub(in crate::sinks) fn create(
+        &self,
+        name: &str,
+        layout: &Layout,
+        old: Option<&Table>,
+    ) -> String {
+        let needed: Vec<_> = layout
+            .unique()
+            .into_iter()
+            .chain(layout.version())
+            .collect();
         let columns = layout.columns.iter().map(|own| {
-            let null = if needed.contains(&own.name.as_str()) { " NOT NULL" } else { "" };
+            let null = if needed.contains(&own.name.as_str()) {
+                " NOT NULL"
+            } else {
+                ""
+            };
             let known = old.filter(|_| matches!(own.source, Source::Other(_)));
-            let kind =
-                known.and_then(|old| old.type_of(&own.name)).unwrap_or_else(|| self.type_for(&own.source));
+            let kind = known
+                .and_then(|old| old.type_of(&own.name))
+                .unwrap_or_else(|| self.type_for(&own.source));
             format!("{} {kind}{null}", quoted(&own.name))
         });
         let columns = columns.collect::<Vec<_>>().join(", ");
         let (more, key) = (self.more_columns, list(layout.unique()));
-        format!("CREATE TABLE {name} ({columns}{more}, PRIMARY KEY ({key})){};", self.ending)
+        format!(
+            "CREATE TABLE {name} ({columns}{more}, PRIMARY KEY ({key})){};",
+            self.ending
+        )
     }
 
     fn type_for(&self, source: &Source) -> &'static str {
@@ -230,19 +301,33 @@ fn create_index(name: &str, table: &Table, layout: &Layout) -> Result<String, Mi
             continue;
         }
         if !layout.key.is_empty() || !layout.names().any(|written| written == column) {
-            let setting = if layout.key.is_empty() { "columns" } else { "key" };
+            let setting = if layout.key.is_empty() {
+                "columns"
+            } else {
+                "key"
+            };
             let what = format!(
                 "table {name} cannot have the unique index that jetsink needs, since it is partitioned by {}: partition it by a column \
                  that the setting {setting} names",
-                if column.is_empty() { "an expression" } else { column }
+                if column.is_empty() {
+                    "an expression"
+                } else {
+                    column
+                }
             );
-            return Err(Missing { what, sql: String::new() });
+            return Err(Missing {
+                what,
+                sql: String::new(),
+            });
         }
         columns.push(column);
     }
     let unqualified = name.rsplit('.').next().unwrap_or(name).trim_matches('"');
     let index = quoted(&format!("{unqualified}_{}", layout.unique().join("_")));
-    Ok(format!("CREATE UNIQUE INDEX {index} ON {name} ({});", list(columns)))
+    Ok(format!(
+        "CREATE UNIQUE INDEX {index} ON {name} ({});",
+        list(columns)
+    ))
 }
 
 impl Layout {
@@ -253,10 +338,17 @@ impl Layout {
         if self.key.is_empty() {
             return format!("ON CONFLICT ({target}) DO NOTHING");
         }
-        let changes: Vec<_> = self.names().map(quoted).map(|own| format!("{own} = excluded.{own}")).collect();
+        let changes: Vec<_> = self
+            .names()
+            .map(quoted)
+            .map(|own| format!("{own} = excluded.{own}"))
+            .collect();
         let version = |row: &str| {
-            let columns: Vec<_> =
-                self.version().into_iter().map(|own| format!("{row}.{}", quoted(own))).collect();
+            let columns: Vec<_> = self
+                .version()
+                .into_iter()
+                .map(|own| format!("{row}.{}", quoted(own)))
+                .collect();
             columns.join(", ")
         };
         format!(
@@ -272,7 +364,10 @@ impl Layout {
     pub(in crate::sinks) fn has_rows(&self, name: &str, stream: &str) -> String {
         let condition = match self.column_of(&Source::Stream) {
             Some(column) => format!("{} = {}", quoted(column), literal(stream)),
-            None => format!("{} IS NOT NULL", list(self.column_of(&Source::StreamCreated))),
+            None => format!(
+                "{} IS NOT NULL",
+                list(self.column_of(&Source::StreamCreated))
+            ),
         };
         format!("SELECT EXISTS (SELECT 1 FROM {name} WHERE {condition})")
     }

@@ -44,8 +44,14 @@ pub async fn run(rig: &Rig, destination: &impl Misbehave) {
     an_outage_that_looks_like_bad_messages(&mut pipeline, destination).await;
     random_failures(&mut pipeline, destination).await;
     throttling(&mut pipeline, destination).await;
-    assert_eq!(pipeline.dead_letters(), bad, "only the bad messages have dead letters");
-    let good: Vec<_> = (1..=pipeline.published()).filter(|sequence| !bad.contains(sequence)).collect();
+    assert_eq!(
+        pipeline.dead_letters(),
+        bad,
+        "only the bad messages have dead letters"
+    );
+    let good: Vec<_> = (1..=pipeline.published())
+        .filter(|sequence| !bad.contains(sequence))
+        .collect();
     pipeline.stop().await;
     let mut stored = sorted((rig.stored)());
     if rig.sink.guarantee() == Guarantee::AtLeastOnce {
@@ -57,7 +63,10 @@ pub async fn run(rig: &Rig, destination: &impl Misbehave) {
 /// Runs the tests with faults that are injected in front of the sink.
 pub(super) async fn run_injected(rig: Rig) -> Rig {
     let injected = Arc::new(Injected::new(rig.sink));
-    let rig = Rig { sink: Arc::<Injected>::clone(&injected), ..rig };
+    let rig = Rig {
+        sink: Arc::<Injected>::clone(&injected),
+        ..rig
+    };
     run(&rig, &*injected).await;
     rig
 }
@@ -71,7 +80,10 @@ async fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
 }
 
 async fn all_are_settled(pipeline: &Pipeline) {
-    until("every message is settled", || pipeline.unsettled().is_empty()).await;
+    until("every message is settled", || {
+        pipeline.unsettled().is_empty()
+    })
+    .await;
 }
 
 /// Publishes good messages, each when the one before is stored, until the bad one has its dead letter.
@@ -94,7 +106,10 @@ async fn good_messages_decide(pipeline: &mut Pipeline, bad: u64) {
     panic!("message {bad} has no dead letter, although others are stored");
 }
 
-async fn a_bad_message_on_a_busy_stream(pipeline: &mut Pipeline, destination: &impl Misbehave) -> u64 {
+async fn a_bad_message_on_a_busy_stream(
+    pipeline: &mut Pipeline,
+    destination: &impl Misbehave,
+) -> u64 {
     let bad = pipeline.published() + 13;
     destination.behave(Behaviour::FailsFor(bad)).await;
     pipeline.publish(20);
@@ -102,7 +117,10 @@ async fn a_bad_message_on_a_busy_stream(pipeline: &mut Pipeline, destination: &i
     bad
 }
 
-async fn a_bad_message_on_a_quiet_stream(pipeline: &mut Pipeline, destination: &impl Misbehave) -> u64 {
+async fn a_bad_message_on_a_quiet_stream(
+    pipeline: &mut Pipeline,
+    destination: &impl Misbehave,
+) -> u64 {
     let bad = pipeline.published() + 1;
     destination.behave(Behaviour::FailsFor(bad)).await;
     let before = pipeline.metrics.retries.value();
@@ -116,12 +134,22 @@ async fn a_bad_message_on_a_quiet_stream(pipeline: &mut Pipeline, destination: &
     bad
 }
 
-async fn an_outage_that_looks_like_bad_messages(pipeline: &mut Pipeline, destination: &impl Misbehave) {
+async fn an_outage_that_looks_like_bad_messages(
+    pipeline: &mut Pipeline,
+    destination: &impl Misbehave,
+) {
     destination.behave(Behaviour::Fails).await;
     let (before, letters) = (pipeline.metrics.retries.value(), pipeline.dead_letters());
     pipeline.publish(3);
-    until("the messages are tried again and again", || pipeline.metrics.retries.value() >= before + 30).await;
-    assert_eq!(pipeline.dead_letters(), letters, "an outage makes no dead letters");
+    until("the messages are tried again and again", || {
+        pipeline.metrics.retries.value() >= before + 30
+    })
+    .await;
+    assert_eq!(
+        pipeline.dead_letters(),
+        letters,
+        "an outage makes no dead letters"
+    );
     destination.behave(Behaviour::Works).await;
     all_are_settled(pipeline).await;
 }
@@ -136,11 +164,20 @@ async fn random_failures(pipeline: &mut Pipeline, destination: &impl Misbehave) 
 
 async fn throttling(pipeline: &mut Pipeline, destination: &impl Misbehave) {
     destination.behave(Behaviour::Throttles).await;
-    let (throttled, counted) =
-        (pipeline.metrics.throttled.value(), pipeline.metrics.attempts_counted.value());
+    let (throttled, counted) = (
+        pipeline.metrics.throttled.value(),
+        pipeline.metrics.attempts_counted.value(),
+    );
     pipeline.publish(3);
-    until("the sink reports that it is throttled", || pipeline.metrics.throttled.value() > throttled).await;
+    until("the sink reports that it is throttled", || {
+        pipeline.metrics.throttled.value() > throttled
+    })
+    .await;
     destination.behave(Behaviour::Works).await;
     all_are_settled(pipeline).await;
-    assert_eq!(pipeline.metrics.attempts_counted.value(), counted, "throttling costs no attempt");
+    assert_eq!(
+        pipeline.metrics.attempts_counted.value(),
+        counted,
+        "throttling costs no attempt"
+    );
 }

@@ -17,14 +17,19 @@ pub(super) struct Injected {
 
 impl Injected {
     pub(super) const fn new(sink: Arc<dyn Sink>) -> Self {
-        Self { sink, state: Mutex::new((Behaviour::Works, Rng::seeded(1))) }
+        Self {
+            sink,
+            state: Mutex::new((Behaviour::Works, Rng::seeded(1))),
+        }
     }
 
     fn fault(&self, batch: &WriteBatch) -> Option<Fault> {
         let (behaviour, rng) = &mut *self.state.lock();
         let fails = match *behaviour {
             Behaviour::Works => false,
-            Behaviour::FailsFor(bad) => batch.envelopes().any(|envelope| envelope.stream_sequence == bad),
+            Behaviour::FailsFor(bad) => batch
+                .envelopes()
+                .any(|envelope| envelope.stream_sequence == bad),
             Behaviour::Fails => true,
             Behaviour::FailsAtRandom => rng.below(3) == 0,
             Behaviour::Throttles => return Some(Fault::throttled("injected: busy")),

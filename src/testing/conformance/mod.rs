@@ -48,7 +48,10 @@ pub struct Rig {
 
 impl std::fmt::Debug for Rig {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Rig").field("sink", &self.sink).finish_non_exhaustive()
+        formatter
+            .debug_struct("Rig")
+            .field("sink", &self.sink)
+            .finish_non_exhaustive()
     }
 }
 
@@ -79,13 +82,19 @@ pub fn messages(sequences: impl IntoIterator<Item = u64>) -> Vec<Envelope> {
 #[must_use]
 pub fn large_message(sequence: u64, bytes: usize) -> Envelope {
     let payload = format!("{{\"n\":{sequence},\"text\":\"{}\"}}", "x".repeat(bytes));
-    Envelope { payload: payload.into(), ..message(sequence) }
+    Envelope {
+        payload: payload.into(),
+        ..message(sequence)
+    }
 }
 
 /// Messages as deliveries that passed the checks.
 pub fn admit(envelopes: Vec<Envelope>) -> Vec<Admitted> {
     let receive = |envelope| Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
-    envelopes.into_iter().map(|envelope| receive(envelope).admit(&OpenGate).unwrap()).collect()
+    envelopes
+        .into_iter()
+        .map(|envelope| receive(envelope).admit(&OpenGate).unwrap())
+        .collect()
 }
 
 /// Writes one batch.
@@ -98,7 +107,11 @@ pub async fn write_now(sink: &dyn Sink, envelopes: Vec<Envelope>) -> Vec<(u64, F
     let count = envelopes.len();
     let outcome = write_with(sink, envelopes, Turn::now()).await;
     assert_eq!(outcome.committed.len() + outcome.failed.len(), count);
-    outcome.failed.into_iter().map(|(record, fault)| (record.identity().sequence, fault)).collect()
+    outcome
+        .failed
+        .into_iter()
+        .map(|(record, fault)| (record.identity().sequence, fault))
+        .collect()
 }
 
 /// Runs all tests, each with a new rig. If the destination can be made to misbehave, also call [`blame::run`].
@@ -135,32 +148,56 @@ fn sorted(mut sequences: Vec<u64>) -> Vec<u64> {
 #[track_caller]
 fn assert_stored(rig: &Rig, expected: impl IntoIterator<Item = (u64, usize)>) {
     let mut counts = BTreeMap::new();
-    (rig.stored)().into_iter().for_each(|sequence| *counts.entry(sequence).or_insert(0) += 1);
+    (rig.stored)()
+        .into_iter()
+        .for_each(|sequence| *counts.entry(sequence).or_insert(0) += 1);
     let expected = expected.into_iter().collect::<BTreeMap<u64, usize>>();
     match rig.sink.guarantee() {
         Guarantee::EffectivelyOnce | Guarantee::OnceWithOneWriter => assert_eq!(counts, expected),
         Guarantee::AtLeastOnce => {
-            assert!(counts.keys().eq(expected.keys()), "{counts:?} instead of {expected:?}");
-            assert!(expected.iter().all(|(sequence, count)| counts[sequence] >= *count), "{counts:?}");
+            assert!(
+                counts.keys().eq(expected.keys()),
+                "{counts:?} instead of {expected:?}"
+            );
+            assert!(
+                expected
+                    .iter()
+                    .all(|(sequence, count)| counts[sequence] >= *count),
+                "{counts:?}"
+            );
         }
     }
 }
 
 /// The sink refuses one record of a batch. The other records must be stored.
 async fn one_refused_record(rig: &Rig) {
-    let Some(refused) = rig.refused.clone() else { return };
-    let refused = Envelope { stream_sequence: 3, ..refused };
+    let Some(refused) = rig.refused.clone() else {
+        return;
+    };
+    let refused = Envelope {
+        stream_sequence: 3,
+        ..refused
+    };
     let mut batch = messages(1..=5);
     batch[2] = refused.clone();
     let is_refusal = |failed: &[(u64, Fault)]| matches!(failed, [(3, Fault::Refused(_))]);
     let mut failed = write_now(&*rig.sink, batch.clone()).await;
-    if failed.iter().any(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_))) {
+    if failed
+        .iter()
+        .any(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_)))
+    {
         // The sink cannot say which record it refuses. jetsink finds it with smaller batches.
         failed.clear();
         for envelope in batch {
             failed.extend(write_now(&*rig.sink, vec![envelope]).await);
         }
-        assert!(matches!(failed[..], [(3, Fault::Refused(_) | Fault::RefusedSomewhere(_))]), "{failed:?}");
+        assert!(
+            matches!(
+                failed[..],
+                [(3, Fault::Refused(_) | Fault::RefusedSomewhere(_))]
+            ),
+            "{failed:?}"
+        );
     } else {
         assert!(is_refusal(&failed), "{failed:?}");
     }
@@ -202,9 +239,15 @@ async fn a_recreated_stream(rig: &Rig) {
 
 async fn the_largest_message(rig: &Rig) {
     assert!(rig.sink.limits().max_records >= 1);
-    let largest = Envelope { stream_sequence: 2, ..rig.largest.clone() };
+    let largest = Envelope {
+        stream_sequence: 2,
+        ..rig.largest.clone()
+    };
     assert!(rig.sink.limits().max_bytes >= largest.weight());
-    assert_eq!(write_now(&*rig.sink, vec![message(1), largest, message(3)]).await, []);
+    assert_eq!(
+        write_now(&*rig.sink, vec![message(1), largest, message(3)]).await,
+        []
+    );
     assert_stored(rig, (1..=3).map(|sequence| (sequence, 1)));
 }
 
@@ -231,11 +274,21 @@ async fn turns(rig: &Rig) {
     let (one, one_over) = queue.take();
     let (two, two_over) = queue.take();
     let second = async {
-        assert!(write_with(&*rig.sink, messages(11..=20), two).await.failed.is_empty());
+        assert!(
+            write_with(&*rig.sink, messages(11..=20), two)
+                .await
+                .failed
+                .is_empty()
+        );
         drop(two_over);
     };
     let first = async {
-        assert!(write_with(&*rig.sink, messages(1..=10), one).await.failed.is_empty());
+        assert!(
+            write_with(&*rig.sink, messages(1..=10), one)
+                .await
+                .failed
+                .is_empty()
+        );
         drop(one_over);
     };
     tokio::join!(second, first);

@@ -14,8 +14,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::message;
 use crate::clock::{SystemClock, Timestamp};
 use crate::delivery::{
-    Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError, DeadLetterPublisher,
-    Lease, Presence, PublishReceipt, Received, Rejection, Settled, Settlement, Sink, Source, SourceError,
+    Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
+    DeadLetterPublisher, Lease, Presence, PublishReceipt, Received, Rejection, Settled, Settlement,
+    Sink, Source, SourceError,
 };
 use crate::disposition::Backoff;
 use crate::envelope::{Envelope, Identity, Incarnation};
@@ -53,9 +54,17 @@ impl Pipeline {
             max: Duration::from_millis(20),
             ..Backoff::default()
         };
-        let ports = Ports { gate: Arc::new(OpenGate), sink, clock: Arc::new(SystemClock), spans: None };
+        let ports = Ports {
+            gate: Arc::new(OpenGate),
+            sink,
+            clock: Arc::new(SystemClock),
+            spans: None,
+        };
         let metrics = Arc::new(Metrics::new().unwrap());
-        let settings = DeliverySettings { retry, ..DeliverySettings::default() };
+        let settings = DeliverySettings {
+            retry,
+            ..DeliverySettings::default()
+        };
         let mut runner = Runner::new(ports, settings, (Arc::clone(&metrics), Health::new()), 1);
         let stream = Arc::new(Stream::default());
         runner.bind(Binding {
@@ -76,8 +85,14 @@ impl Pipeline {
         });
         let stop = CancellationToken::new();
         let stopped = stop.clone();
-        let running = tokio::spawn(async move { assert!(runner.run(&stopped).await.unwrap().drained) });
-        Self { metrics, stream, stop, running: AbortOnDropHandle::new(running) }
+        let running =
+            tokio::spawn(async move { assert!(runner.run(&stopped).await.unwrap().drained) });
+        Self {
+            metrics,
+            stream,
+            stop,
+            running: AbortOnDropHandle::new(running),
+        }
     }
 
     pub(super) fn publish(&mut self, count: u64) {
@@ -113,7 +128,9 @@ impl Stream {
         state.delivered = sequences.last().copied().unwrap_or(state.delivered);
         sequences
             .into_iter()
-            .map(|sequence| Received::new(message(sequence), Bytes::from_static(b"reply"), INCARNATION))
+            .map(|sequence| {
+                Received::new(message(sequence), Bytes::from_static(b"reply"), INCARNATION)
+            })
             .collect()
     }
 }
@@ -157,7 +174,10 @@ impl DeadLetterPublisher for Stream {
         _rejection: &'a Rejection,
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
-        self.state.lock().dead_letters.push(envelope.stream_sequence);
+        self.state
+            .lock()
+            .dead_letters
+            .push(envelope.stream_sequence);
         Box::pin(std::future::ready(Ok(PublishReceipt {
             stream: "DLQ".into(),
             sequence: NonZeroU64::MIN,
@@ -175,7 +195,10 @@ impl ConsumerWatch for Stream {
             ack_pending: state.unsettled.range(..=state.delivered).count(),
             pending: state.published - state.delivered,
             redelivered: 0,
-            ack_floor: state.unsettled.first().map_or(state.published, |first| first - 1),
+            ack_floor: state
+                .unsettled
+                .first()
+                .map_or(state.published, |first| first - 1),
             delivered: state.delivered,
             paused: false,
         })))

@@ -42,7 +42,9 @@ impl ModelAcker {
             return Settled::Done;
         }
         let cuts = self.server.cuts(self.id);
-        let sent = self.server.with(|state, now| state.receive(self.id, &settlements, now));
+        let sent = self
+            .server
+            .with(|state, now| state.receive(self.id, &settlements, now));
         match (sent, confirm) {
             (Sent::Hang, _) => std::future::pending().await,
             (Sent::Gone, _) => Settled::Gone(settlements),
@@ -51,7 +53,11 @@ impl ModelAcker {
                 let patience = Instant::now() + CONFIRMATION_TIMEOUT;
                 tokio::time::sleep_until(at.min(patience)).await;
                 let answered = at <= patience && self.server.cuts(self.id) == cuts;
-                if answered { Settled::Done } else { Settled::Unconfirmed(settlements) }
+                if answered {
+                    Settled::Done
+                } else {
+                    Settled::Unconfirmed(settlements)
+                }
             }
             (Sent::NoAnswer, Confirm::Last | Confirm::Every) => {
                 tokio::time::sleep(CONFIRMATION_TIMEOUT).await;
@@ -77,7 +83,8 @@ impl Acker for ModelAcker {
 
     fn extend(&self, leases: Vec<Lease>, confirm: Confirm) -> BoxFuture<'_, bool> {
         let cuts = self.server.cuts(self.id);
-        self.server.with(|state, now| state.extend(self.id, &leases, now));
+        self.server
+            .with(|state, now| state.extend(self.id, &leases, now));
         Box::pin(async move {
             confirm == Confirm::Nothing
                 || (self.server.carries(self.id, CONFIRMATION_TIMEOUT).await
@@ -95,15 +102,18 @@ impl State {
     }
 
     fn receive(&mut self, id: ConnectionId, settlements: &[Settlement], now: Instant) -> Sent {
-        let Some(link) = self.links.get(&id) else { return Sent::Hang };
+        let Some(link) = self.links.get(&id) else {
+            return Sent::Hang;
+        };
         let (alive, up) = (link.alive, link.up);
         if !alive {
             return Sent::Hang;
         }
         let life = self.durable.as_ref().map(|durable| durable.incarnation);
         // Without a connection the daemon cannot know that the durable was replaced.
-        let sendable =
-            |settlement: &&Settlement| !up || life.is_some_and(|life| life == settlement.incarnation());
+        let sendable = |settlement: &&Settlement| {
+            !up || life.is_some_and(|life| life == settlement.incarnation())
+        };
         let mut commands = Vec::with_capacity(settlements.len());
         for settlement in settlements.iter().filter(sendable) {
             let step = Step::Settled {
@@ -133,18 +143,30 @@ impl State {
             commands.truncate(usize::try_from(keep).unwrap_or(0));
         }
         self.send(commands, now + latency);
-        if cut || unanswered { Sent::NoAnswer } else { Sent::Answer(now + latency + latency) }
+        if cut || unanswered {
+            Sent::NoAnswer
+        } else {
+            Sent::Answer(now + latency + latency)
+        }
     }
 
     fn extend(&mut self, id: ConnectionId, leases: &[Lease], now: Instant) {
-        if !self.links.get(&id).is_some_and(|link| link.alive && link.up) {
+        if !self
+            .links
+            .get(&id)
+            .is_some_and(|link| link.alive && link.up)
+        {
             return;
         }
         let commands = leases
             .iter()
             .filter_map(|lease| {
                 let sequence = sequence_of(lease.reply())?;
-                Some(Command { incarnation: lease.incarnation(), sequence, verb: Verb::Extend })
+                Some(Command {
+                    incarnation: lease.incarnation(),
+                    sequence,
+                    verb: Verb::Extend,
+                })
             })
             .collect();
         self.send(commands, now + self.network.settlement_latency);
@@ -156,10 +178,19 @@ fn command(settlement: &Settlement) -> Command {
         SettlementKind::Ack | SettlementKind::Term { .. } => Verb::Settle,
         SettlementKind::Nak { delay } => Verb::Nak(delay),
     };
-    Command { incarnation: settlement.incarnation(), sequence: settlement.identity().sequence, verb }
+    Command {
+        incarnation: settlement.incarnation(),
+        sequence: settlement.identity().sequence,
+        verb,
+    }
 }
 
 /// The stream sequence in a reply subject.
 fn sequence_of(reply: &[u8]) -> Option<u64> {
-    std::str::from_utf8(reply).ok()?.split('.').nth(5)?.parse().ok()
+    std::str::from_utf8(reply)
+        .ok()?
+        .split('.')
+        .nth(5)?
+        .parse()
+        .ok()
 }

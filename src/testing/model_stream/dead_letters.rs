@@ -105,18 +105,26 @@ impl ModelPublisher {
         };
         let (conduct, latency) = self.server.look(|state, _| {
             state.dead_letters.tries += 1;
-            (state.dead_letters.conduct.towards(envelope), state.network.settlement_latency)
+            (
+                state.dead_letters.conduct.towards(envelope),
+                state.network.settlement_latency,
+            )
         });
         match conduct {
             DeadLetterConduct::Works => {
                 let cuts = self.server.cuts(self.id);
-                let (sequence, duplicate) =
-                    self.server.with(|state, now| state.store_dead_letter(letter, now));
+                let (sequence, duplicate) = self
+                    .server
+                    .with(|state, now| state.store_dead_letter(letter, now));
                 tokio::time::sleep(latency * 2).await;
                 if self.server.cuts(self.id) != cuts {
                     return Err(DeadLetterError::Unconfirmed);
                 }
-                Ok(PublishReceipt { stream: "DLQ".into(), sequence, duplicate })
+                Ok(PublishReceipt {
+                    stream: "DLQ".into(),
+                    sequence,
+                    duplicate,
+                })
             }
             DeadLetterConduct::Missing => Err(DeadLetterError::Unavailable("no responders".into())),
             DeadLetterConduct::Full | DeadLetterConduct::FullAbove(_) => {
@@ -127,7 +135,8 @@ impl ModelPublisher {
                 Err(DeadLetterError::Unconfirmed)
             }
             DeadLetterConduct::AnswerLost => {
-                self.server.with(|state, now| state.store_dead_letter(letter, now));
+                self.server
+                    .with(|state, now| state.store_dead_letter(letter, now));
                 tokio::time::sleep(PUBLISH_TIMEOUT).await;
                 Err(DeadLetterError::Unconfirmed)
             }
@@ -148,7 +157,10 @@ impl DeadLetterPublisher for ModelPublisher {
 
 impl State {
     fn store_dead_letter(&mut self, letter: DeadLetter, now: Instant) -> (NonZeroU64, bool) {
-        let step = Step::DeadLettered { identity: letter.identity, reason: letter.reason };
+        let step = Step::DeadLettered {
+            identity: letter.identity,
+            reason: letter.reason,
+        };
         let (sequence, duplicate) = self.dead_letters.store(letter, now);
         if !duplicate {
             self.journal.write_at(now, step);

@@ -100,7 +100,11 @@ impl Durable {
 
     /// The state in memory, to change it. First writes older changes to the disk if they have waited long enough.
     fn change(&mut self, now: Instant) -> &mut Memory {
-        if self.config.forgetful && self.dirty_since.is_none_or(|since| now >= since + FLUSH_INTERVAL) {
+        if self.config.forgetful
+            && self
+                .dirty_since
+                .is_none_or(|since| now >= since + FLUSH_INTERVAL)
+        {
             self.disk = self.memory.clone();
             self.dirty_since = Some(now);
         }
@@ -110,7 +114,10 @@ impl Durable {
     /// The server was killed and starts again. It has lost all changes that were not on its disk.
     pub(super) fn restart(&mut self, now: Instant) {
         self.pulls.clear();
-        if self.dirty_since.is_some_and(|since| now < since + FLUSH_INTERVAL) {
+        if self
+            .dirty_since
+            .is_some_and(|since| now < since + FLUSH_INTERVAL)
+        {
             self.memory = self.disk.clone();
         }
         self.dirty_since = None;
@@ -143,7 +150,9 @@ impl Durable {
 
     fn requeue(&mut self, sequence: u64, now: Instant) {
         let memory = self.change(now);
-        let Some(pending) = memory.pending.get_mut(&sequence) else { return };
+        let Some(pending) = memory.pending.get_mut(&sequence) else {
+            return;
+        };
         if let Some(deadline) = pending.deadline.take() {
             memory.deadlines.remove(&(deadline, sequence));
             memory.redeliver.push_back(sequence);
@@ -153,8 +162,12 @@ impl Durable {
     /// Starts the ack wait of a message again. A message in the redelivery queue stays there.
     fn restart_wait(&mut self, sequence: u64, deadline: Instant, now: Instant) {
         let memory = self.change(now);
-        let Some(pending) = memory.pending.get_mut(&sequence) else { return };
-        let Some(before) = pending.deadline else { return };
+        let Some(pending) = memory.pending.get_mut(&sequence) else {
+            return;
+        };
+        let Some(before) = pending.deadline else {
+            return;
+        };
         pending.deadline = Some(deadline);
         memory.deadlines.remove(&(before, sequence));
         memory.deadlines.insert((deadline, sequence));
@@ -163,7 +176,9 @@ impl Durable {
     /// Redelivers a message at `due` and not earlier, even if it is in the redelivery queue already.
     fn postpone(&mut self, sequence: u64, due: Instant, now: Instant) {
         let memory = self.change(now);
-        let Some(pending) = memory.pending.get_mut(&sequence) else { return };
+        let Some(pending) = memory.pending.get_mut(&sequence) else {
+            return;
+        };
         match pending.deadline.replace(due) {
             Some(before) => drop(memory.deadlines.remove(&(before, sequence))),
             None => memory.redeliver.retain(|&queued| queued != sequence),
@@ -175,7 +190,9 @@ impl Durable {
     fn forget(&mut self, sequence: u64, now: Instant) -> bool {
         let memory = self.change(now);
         memory.counts.remove(&sequence);
-        let Some(pending) = memory.pending.remove(&sequence) else { return false };
+        let Some(pending) = memory.pending.remove(&sequence) else {
+            return false;
+        };
         match pending.deadline {
             Some(deadline) => {
                 memory.deadlines.remove(&(deadline, sequence));
@@ -205,7 +222,11 @@ impl Durable {
 
     /// The next delivery for a pull, if there is one. `Err`: a message has reached `max_deliver`; its sequence and its number
     /// of deliveries.
-    pub(super) fn next(&mut self, stream: &Stream, now: Instant) -> Result<Option<Next>, (u64, u64)> {
+    pub(super) fn next(
+        &mut self,
+        stream: &Stream,
+        now: Instant,
+    ) -> Result<Option<Next>, (u64, u64)> {
         while let Some(sequence) = self.memory.redeliver.front().copied() {
             if stream.get(sequence).is_none() {
                 self.forget(sequence, now);
@@ -217,17 +238,23 @@ impl Durable {
                 return Err((sequence, count - 1));
             }
             let consumer_sequence = self.memory.consumer_sequence + 1;
-            return Ok(Some(Next { sequence, count, consumer_sequence }));
+            return Ok(Some(Next {
+                sequence,
+                count,
+                consumer_sequence,
+            }));
         }
         if self.memory.pending.len() >= self.config.max_ack_pending {
             return Ok(None);
         }
         let consumer_sequence = self.memory.consumer_sequence + 1;
-        Ok(stream.next_after(self.memory.delivered).map(|sequence| Next {
-            sequence,
-            count: 1,
-            consumer_sequence,
-        }))
+        Ok(stream
+            .next_after(self.memory.delivered)
+            .map(|sequence| Next {
+                sequence,
+                count: 1,
+                consumer_sequence,
+            }))
     }
 
     /// Notes that the server has sent `next`.
@@ -241,7 +268,13 @@ impl Durable {
             memory.delivered = memory.delivered.max(next.sequence);
         }
         memory.counts.insert(next.sequence, next.count);
-        memory.pending.insert(next.sequence, Pending { deadline: Some(deadline), owner });
+        memory.pending.insert(
+            next.sequence,
+            Pending {
+                deadline: Some(deadline),
+                owner,
+            },
+        );
         memory.deadlines.insert((deadline, next.sequence));
     }
 
@@ -252,8 +285,13 @@ impl Durable {
 
     /// Forgets the messages that the stream no longer has.
     pub(super) fn forget_missing(&mut self, stream: &Stream, now: Instant) {
-        let missing: Vec<u64> =
-            self.memory.pending.keys().copied().filter(|&sequence| stream.get(sequence).is_none()).collect();
+        let missing: Vec<u64> = self
+            .memory
+            .pending
+            .keys()
+            .copied()
+            .filter(|&sequence| stream.get(sequence).is_none())
+            .collect();
         for sequence in missing {
             self.forget(sequence, now);
         }
@@ -287,7 +325,10 @@ impl Durable {
                 .keys()
                 .filter(|sequence| memory.counts.get(sequence).is_some_and(|&count| count > 1))
                 .count(),
-            ack_floor: memory.pending.first_key_value().map_or(memory.delivered, |(&first, _)| first - 1),
+            ack_floor: memory
+                .pending
+                .first_key_value()
+                .map_or(memory.delivered, |(&first, _)| first - 1),
             delivered: memory.delivered,
             paused: false,
         }

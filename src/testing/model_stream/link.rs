@@ -25,7 +25,11 @@ pub struct ModelConnection {
 
 impl ModelConnection {
     pub(super) const fn new(server: ModelServer, id: ConnectionId, expires: Duration) -> Self {
-        Self { server, id, expires }
+        Self {
+            server,
+            id,
+            expires,
+        }
     }
 
     /// The number of this connection.
@@ -73,7 +77,8 @@ impl ModelConnection {
     /// Whether the daemon was not killed.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        self.server.look(|state, _| state.links.get(&self.id).is_some_and(|link| link.alive))
+        self.server
+            .look(|state, _| state.links.get(&self.id).is_some_and(|link| link.alive))
     }
 
     /// Cuts the connection. Data that has arrived stays, data on its way is lost.
@@ -90,7 +95,10 @@ impl ModelConnection {
     pub fn renew(&self) {
         self.server.with(|state, now| {
             state.hang_up(self.id, now);
-            let bound = state.durable.as_ref().map_or(Incarnation(0), |durable| durable.incarnation);
+            let bound = state
+                .durable
+                .as_ref()
+                .map_or(Incarnation(0), |durable| durable.incarnation);
             if let Some(link) = state.links.get_mut(&self.id).filter(|link| link.alive) {
                 (link.bound, link.up, link.broken) = (bound, true, false);
                 link.inbox.clear();
@@ -114,7 +122,10 @@ impl State {
     pub(super) fn add_link(&mut self, _now: Instant) -> ConnectionId {
         let id = ConnectionId(u32::try_from(self.links.len()).unwrap_or(u32::MAX));
         let link = Link {
-            bound: self.durable.as_ref().map_or(Incarnation(0), |durable| durable.incarnation),
+            bound: self
+                .durable
+                .as_ref()
+                .map_or(Incarnation(0), |durable| durable.incarnation),
             alive: true,
             up: true,
             cuts: 0,
@@ -138,7 +149,9 @@ impl State {
     }
 
     pub(super) fn pick_up(&mut self, id: ConnectionId, now: Instant) {
-        let Some(link) = self.links.get_mut(&id) else { return };
+        let Some(link) = self.links.get_mut(&id) else {
+            return;
+        };
         if link.broken {
             return;
         }

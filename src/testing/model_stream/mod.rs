@@ -83,7 +83,12 @@ impl ModelServer {
         let journal = Journal::open();
         let clock = ModelClock::start();
         let state = State::new(stream, durable, seed, clock, journal.clone());
-        Self { state: Arc::new(Mutex::new(state)), changed: Arc::new(Notify::new()), journal, clock }
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            changed: Arc::new(Notify::new()),
+            journal,
+            clock,
+        }
     }
 
     /// The events so far.

@@ -22,11 +22,21 @@ pub struct Snapshot {
 
 impl ModelServer {
     /// Publishes one message. `None` when there is no stream.
-    pub fn publish(&self, subject: &str, headers: Headers, payload: impl Into<Bytes>) -> Option<Identity> {
+    pub fn publish(
+        &self,
+        subject: &str,
+        headers: Headers,
+        payload: impl Into<Bytes>,
+    ) -> Option<Identity> {
         let payload = payload.into();
         self.with(|state, now| {
             let stored_at = state.stored_at(now);
-            let message = StoredMessage { subject: subject.into(), headers, payload, stored_at };
+            let message = StoredMessage {
+                subject: subject.into(),
+                headers,
+                payload,
+                stored_at,
+            };
             state.largest = state.largest.max(message.weight());
             let (identity, removed) = state.stream.as_mut()?.store(message);
             state.journal.write_at(now, Step::Stored { identity });
@@ -74,15 +84,26 @@ impl ModelServer {
     /// How many unsettled messages the server has last delivered on this connection.
     #[must_use]
     pub fn held_by(&self, id: ConnectionId) -> usize {
-        self.look(|state, _| state.durable.as_ref().map_or(0, |durable| durable.held_by(id)))
+        self.look(|state, _| {
+            state
+                .durable
+                .as_ref()
+                .map_or(0, |durable| durable.held_by(id))
+        })
     }
 
     /// Deliveries that have left the server and have not arrived at a daemon.
     #[must_use]
     pub fn under_way(&self) -> usize {
         self.look(|state, _| {
-            let frames = state.links.values().filter(|link| link.alive).flat_map(|link| &link.inbox);
-            frames.filter(|(_, frame)| matches!(frame, Frame::Delivery(..))).count()
+            let frames = state
+                .links
+                .values()
+                .filter(|link| link.alive)
+                .flat_map(|link| &link.inbox);
+            frames
+                .filter(|(_, frame)| matches!(frame, Frame::Delivery(..)))
+                .count()
         })
     }
 
@@ -105,7 +126,10 @@ impl ModelServer {
     pub fn delete_consumer(&self) {
         self.with(|state, now| {
             state.durable = None;
-            let stream = state.stream.as_mut().filter(|own| own.config.retention == Retention::Interest);
+            let stream = state
+                .stream
+                .as_mut()
+                .filter(|own| own.config.retention == Retention::Interest);
             let removed = stream.map(Stream::purge).unwrap_or_default();
             state.removed(removed.into_iter(), now);
         });
@@ -140,7 +164,9 @@ impl ModelServer {
     /// Purges the stream.
     pub fn purge(&self) {
         self.with(|state, now| {
-            let Some(stream) = &mut state.stream else { return };
+            let Some(stream) = &mut state.stream else {
+                return;
+            };
             let removed = stream.purge();
             if let Some(durable) = &mut state.durable {
                 durable.forget_missing(stream, now);
@@ -152,7 +178,10 @@ impl ModelServer {
     /// A copy of stream and durable. [`Self::roll_back`] can restore it.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
-        self.look(|state, _| Snapshot { stream: state.stream.clone(), durable: state.durable.clone() })
+        self.look(|state, _| Snapshot {
+            stream: state.stream.clone(),
+            durable: state.durable.clone(),
+        })
     }
 
     /// Restores stream and durable from a snapshot, under the same names, and cuts every connection. The restored durable has
@@ -165,7 +194,13 @@ impl ModelServer {
                 .stream
                 .iter()
                 .flat_map(Stream::identities)
-                .filter(|own| !snapshot.stream.iter().flat_map(Stream::identities).any(|kept| kept == *own))
+                .filter(|own| {
+                    !snapshot
+                        .stream
+                        .iter()
+                        .flat_map(Stream::identities)
+                        .any(|kept| kept == *own)
+                })
                 .collect();
             state.removed(lost.into_iter(), now);
             let incarnation = state.next_incarnation();

@@ -30,7 +30,11 @@ pub(super) struct ModelSource {
 
 impl ModelSource {
     pub(super) const fn new(server: ModelServer, id: ConnectionId, expires: Duration) -> Self {
-        Self { server, id, expires }
+        Self {
+            server,
+            id,
+            expires,
+        }
     }
 
     async fn receive(&self, budget: Budget) -> Result<Vec<Received>, SourceError> {
@@ -38,7 +42,10 @@ impl ModelSource {
         loop {
             let mut changed = std::pin::pin!(self.server.changed.notified());
             changed.as_mut().enable();
-            let until = match self.server.look(|state, now| state.pull(self.id, budget, self.expires, now)) {
+            let until = match self
+                .server
+                .look(|state, now| state.pull(self.id, budget, self.expires, now))
+            {
                 Found::Deliveries(deliveries) => {
                     self.note_taken_in(&deliveries);
                     return Ok(deliveries);
@@ -47,7 +54,9 @@ impl ModelSource {
                 Found::Hang => std::future::pending().await,
                 Found::Nothing(until) => until,
                 Found::Down if Instant::now() >= give_up => {
-                    return Err(SourceError::Again { detail: "not connected".into() });
+                    return Err(SourceError::Again {
+                        detail: "not connected".into(),
+                    });
                 }
                 Found::Down => Some(give_up),
             };
@@ -65,7 +74,10 @@ impl ModelSource {
 impl ModelSource {
     fn note_taken_in(&self, deliveries: &[Received]) {
         for delivery in deliveries {
-            self.server.journal().write(Step::TakenIn { identity: delivery.identity(), daemon: self.id.0 });
+            self.server.journal().write(Step::TakenIn {
+                identity: delivery.identity(),
+                daemon: self.id.0,
+            });
         }
     }
 }
@@ -80,7 +92,9 @@ impl Source for ModelSource {
     }
 
     fn take_rest(&mut self) -> Vec<Received> {
-        let (rest, _) = self.server.look(|state, now| state.take_arrived(self.id, now));
+        let (rest, _) = self
+            .server
+            .look(|state, now| state.take_arrived(self.id, now));
         self.note_taken_in(&rest);
         rest
     }
@@ -96,11 +110,17 @@ enum Found {
 
 impl State {
     fn presence(&self, message: Identity, id: ConnectionId) -> Presence {
-        let stored = self.stream.as_ref().and_then(|stream| stream.get(message.sequence));
+        let stored = self
+            .stream
+            .as_ref()
+            .and_then(|stream| stream.get(message.sequence));
         if stored.is_none_or(|stored| stored.stored_at != message.stored_at) {
             return Presence::Removed;
         }
-        self.journal.write(Step::StillStored { identity: message, daemon: id.0 });
+        self.journal.write(Step::StillStored {
+            identity: message,
+            daemon: id.0,
+        });
         Presence::Stored
     }
 
@@ -108,7 +128,9 @@ impl State {
         let open = self.durable.iter().flat_map(|durable| &durable.pulls);
         let ending = self.links.get(&id).into_iter().flat_map(|link| &link.inbox);
         open.filter(|pull| pull.connection == id).count()
-            + ending.filter(|(_, frame)| matches!(frame, Frame::PullEnded)).count()
+            + ending
+                .filter(|(_, frame)| matches!(frame, Frame::PullEnded))
+                .count()
     }
 
     /// How many messages and bytes can still come from open pulls.
@@ -130,7 +152,9 @@ impl State {
 
     fn pull(&mut self, id: ConnectionId, budget: Budget, expires: Duration, now: Instant) -> Found {
         let (found, ended) = self.take_arrived(id, now);
-        let Some(link) = self.links.get(&id) else { return Found::Hang };
+        let Some(link) = self.links.get(&id) else {
+            return Found::Hang;
+        };
         if !link.alive {
             return Found::Hang;
         }
@@ -144,7 +168,11 @@ impl State {
         if !link.up {
             return Found::Down;
         }
-        if self.durable.as_ref().is_none_or(|durable| durable.incarnation != link.bound) {
+        if self
+            .durable
+            .as_ref()
+            .is_none_or(|durable| durable.incarnation != link.bound)
+        {
             let detail = "consumer deleted".into();
             return Found::Error(SourceError::Gone { detail });
         }
@@ -152,14 +180,20 @@ impl State {
             return Found::Deliveries(Vec::new());
         }
         self.ask(id, budget, expires, now);
-        let arrival = self.links.get(&id).and_then(|link| link.inbox.front()).map(|(at, _)| *at);
+        let arrival = self
+            .links
+            .get(&id)
+            .and_then(|link| link.inbox.front())
+            .map(|(at, _)| *at);
         Found::Nothing([arrival, self.next_due()].into_iter().flatten().min())
     }
 
     /// Frames that have arrived: deliveries, and whether a pull has ended.
     fn take_arrived(&mut self, id: ConnectionId, now: Instant) -> (Vec<Received>, bool) {
         let (mut found, mut ended) = (Vec::new(), false);
-        let Some(link) = self.links.get_mut(&id) else { return (found, ended) };
+        let Some(link) = self.links.get_mut(&id) else {
+            return (found, ended);
+        };
         while link.inbox.front().is_some_and(|(at, _)| *at <= now) {
             match link.inbox.pop_front() {
                 Some((_, Frame::Delivery(envelope, incarnation))) => {
@@ -181,7 +215,12 @@ impl State {
             return;
         }
         if let Some(durable) = &mut self.durable {
-            durable.pulls.push_back(Pull { connection: id, messages, bytes, expires_at: now + expires });
+            durable.pulls.push_back(Pull {
+                connection: id,
+                messages,
+                bytes,
+                expires_at: now + expires,
+            });
         }
         self.advance(now);
     }
@@ -200,12 +239,17 @@ impl ModelWatch {
 
     async fn ask(&self) -> Result<ConsumerFacts, SourceError> {
         if !self.server.carries(self.id, REQUEST_TIMEOUT).await {
-            return Err(SourceError::Again { detail: "no answer to consumer info".into() });
+            return Err(SourceError::Again {
+                detail: "no answer to consumer info".into(),
+            });
         }
-        self.server.look(|state, _| match (&state.durable, &state.stream) {
-            (Some(durable), Some(stream)) => Ok(durable.facts(stream)),
-            _ => Err(SourceError::Gone { detail: "consumer not found".into() }),
-        })
+        self.server
+            .look(|state, _| match (&state.durable, &state.stream) {
+                (Some(durable), Some(stream)) => Ok(durable.facts(stream)),
+                _ => Err(SourceError::Gone {
+                    detail: "consumer not found".into(),
+                }),
+            })
     }
 }
 
@@ -219,7 +263,12 @@ impl ConsumerWatch for ModelWatch {
             if !self.server.carries(self.id, REQUEST_TIMEOUT).await {
                 return vec![Presence::Unknown; messages.len()];
             }
-            self.server.look(|state, _| messages.iter().map(|own| state.presence(*own, self.id)).collect())
+            self.server.look(|state, _| {
+                messages
+                    .iter()
+                    .map(|own| state.presence(*own, self.id))
+                    .collect()
+            })
         })
     }
 }
@@ -231,8 +280,12 @@ impl ModelServer {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            let (alive, up) = self
-                .look(|state, _| state.links.get(&id).map_or((false, false), |link| (link.alive, link.up)));
+            let (alive, up) = self.look(|state, _| {
+                state
+                    .links
+                    .get(&id)
+                    .map_or((false, false), |link| (link.alive, link.up))
+            });
             if !alive {
                 std::future::pending::<()>().await;
             }

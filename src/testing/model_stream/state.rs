@@ -112,7 +112,10 @@ impl State {
 
     /// When the stream stores its next message. This is later than all earlier messages.
     pub(super) fn stored_at(&mut self, now: Instant) -> Timestamp {
-        let at = self.clock.at(now).max(self.last_stored_at.plus(Duration::from_nanos(1)));
+        let at = self
+            .clock
+            .at(now)
+            .max(self.last_stored_at.plus(Duration::from_nanos(1)));
         self.last_stored_at = at;
         at
     }
@@ -142,8 +145,14 @@ impl State {
             if due > now {
                 break;
             }
-            while self.in_transit.first_key_value().is_some_and(|((at, _), _)| *at <= due) {
-                let Some((_, commands)) = self.in_transit.pop_first() else { break };
+            while self
+                .in_transit
+                .first_key_value()
+                .is_some_and(|((at, _), _)| *at <= due)
+            {
+                let Some((_, commands)) = self.in_transit.pop_first() else {
+                    break;
+                };
                 for command in commands {
                     self.obey(&command, due);
                 }
@@ -177,7 +186,9 @@ impl State {
     }
 
     fn obey(&mut self, command: &Command, now: Instant) {
-        let (Some(durable), Some(stream)) = (&mut self.durable, &mut self.stream) else { return };
+        let (Some(durable), Some(stream)) = (&mut self.durable, &mut self.stream) else {
+            return;
+        };
         if durable.incarnation != command.incarnation {
             return;
         }
@@ -197,7 +208,9 @@ impl State {
     fn dispatch(&mut self, now: Instant) {
         loop {
             self.end_pulls(now);
-            let (Some(durable), Some(stream)) = (&mut self.durable, &self.stream) else { return };
+            let (Some(durable), Some(stream)) = (&mut self.durable, &self.stream) else {
+                return;
+            };
             if durable.pulls.is_empty() {
                 return;
             }
@@ -209,8 +222,12 @@ impl State {
                     continue;
                 }
             };
-            let Some(message) = stream.get(next.sequence) else { return };
-            let Some(mut pull) = durable.pulls.pop_front() else { return };
+            let Some(message) = stream.get(next.sequence) else {
+                return;
+            };
+            let Some(mut pull) = durable.pulls.pop_front() else {
+                return;
+            };
             if message.weight() > pull.bytes {
                 pull.messages = 0;
                 durable.pulls.push_front(pull);
@@ -243,14 +260,21 @@ impl State {
             daemon: connection.0,
         };
         self.journal.write_at(now, step);
-        let lost = self.network.lost_deliveries > 0.0 && self.rng.fraction() < self.network.lost_deliveries;
+        let lost = self.network.lost_deliveries > 0.0
+            && self.rng.fraction() < self.network.lost_deliveries;
         if !lost {
-            self.put(connection, Frame::Delivery(Box::new(envelope), incarnation), now);
+            self.put(
+                connection,
+                Frame::Delivery(Box::new(envelope), incarnation),
+                now,
+            );
         }
     }
 
     fn end_pulls(&mut self, now: Instant) {
-        let Some(durable) = &mut self.durable else { return };
+        let Some(durable) = &mut self.durable else {
+            return;
+        };
         let mut ended = Vec::new();
         durable.pulls.retain(|pull| {
             let open = pull.expires_at > now && pull.messages > 0;
@@ -267,10 +291,13 @@ impl State {
     /// Puts a frame on the wire: frames of one connection arrive in order.
     fn put(&mut self, connection: ConnectionId, frame: Frame, now: Instant) {
         let mut at = now + self.network.delivery_latency;
-        if self.network.late_deliveries > 0.0 && self.rng.fraction() < self.network.late_deliveries {
+        if self.network.late_deliveries > 0.0 && self.rng.fraction() < self.network.late_deliveries
+        {
             at += self.network.lateness.mul_f64(self.rng.fraction());
         }
-        let Some(link) = self.links.get_mut(&connection) else { return };
+        let Some(link) = self.links.get_mut(&connection) else {
+            return;
+        };
         if !link.up || !link.alive {
             return;
         }
@@ -283,12 +310,20 @@ impl State {
 
 fn exhausted(journal: &Journal, stream: &Stream, sequence: u64, count: u64, now: Instant) {
     if let Some(message) = stream.get(sequence) {
-        let identity = Identity { sequence, stored_at: message.stored_at };
+        let identity = Identity {
+            sequence,
+            stored_at: message.stored_at,
+        };
         journal.write_at(now, Step::Exhausted { identity, count });
     }
 }
 
-fn envelope(names: &Arc<SourceNames>, next: Next, message: &StoredMessage, pending: u64) -> Envelope {
+fn envelope(
+    names: &Arc<SourceNames>,
+    next: Next,
+    message: &StoredMessage,
+    pending: u64,
+) -> Envelope {
     Envelope {
         subject: message.subject.clone(),
         headers: message.headers.clone(),

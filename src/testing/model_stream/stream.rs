@@ -41,7 +41,12 @@ impl StreamConfig {
 
 impl Default for StreamConfig {
     fn default() -> Self {
-        Self { name: "SRC".into(), retention: Retention::Limits, max_messages: None, max_per_subject: None }
+        Self {
+            name: "SRC".into(),
+            retention: Retention::Limits,
+            max_messages: None,
+            max_per_subject: None,
+        }
     }
 }
 
@@ -69,24 +74,51 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) const fn new(config: StreamConfig) -> Self {
-        Self { config, messages: BTreeMap::new(), last_sequence: 0 }
+        Self {
+            config,
+            messages: BTreeMap::new(),
+            last_sequence: 0,
+        }
     }
 
     /// Stores a message. Also returns the messages that the limits removed.
     pub(super) fn store(&mut self, message: StoredMessage) -> (Identity, Vec<Identity>) {
         self.last_sequence += 1;
-        let identity = Identity { sequence: self.last_sequence, stored_at: message.stored_at };
+        let identity = Identity {
+            sequence: self.last_sequence,
+            stored_at: message.stored_at,
+        };
         let mut removed = Vec::new();
         if let Some(most) = self.config.max_per_subject {
-            let same = self.messages.iter().rev().filter(|(_, own)| own.subject == message.subject);
-            let oldest = same.skip(most.saturating_sub(1)).map(|(&sequence, own)| (sequence, own.stored_at));
-            removed.extend(oldest.map(|(sequence, stored_at)| Identity { sequence, stored_at }));
-            removed.iter().for_each(|own| drop(self.messages.remove(&own.sequence)));
+            let same = self
+                .messages
+                .iter()
+                .rev()
+                .filter(|(_, own)| own.subject == message.subject);
+            let oldest = same
+                .skip(most.saturating_sub(1))
+                .map(|(&sequence, own)| (sequence, own.stored_at));
+            removed.extend(oldest.map(|(sequence, stored_at)| Identity {
+                sequence,
+                stored_at,
+            }));
+            removed
+                .iter()
+                .for_each(|own| drop(self.messages.remove(&own.sequence)));
         }
         self.messages.insert(identity.sequence, message);
-        while self.config.max_messages.is_some_and(|most| self.messages.len() > most) {
-            let Some((sequence, oldest)) = self.messages.pop_first() else { break };
-            removed.push(Identity { sequence, stored_at: oldest.stored_at });
+        while self
+            .config
+            .max_messages
+            .is_some_and(|most| self.messages.len() > most)
+        {
+            let Some((sequence, oldest)) = self.messages.pop_first() else {
+                break;
+            };
+            removed.push(Identity {
+                sequence,
+                stored_at: oldest.stored_at,
+            });
         }
         (identity, removed)
     }
@@ -97,13 +129,19 @@ impl Stream {
 
     /// The first sequence after this one that is still kept.
     pub(super) fn next_after(&self, sequence: u64) -> Option<u64> {
-        self.messages.range(sequence + 1..).next().map(|(&next, _)| next)
+        self.messages
+            .range(sequence + 1..)
+            .next()
+            .map(|(&next, _)| next)
     }
 
     /// How many messages after this sequence are still kept.
     pub(super) fn count_after(&self, sequence: u64) -> u64 {
         let kept = self.messages.len() as u64;
-        let first = self.messages.first_key_value().map_or(0, |(&first, _)| first);
+        let first = self
+            .messages
+            .first_key_value()
+            .map_or(0, |(&first, _)| first);
         if self.last_sequence + 1 == first + kept {
             // Usually there is no gap. Then this is faster than counting the messages.
             (self.last_sequence - sequence.min(self.last_sequence)).min(kept)
@@ -121,11 +159,17 @@ impl Stream {
         let messages = std::mem::take(&mut self.messages);
         messages
             .into_iter()
-            .map(|(sequence, message)| Identity { sequence, stored_at: message.stored_at })
+            .map(|(sequence, message)| Identity {
+                sequence,
+                stored_at: message.stored_at,
+            })
             .collect()
     }
 
     pub(super) fn identities(&self) -> impl Iterator<Item = Identity> {
-        self.messages.iter().map(|(&sequence, message)| Identity { sequence, stored_at: message.stored_at })
+        self.messages.iter().map(|(&sequence, message)| Identity {
+            sequence,
+            stored_at: message.stored_at,
+        })
     }
 }

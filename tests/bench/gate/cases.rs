@@ -1,8 +1,8 @@
 //! The cases that are measured: gates and the messages that they judge.
 
 use jetsink::checks::authenticity::{
-    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, KeySettings,
-    SignatureRule, SignedField, SigningInput, SigningKey,
+    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
+    KeySettings, SignatureRule, SignedField, SigningInput, SigningKey,
 };
 use jetsink::checks::policy::{Policy, PolicyRule, PolicySettings};
 use jetsink::checks::{Gate, GateSettings};
@@ -36,20 +36,28 @@ pub(crate) struct Case {
 
 pub(crate) fn all() -> Vec<Case> {
     let with_headers = || (1..=MESSAGES).map(|number| message(number, true)).collect();
-    let bare = (1..=MESSAGES).map(|number| message(number, false)).collect();
+    let bare = (1..=MESSAGES)
+        .map(|number| message(number, false))
+        .collect();
     vec![
         signed("ed25519", 15_000, Algorithm::Ed25519),
         signed("hmac-sha256", 250_000, Algorithm::HmacSha256),
         Case {
             name: "size+policy",
             target: Some(2_000_000),
-            gate: open(GateSettings { policy: policy(true), ..GateSettings::default() }),
+            gate: open(GateSettings {
+                policy: policy(true),
+                ..GateSettings::default()
+            }),
             envelopes: with_headers(),
         },
         Case {
             name: "no-headers",
             target: Some(2_000_000),
-            gate: open(GateSettings { policy: policy(false), ..GateSettings::default() }),
+            gate: open(GateSettings {
+                policy: policy(false),
+                ..GateSettings::default()
+            }),
             envelopes: bare,
         },
     ]
@@ -62,7 +70,9 @@ fn open(settings: GateSettings) -> Gate {
 /// A case that checks signatures beside size and policy.
 fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
     let key = SigningKey::generate(algorithm).unwrap();
-    let text = key.public_text().map_or_else(|| key.secret_text(), Secret::new);
+    let text = key
+        .public_text()
+        .map_or_else(|| key.secret_text(), Secret::new);
     let keys = vec![KeySettings {
         key_id: KEY_ID.into(),
         source: SecretSource::Inline(text),
@@ -71,7 +81,11 @@ fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
     }];
     let rule = AuthenticityRule {
         subject: SubjectPattern::parse("orders.>").unwrap(),
-        signature: Some(SignatureRule { algorithm, keys, signed_fields: FIELDS.to_vec() }),
+        signature: Some(SignatureRule {
+            algorithm,
+            keys,
+            signed_fields: FIELDS.to_vec(),
+        }),
     };
     let authenticity = AuthenticitySettings {
         headers: AuthenticityHeaders::default(),
@@ -84,8 +98,15 @@ fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
         ..GateSettings::default()
     };
     let reader = open(GateSettings::default());
-    let envelopes = (1..=MESSAGES).map(|number| sign(&key, &reader, message(number, true))).collect();
-    Case { name, target: Some(target), gate: open(settings), envelopes }
+    let envelopes = (1..=MESSAGES)
+        .map(|number| sign(&key, &reader, message(number, true)))
+        .collect();
+    Case {
+        name,
+        target: Some(target),
+        gate: open(settings),
+        envelopes,
+    }
 }
 
 fn sign(key: &SigningKey, reader: &Gate, mut envelope: Envelope) -> Envelope {
@@ -111,7 +132,11 @@ fn policy(asks_for_metadata: bool) -> Policy {
         rule.require_classification = true;
         rule.required_labels = vec!["audit".into()];
     }
-    Policy::Required(PolicySettings { only_warns: false, allow_unmatched: false, rules: vec![rule] })
+    Policy::Required(PolicySettings {
+        only_warns: false,
+        allow_unmatched: false,
+        rules: vec![rule],
+    })
 }
 
 fn message(number: u64, has_headers: bool) -> Envelope {
@@ -122,11 +147,17 @@ fn message(number: u64, has_headers: bool) -> Envelope {
     assert_eq!(envelope.payload.len(), PAYLOAD_BYTES);
     envelope.headers = Headers::new();
     if has_headers {
-        envelope.headers.append("Nats-Msg-Id", format!("order-{number}"));
+        envelope
+            .headers
+            .append("Nats-Msg-Id", format!("order-{number}"));
         envelope.headers.append("Content-Type", "application/json");
-        envelope.headers.append("traceparent", format!("00-{number:032x}-{number:016x}-01"));
+        envelope
+            .headers
+            .append("traceparent", format!("00-{number:032x}-{number:016x}-01"));
         envelope.headers.append("Nats-Sinks-Priority", "high");
-        envelope.headers.append("Nats-Sinks-Classification", "internal");
+        envelope
+            .headers
+            .append("Nats-Sinks-Classification", "internal");
         envelope.headers.append("Nats-Sinks-Labels", "audit;orders");
     }
     envelope

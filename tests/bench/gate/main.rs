@@ -7,7 +7,11 @@
 //!
 //! Options: `--rounds N` [7], `--round-ms N` [300], `--only CASE`, `--no-targets`.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a measurement that cannot go on ends")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a measurement that cannot go on ends"
+)]
 #![expect(clippy::print_stdout, reason = "the figures are the output")]
 
 mod cases;
@@ -31,9 +35,18 @@ struct Options {
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Self {
-        let mut options = Self { rounds: 7, round: Duration::from_millis(300), only: None, targets: true };
+        let mut options = Self {
+            rounds: 7,
+            round: Duration::from_millis(300),
+            only: None,
+            targets: true,
+        };
         while let Some(word) = words.next() {
-            let mut value = || words.next().unwrap_or_else(|| panic!("{word} needs a value"));
+            let mut value = || {
+                words
+                    .next()
+                    .unwrap_or_else(|| panic!("{word} needs a value"))
+            };
             match &*word {
                 "--rounds" => options.rounds = value().parse().unwrap(),
                 "--round-ms" => options.round = Duration::from_millis(value().parse().unwrap()),
@@ -51,17 +64,33 @@ impl Options {
 fn main() -> ExitCode {
     let options = Options::read(std::env::args().skip(1));
     let mut missed = false;
-    println!("{:<18}{:>14}{:>14}{:>14}{:>12}", "case", "median/s", "lowest/s", "highest/s", "target/s");
+    println!(
+        "{:<18}{:>14}{:>14}{:>14}{:>12}",
+        "case", "median/s", "lowest/s", "highest/s", "target/s"
+    );
     for case in cases::all() {
-        if options.only.as_deref().is_some_and(|only| only != case.name) {
+        if options
+            .only
+            .as_deref()
+            .is_some_and(|only| only != case.name)
+        {
             continue;
         }
-        let mut rates: Vec<_> = (0..options.rounds.max(1)).map(|_| rate(&case, options.round)).collect();
+        let mut rates: Vec<_> = (0..options.rounds.max(1))
+            .map(|_| rate(&case, options.round))
+            .collect();
         rates.sort_unstable();
-        let (Some(lowest), Some(highest)) = (rates.first(), rates.last()) else { continue };
+        let (Some(lowest), Some(highest)) = (rates.first(), rates.last()) else {
+            continue;
+        };
         let median = rates.get(rates.len() / 2).unwrap();
-        let target = case.target.map_or_else(String::new, |target| target.to_string());
-        println!("{:<18}{median:>14}{lowest:>14}{highest:>14}{target:>12}", case.name);
+        let target = case
+            .target
+            .map_or_else(String::new, |target| target.to_string());
+        println!(
+            "{:<18}{median:>14}{lowest:>14}{highest:>14}{target:>12}",
+            case.name
+        );
         missed |= options.targets && case.target.is_some_and(|target| *median < target);
     }
     if missed {
@@ -78,7 +107,11 @@ fn rate(case: &Case, round: Duration) -> u64 {
     while began.elapsed() < round {
         for envelope in &case.envelopes {
             let judgement = black_box(&case.gate).judge(black_box(envelope));
-            assert!(judgement.verdict == Verdict::Permitted, "{}: {judgement:?}", case.name);
+            assert!(
+                judgement.verdict == Verdict::Permitted,
+                "{}: {judgement:?}",
+                case.name
+            );
             judged += 1;
         }
     }
@@ -89,5 +122,8 @@ fn rate(case: &Case, round: Duration) -> u64 {
 /// The processor time of this thread so far.
 fn processor_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(u64::try_from(time.tv_sec).unwrap(), u32::try_from(time.tv_nsec).unwrap())
+    Duration::new(
+        u64::try_from(time.tv_sec).unwrap(),
+        u32::try_from(time.tv_nsec).unwrap(),
+    )
 }

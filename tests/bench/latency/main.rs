@@ -14,12 +14,20 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the figures are the output"
+)]
 #![expect(clippy::indexing_slicing, reason = "the bench knows the lengths")]
 
 mod bare;
 #[path = "../../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the tests as well"
+)]
 mod harness;
 #[path = "../shared/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the other benches measure more")]
@@ -64,9 +72,15 @@ fn main() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         println!("one write and sync: {}", in_words(syncs()));
         if only.is_none() {
-            println!("start to first acknowledgement: {}", in_words(starts().await));
+            println!(
+                "start to first acknowledgement: {}",
+                in_words(starts().await)
+            );
         }
-        for rate in RATES.into_iter().filter(|rate| only.is_none_or(|only| only == *rate)) {
+        for rate in RATES
+            .into_iter()
+            .filter(|rate| only.is_none_or(|only| only == *rate))
+        {
             let duration = Duration::from_secs(seconds);
             measure_daemon(rate, duration, None).await;
             if rate == COMPARED_RATE {
@@ -82,8 +96,11 @@ fn main() {
 async fn prepare(folder: &TempDir) -> (Server, Client, Settings) {
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
-    client.create_stream(&json!({ "name": "BENCH", "subjects": ["bench.>"] })).await;
-    let durable = json!({ "durable_name": "latency", "ack_policy": "explicit", "max_ack_pending": 10_000 });
+    client
+        .create_stream(&json!({ "name": "BENCH", "subjects": ["bench.>"] }))
+        .await;
+    let durable =
+        json!({ "durable_name": "latency", "ack_policy": "explicit", "max_ack_pending": 10_000 });
     client.create_consumer("BENCH", &durable).await;
     let mut settings = Settings::default();
     settings
@@ -91,7 +108,10 @@ async fn prepare(folder: &TempDir) -> (Server, Client, Settings) {
         .set("consumer.stream", "BENCH")
         .set("consumer.durable", "latency")
         .set("sink.type", "file")
-        .set("sink.file.directory", folder.path().join("sink").to_str().unwrap());
+        .set(
+            "sink.file.directory",
+            folder.path().join("sink").to_str().unwrap(),
+        );
     (server, client, settings)
 }
 
@@ -120,7 +140,10 @@ async fn measure_daemon(rate: u64, duration: Duration, linger: Option<&str>) {
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    let name = linger.map_or_else(|| "defaults".to_owned(), |linger| format!("linger {linger}"));
+    let name = linger.map_or_else(
+        || "defaults".to_owned(),
+        |linger| format!("linger {linger}"),
+    );
     measure(&name, &client, daemon.id(), rate, duration).await;
     daemon.stop().await;
 }
@@ -131,7 +154,11 @@ async fn measure_bare(rate: u64, duration: Duration) {
     let child = bare::spawn(&server.url(), &folder.path().join("lines"));
     eventually(PATIENCE, "the bare loop pulls", async || {
         let info = client.consumer_info("BENCH", "latency").await;
-        if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
+        if info["num_waiting"] == 0 {
+            Err(info.to_string())
+        } else {
+            Ok(())
+        }
     })
     .await;
     measure("bare loop", &client, child.0.id(), rate, duration).await;
@@ -145,9 +172,16 @@ async fn measure(name: &str, client: &Client, process: u32, rate: u64, duration:
     let seen = tokio::spawn(watch(acks, usize::try_from(count).unwrap()));
     let published = publish(client, rate, duration).await;
     let seen = seen.await.unwrap();
-    let used = (processor_time(process) - before).as_secs_f64() / began.elapsed().as_secs_f64() * 100.0;
-    let times = seen.into_iter().map(|(sequence, at)| at - published[sequence - 1]).collect();
-    println!("{rate:>6} messages/s, {name:<12} {:<52} {used:>5.1} % of a core", in_words(times));
+    let used =
+        (processor_time(process) - before).as_secs_f64() / began.elapsed().as_secs_f64() * 100.0;
+    let times = seen
+        .into_iter()
+        .map(|(sequence, at)| at - published[sequence - 1])
+        .collect();
+    println!(
+        "{rate:>6} messages/s, {name:<12} {:<52} {used:>5.1} % of a core",
+        in_words(times)
+    );
 }
 
 /// Publishes at a steady rate. Returns when each message was published.
@@ -160,13 +194,21 @@ async fn publish(client: &Client, rate: u64, duration: Duration) -> Vec<Instant>
         let due = u128::from(rate) * began.elapsed().min(duration).as_millis() / 1000;
         while (published.len() as u128) < due {
             published.push(Instant::now());
-            client.core().publish("bench.orders", payload(published.len() as u64).into()).await.unwrap();
+            client
+                .core()
+                .publish("bench.orders", payload(published.len() as u64).into())
+                .await
+                .unwrap();
         }
         client.core().flush().await.unwrap();
     }
     while (published.len() as u64) < rate * duration.as_secs() {
         published.push(Instant::now());
-        client.core().publish("bench.orders", payload(published.len() as u64).into()).await.unwrap();
+        client
+            .core()
+            .publish("bench.orders", payload(published.len() as u64).into())
+            .await
+            .unwrap();
     }
     published
 }
@@ -180,7 +222,8 @@ async fn watch(mut acks: Subscriber, count: usize) -> Vec<(usize, Instant)> {
             // $JS.ACK.(domain.account.)stream.durable.delivered.STREAM_SEQUENCE.…
             let words: Vec<_> = ack.subject.split('.').collect();
             let stream = words.iter().position(|word| *word == "BENCH").unwrap();
-            seen.entry(words[stream + 3].parse().unwrap()).or_insert_with(Instant::now);
+            seen.entry(words[stream + 3].parse().unwrap())
+                .or_insert_with(Instant::now);
         }
     }
     seen.into_iter().collect()
@@ -206,5 +249,10 @@ fn in_words(mut times: Vec<Duration>) -> String {
     }
     times.sort_unstable();
     let at = |permille: usize| times[(times.len() - 1) * permille / 1000].as_secs_f64() * 1000.0;
-    format!("p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.1} ms", at(500), at(990), at(999))
+    format!(
+        "p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.1} ms",
+        at(500),
+        at(990),
+        at(999)
+    )
 }

@@ -41,7 +41,10 @@ pub(crate) struct Case {
 impl Case {
     /// The messages a second that the limit allows: `max_ack_pending ÷ hold time`. The hold time is a round trip and a write.
     pub(crate) fn bound(&self, write_seconds: f64) -> Option<f64> {
-        let round_trip = self.round_trip.filter(|_| self.group == LIMIT)?.as_secs_f64();
+        let round_trip = self
+            .round_trip
+            .filter(|_| self.group == LIMIT)?
+            .as_secs_f64();
         Some(f64::from(u32::try_from(self.max_ack_pending).unwrap()) / (round_trip + write_seconds))
     }
 }

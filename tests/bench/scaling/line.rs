@@ -24,7 +24,10 @@ impl Line {
     pub(crate) async fn start(target: u16, round_trip: Duration) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        Self { port, accepting: tokio::spawn(accept(listener, target, round_trip / 2)) }
+        Self {
+            port,
+            accepting: tokio::spawn(accept(listener, target, round_trip / 2)),
+        }
     }
 
     /// Where clients connect.
@@ -46,7 +49,8 @@ async fn accept(listener: TcpListener, target: u16, one_way: Duration) {
         for end in [&near, &far] {
             end.set_nodelay(true).unwrap();
         }
-        let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+        let ((near_read, near_write), (far_read, far_write)) =
+            (near.into_split(), far.into_split());
         carry(near_read, far_write, one_way);
         carry(far_read, near_write, one_way);
     }
@@ -58,9 +62,15 @@ fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: Duration) {
     tokio::spawn(async move {
         loop {
             let mut bytes = Vec::with_capacity(64 * 1024);
-            let Ok(1..) = from.read_buf(&mut bytes).await else { return };
+            let Ok(1..) = from.read_buf(&mut bytes).await else {
+                return;
+            };
             bytes.shrink_to_fit();
-            if sender.send((Instant::now() + one_way, bytes)).await.is_err() {
+            if sender
+                .send((Instant::now() + one_way, bytes))
+                .await
+                .is_err()
+            {
                 return;
             }
         }

@@ -23,12 +23,23 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
-#![expect(clippy::indexing_slicing, reason = "answers of the server are read by field name")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the figures are the output"
+)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "answers of the server are read by field name"
+)]
 
 mod cases;
 #[path = "../../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the tests as well"
+)]
 mod harness;
 mod line;
 mod report;
@@ -50,9 +61,17 @@ struct Options {
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Self {
-        let mut options = Self { messages: 200_000, rounds: 3, only: String::new() };
+        let mut options = Self {
+            messages: 200_000,
+            rounds: 3,
+            only: String::new(),
+        };
         while let Some(word) = words.next() {
-            let mut value = || words.next().unwrap_or_else(|| panic!("{word} needs a value"));
+            let mut value = || {
+                words
+                    .next()
+                    .unwrap_or_else(|| panic!("{word} needs a value"))
+            };
             match &*word {
                 "--messages" => options.messages = value().parse().expect("a number of messages"),
                 "--rounds" => options.rounds = value().parse().expect("a number of rounds"),
@@ -77,7 +96,10 @@ async fn measure(options: &Options) -> Report {
     let track = Track::prepare(options.messages).await;
     let mut report = Report::default();
     for round in 1..=options.rounds {
-        for case in cases::all().into_iter().filter(|case| case.name.starts_with(&options.only)) {
+        for case in cases::all()
+            .into_iter()
+            .filter(|case| case.name.starts_with(&options.only))
+        {
             let figures = track.carry(&case).await;
             eprintln!("round {round}, {}: {figures}", case.name);
             report.add(case, figures);

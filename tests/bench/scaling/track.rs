@@ -33,7 +33,13 @@ pub(crate) struct Figures {
 
 impl fmt::Display for Figures {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { messages_per_second, server, daemons, write_seconds, filled } = self;
+        let Self {
+            messages_per_second,
+            server,
+            daemons,
+            write_seconds,
+            filled,
+        } = self;
         write!(
             formatter,
             "{messages_per_second:.0} messages/s, server {server:.1} µs, daemons {daemons:.1} µs a message, \
@@ -54,39 +60,70 @@ pub(crate) struct Track {
 impl Track {
     /// Fills three streams: one with two tokens to filter by, one with two partitions, and one with three.
     pub(crate) async fn prepare(messages: u64) -> Self {
-        let plan = ServerPlan { kind: ServerKind::New, extra: String::new() };
+        let plan = ServerPlan {
+            kind: ServerKind::New,
+            extra: String::new(),
+        };
         let server = Server::start(&plan).await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
-        let track = Self { server, client, messages };
-        let subject =
-            |number| format!("bench.{}.{}.{}", number % 2, number % 3, number / 6 % (CUSTOMERS / 6));
-        track.store("BENCH", &json!({ "subjects": ["bench.>"] }), subject).await;
+        let track = Self {
+            server,
+            client,
+            messages,
+        };
+        let subject = |number| {
+            format!(
+                "bench.{}.{}.{}",
+                number % 2,
+                number % 3,
+                number / 6 % (CUSTOMERS / 6)
+            )
+        };
+        track
+            .store("BENCH", &json!({ "subjects": ["bench.>"] }), subject)
+            .await;
         for count in [2, 3] {
             let partitioned = format!("part.{{{{partition({count},1)}}}}.{{{{wildcard(1)}}}}");
             let arrives = format!("arrives{count}");
             let config = json!({ "subjects": [format!("{arrives}.*")],
                                  "subject_transform": { "src": format!("{arrives}.*"), "dest": partitioned } });
             let subject = |number| format!("{arrives}.{}", number % CUSTOMERS);
-            track.store(&format!("PARTS{count}"), &config, subject).await;
+            track
+                .store(&format!("PARTS{count}"), &config, subject)
+                .await;
         }
         track
     }
 
-    async fn store(&self, stream: &str, own: &Value, subject: impl Fn(u64) -> String + Send + Sync) {
+    async fn store(
+        &self,
+        stream: &str,
+        own: &Value,
+        subject: impl Fn(u64) -> String + Send + Sync,
+    ) {
         let mut config = json!({ "name": stream, "retention": "limits", "storage": "file", "num_replicas": 1,
                                  "discard": "old" });
-        config.as_object_mut().unwrap().extend(own.as_object().unwrap().clone());
+        config
+            .as_object_mut()
+            .unwrap()
+            .extend(own.as_object().unwrap().clone());
         self.client.create_stream(&config).await;
-        publish(&self.client, stream, self.messages, |number| (subject(number), payload(number))).await;
+        publish(&self.client, stream, self.messages, |number| {
+            (subject(number), payload(number))
+        })
+        .await;
     }
 
     /// Runs one case. The daemons are ready before the server delivers the first message. The bench measures from when a quarter
     /// is settled, since the first pulls of a daemon are small, until everything is settled.
     pub(crate) async fn carry(&self, case: &Case) -> Figures {
         let (stream, filters) = filters(case);
-        let durables: Vec<String> = (0..filters.len()).map(|number| format!("worker-{number}")).collect();
+        let durables: Vec<String> = (0..filters.len())
+            .map(|number| format!("worker-{number}"))
+            .collect();
         for (durable, filter) in durables.iter().zip(&filters) {
-            self.create_durable(case, &stream, durable, filter.as_deref()).await;
+            self.create_durable(case, &stream, durable, filter.as_deref())
+                .await;
         }
         let line = match case.round_trip {
             Some(round_trip) => Some(Line::start(self.server.port(), round_trip).await),
@@ -103,13 +140,17 @@ impl Track {
             daemons.push(daemon);
         }
         for durable in &durables {
-            self.client.api(&format!("CONSUMER.PAUSE.{stream}.{durable}"), &json!({})).await;
+            self.client
+                .api(&format!("CONSUMER.PAUSE.{stream}.{durable}"), &json!({}))
+                .await;
         }
         let figures = self.measure(case, &stream, &durables, &mut daemons).await;
         // The bench kills the daemons: they have nothing in memory any more, and an orderly stop would wait for the open pulls.
         drop(daemons);
         for durable in &durables {
-            self.client.api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null).await;
+            self.client
+                .api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null)
+                .await;
         }
         figures
     }
@@ -149,7 +190,12 @@ impl Track {
         let ended = watch
             .until(|look: &Look| {
                 for daemon in &mut *daemons {
-                    assert_eq!(daemon.ended(), None, "the daemon works to the end:\n{}", daemon.log());
+                    assert_eq!(
+                        daemon.ended(),
+                        None,
+                        "the daemon works to the end:\n{}",
+                        daemon.log()
+                    );
                 }
                 (looks, unacknowledged) = (looks + 1, unacknowledged + look.unacknowledged);
                 look.left == 0
@@ -169,7 +215,10 @@ impl Track {
 
     /// Processor time so far: the server's, and that of all daemons together.
     fn used(&self, daemons: &[Daemon]) -> (Duration, Duration) {
-        (processor_time(self.server.id()), daemons.iter().map(Daemon::processor_time).sum())
+        (
+            processor_time(self.server.id()),
+            daemons.iter().map(Daemon::processor_time).sum(),
+        )
     }
 }
 
@@ -178,12 +227,23 @@ fn filters(case: &Case) -> (String, Vec<Option<String>>) {
     let daemons = case.daemons;
     match (case.split, daemons) {
         (Split::Shared | Split::Pinned, _) => ("BENCH".into(), vec![None]),
-        (Split::Filters, 2) => ("BENCH".into(), (0..2).map(|own| Some(format!("bench.{own}.>"))).collect()),
-        (Split::Filters, 3) => ("BENCH".into(), (0..3).map(|own| Some(format!("bench.*.{own}.>"))).collect()),
-        (Split::Partitions, 2 | 3) => {
-            (format!("PARTS{daemons}"), (0..daemons).map(|own| Some(format!("part.{own}.*"))).collect())
+        (Split::Filters, 2) => (
+            "BENCH".into(),
+            (0..2).map(|own| Some(format!("bench.{own}.>"))).collect(),
+        ),
+        (Split::Filters, 3) => (
+            "BENCH".into(),
+            (0..3).map(|own| Some(format!("bench.*.{own}.>"))).collect(),
+        ),
+        (Split::Partitions, 2 | 3) => (
+            format!("PARTS{daemons}"),
+            (0..daemons)
+                .map(|own| Some(format!("part.{own}.*")))
+                .collect(),
+        ),
+        (Split::Filters | Split::Partitions, _) => {
+            panic!("the streams are made for two or three daemons")
         }
-        (Split::Filters | Split::Partitions, _) => panic!("the streams are made for two or three daemons"),
     }
 }
 

@@ -39,7 +39,8 @@ pub(crate) async fn publish_with_headers(
                 if headers.is_empty() {
                     core.publish(subject, payload.into()).await
                 } else {
-                    core.publish_with_headers(subject, headers, payload.into()).await
+                    core.publish_with_headers(subject, headers, payload.into())
+                        .await
                 }
             }
         });
@@ -48,7 +49,11 @@ pub(crate) async fn publish_with_headers(
         client.publish_with(&subject, headers, payload).await;
     }
     let stored = &client.stream_info(stream).await["state"]["messages"];
-    assert_eq!(stored.as_u64(), Some(messages), "the stream has every published message");
+    assert_eq!(
+        stored.as_u64(),
+        Some(messages),
+        "the stream has every published message"
+    );
 }
 
 /// A JSON message of exactly [`PAYLOAD_BYTES`].

@@ -35,7 +35,13 @@ pub(crate) struct Look {
 
 impl<'a> Watch<'a> {
     pub(crate) fn of(client: &'a Client, stream: &'a str, durables: &'a [String]) -> Self {
-        Self { client, stream, durables, tick: interval(LOOK_EVERY), deadline: Instant::now() + DEADLINE }
+        Self {
+            client,
+            stream,
+            durables,
+            tick: interval(LOOK_EVERY),
+            deadline: Instant::now() + DEADLINE,
+        }
     }
 
     /// Reads the state until the condition is true, and returns that state.
@@ -47,12 +53,20 @@ impl<'a> Watch<'a> {
                 return look;
             }
             let durables = self.durables;
-            assert!(Instant::now() < self.deadline, "{durables:?}: not done in {DEADLINE:?}: {look:?}");
+            assert!(
+                Instant::now() < self.deadline,
+                "{durables:?}: not done in {DEADLINE:?}: {look:?}"
+            );
         }
     }
 
     async fn look(&self) -> Look {
-        let mut sum = Look { at: Instant::now(), delivered: 0, unacknowledged: 0, left: 0 };
+        let mut sum = Look {
+            at: Instant::now(),
+            delivered: 0,
+            unacknowledged: 0,
+            left: 0,
+        };
         for durable in self.durables {
             let info = self.client.consumer_info(self.stream, durable).await;
             let count = |field: &Value| field.as_u64().unwrap();

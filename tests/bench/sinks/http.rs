@@ -18,8 +18,12 @@ pub(crate) async fn compare(options: &Options) {
         let answer = client.post(endpoint.url()).body(body).send().await.unwrap();
         assert!(answer.status().is_success());
     };
-    let sink =
-        |lines: &str| format!("[sink]\ntype = \"http\"\n[sink.http]\nurl = {:?}\n{lines}", endpoint.url());
+    let sink = |lines: &str| {
+        format!(
+            "[sink]\ntype = \"http\"\n[sink.http]\nurl = {:?}\n{lines}",
+            endpoint.url()
+        )
+    };
     let (sink_of_lines, batches) = open(&sink("batch = \"ndjson\"")).await;
     let mut rates = Rates::default();
     for round in 0..options.rounds {
@@ -37,8 +41,12 @@ pub(crate) async fn compare(options: &Options) {
         let between = processor_time();
         write(&sink_of_lines, batches, sequences).await;
         let after = processor_time();
-        rates.bare.push(per_second(options.messages, between - before));
-        rates.sink.push(per_second(options.messages, after - between));
+        rates
+            .bare
+            .push(per_second(options.messages, between - before));
+        rates
+            .sink
+            .push(per_second(options.messages, after - between));
     }
     rates.print("http ndjson");
 
@@ -51,14 +59,18 @@ pub(crate) async fn compare(options: &Options) {
             post(message_of(sequence).payload).await;
         }
         rates.bare.push(per_second(100, began.elapsed()));
-        rates.sink.push(write(&sink, batches, round * 10_000..(round + 1) * 10_000).await);
+        rates
+            .sink
+            .push(write(&sink, batches, round * 10_000..(round + 1) * 10_000).await);
     }
     rates.print("http, 10 ms");
 }
 
 /// Processor time that the thread of the endpoint has used.
 fn processor_time() -> Duration {
-    let mut threads = std::fs::read_dir("/proc/self/task").unwrap().map(|thread| thread.unwrap().path());
+    let mut threads = std::fs::read_dir("/proc/self/task")
+        .unwrap()
+        .map(|thread| thread.unwrap().path());
     let is_endpoint = |thread: &PathBuf| {
         std::fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.trim() == "endpoint")
     };
@@ -70,8 +82,15 @@ fn processor_time() -> Duration {
 /// The client needs a configuration for TLS, also for URLs without it.
 pub(crate) fn client() -> reqwest::Client {
     let provider = rustls::crypto::ring::default_provider();
-    let client =
-        rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
-    let tls = client.unwrap().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-    reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().unwrap()
+    let client = rustls::ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions();
+    let tls = client
+        .unwrap()
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    reqwest::Client::builder()
+        .no_proxy()
+        .tls_backend_preconfigured(tls)
+        .build()
+        .unwrap()
 }

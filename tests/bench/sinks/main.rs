@@ -9,11 +9,22 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
-#![expect(clippy::indexing_slicing, reason = "answers of the server are read by field name")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the figures are the output"
+)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "answers of the server are read by field name"
+)]
 
 #[path = "../../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the tests as well"
+)]
 mod harness;
 mod http;
 mod mqtt;
@@ -45,7 +56,11 @@ struct Options {
 }
 
 fn options() -> Options {
-    let mut options = Options { messages: 50_000, rounds: 5, only: None };
+    let mut options = Options {
+        messages: 50_000,
+        rounds: 5,
+        only: None,
+    };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         let mut text = || words.next().expect("the option needs a value");
@@ -97,7 +112,12 @@ struct Rates {
 impl Rates {
     /// The ratio is the median of the rounds: the speed of a machine changes between rounds, and less within one.
     fn print(&self, name: &str) {
-        let ratios = self.sink.iter().zip(&self.bare).map(|(sink, bare)| sink / bare).collect();
+        let ratios = self
+            .sink
+            .iter()
+            .zip(&self.bare)
+            .map(|(sink, bare)| sink / bare)
+            .collect();
         let [sink, bare, ratio] =
             [self.sink.clone(), self.bare.clone(), ratios].map(|all| median(all).unwrap());
         println!("{name:<12} {sink:>10.0} messages/s, bare loop {bare:>10.0}, ratio {ratio:.2}");
@@ -118,22 +138,39 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
     let source = "[nats]\nservers = [\"127.0.0.1:1\"]\n[consumer]\nstream = \"ORDERS\"\ndurable = \"sink\"\n";
     std::fs::write(&path, format!("{source}{sink}")).unwrap();
     let settings = load(&path, &Environment::default()).unwrap().settings;
-    let sink = settings.sink.chosen().open(&SourceNames::shared("ORDERS", "sink")).await.unwrap();
+    let sink = settings
+        .sink
+        .chosen()
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
+        .unwrap();
     sink.note_stream(1).await;
-    (sink, Batches { size: settings.delivery.batch_size, order: settings.delivery.order })
+    (
+        sink,
+        Batches {
+            size: settings.delivery.batch_size,
+            order: settings.delivery.order,
+        },
+    )
 }
 
 /// A message with a JSON body of about 256 bytes.
 fn message_of(sequence: u64) -> Envelope {
     let payload = format!("{{\"n\":{sequence},\"text\":\"{}\"}}", "x".repeat(235));
-    Envelope { payload: payload.into(), ..message(sequence) }
+    Envelope {
+        payload: payload.into(),
+        ..message(sequence)
+    }
 }
 
 /// Writes messages with these sequences. Returns the messages a second.
 async fn write(sink: &Arc<dyn Sink>, batches: Batches, sequences: std::ops::Range<u64>) -> f64 {
     let count = sequences.end - sequences.start;
     let messages: Vec<_> = sequences.map(message_of).collect();
-    let groups: Vec<_> = messages.chunks(batches.size).map(|batch| admit(batch.to_vec())).collect();
+    let groups: Vec<_> = messages
+        .chunks(batches.size)
+        .map(|batch| admit(batch.to_vec()))
+        .collect();
     let began = Instant::now();
     let mut turns = TurnQueue::default();
     let writes = groups.into_iter().map(|batch| {
@@ -151,7 +188,10 @@ async fn write(sink: &Arc<dyn Sink>, batches: Batches, sequences: std::ops::Rang
         };
         async { tokio::spawn(round).await.unwrap() }
     });
-    stream::iter(writes).buffered(IN_FLIGHT).for_each(async |failed| assert!(failed.is_empty())).await;
+    stream::iter(writes)
+        .buffered(IN_FLIGHT)
+        .for_each(async |failed| assert!(failed.is_empty()))
+        .await;
     per_second(count, began.elapsed())
 }
 

@@ -34,21 +34,32 @@ pub(crate) async fn compare(options: &Options) {
 async fn bare(port: u16, sequences: Range<u64>) -> f64 {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     socket.set_nodelay(true).unwrap();
-    socket.write_all(b"\x10\x10\x00\x04MQTT\x04\x02\x00\x3c\x00\x04bare").await.unwrap();
+    socket
+        .write_all(b"\x10\x10\x00\x04MQTT\x04\x02\x00\x3c\x00\x04bare")
+        .await
+        .unwrap();
     let mut answer = [0; PUBACK];
     socket.read_exact(&mut answer).await.unwrap();
     assert_eq!(answer, [0x20, 2, 0, 0], "the broker accepts the client");
     let count = sequences.end - sequences.start;
-    let packets: Vec<Vec<u8>> = (0..count).map(|number| packet(number % 60_000 + 1)).collect();
+    let packets: Vec<Vec<u8>> = (0..count)
+        .map(|number| packet(number % 60_000 + 1))
+        .collect();
     let (mut answers, mut sent, mut confirmed) = (vec![0; 64 * 1024], 0, 0);
     let began = Instant::now();
     while confirmed / PUBACK < packets.len() {
         let end = packets.len().min(confirmed / PUBACK + WINDOW);
         if end > sent {
-            socket.write_all(&packets[sent..end].concat()).await.unwrap();
+            socket
+                .write_all(&packets[sent..end].concat())
+                .await
+                .unwrap();
             sent = end;
         }
-        confirmed += timeout(PATIENCE, socket.read(&mut answers)).await.unwrap().unwrap();
+        confirmed += timeout(PATIENCE, socket.read(&mut answers))
+            .await
+            .unwrap()
+            .unwrap();
     }
     per_second(count, began.elapsed())
 }
@@ -57,8 +68,11 @@ async fn bare(port: u16, sequences: Range<u64>) -> f64 {
 fn packet(id: u64) -> Vec<u8> {
     let topic = b"orders/1";
     let length = u16::try_from(2 + topic.len() + 2 + 256).unwrap();
-    let mut packet =
-        vec![0x32, u8::try_from(length % 128).unwrap() | 0x80, u8::try_from(length / 128).unwrap()];
+    let mut packet = vec![
+        0x32,
+        u8::try_from(length % 128).unwrap() | 0x80,
+        u8::try_from(length / 128).unwrap(),
+    ];
     packet.extend([0, 8]);
     packet.extend(topic);
     packet.extend(u16::try_from(id).unwrap().to_be_bytes());

@@ -16,7 +16,9 @@ pub(crate) async fn compare(options: &Options) {
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, async_nats::ConnectOptions::new()).await;
     for (name, subject) in [("COPIES", "copy.>"), ("BARE", "bare.>")] {
-        client.create_stream(&json!({ "name": name, "subjects": [subject] })).await;
+        client
+            .create_stream(&json!({ "name": name, "subjects": [subject] }))
+            .await;
     }
     let url = server.url();
     let (sink, batches) = open(&format!(
@@ -32,7 +34,11 @@ pub(crate) async fn compare(options: &Options) {
     rates.print("nats");
     for name in ["COPIES", "BARE"] {
         let stored = client.stream_info(name).await["state"]["messages"].as_u64();
-        assert_eq!(stored, Some(options.rounds * options.messages), "{name} has each message once");
+        assert_eq!(
+            stored,
+            Some(options.rounds * options.messages),
+            "{name} has each message once"
+        );
     }
 }
 
@@ -44,8 +50,16 @@ async fn bare(url: &str, sequences: std::ops::Range<u64>) -> f64 {
         let mut headers = HeaderMap::new();
         headers.insert("Nats-Msg-Id", sequence.to_string().as_str());
         let sent = context.publish_with_headers("bare.orders", headers, vec![b'x'; 256].into());
-        async move { timeout(PATIENCE, sent.await.unwrap()).await.unwrap().unwrap() }
+        async move {
+            timeout(PATIENCE, sent.await.unwrap())
+                .await
+                .unwrap()
+                .unwrap()
+        }
     });
-    publishes.buffer_unordered(WINDOW).for_each(async |ack| assert!(!ack.duplicate)).await;
+    publishes
+        .buffer_unordered(WINDOW)
+        .for_each(async |ack| assert!(!ack.duplicate))
+        .await;
     per_second(count, began.elapsed())
 }

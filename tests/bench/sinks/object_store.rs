@@ -46,28 +46,46 @@ pub(crate) async fn compare(options: &Options) {
                 bucket.key()
             ))
             .await;
-            rates.sink.push(write(&sink, batches, 0..options.messages).await);
+            rates
+                .sink
+                .push(write(&sink, batches, 0..options.messages).await);
             let messages: Vec<_> = (0..options.messages).map(message_of).collect();
-            let groups: Vec<_> = messages.chunks(batches.size).map(<[Envelope]>::to_vec).collect();
+            let groups: Vec<_> = messages
+                .chunks(batches.size)
+                .map(<[Envelope]>::to_vec)
+                .collect();
             let began = Instant::now();
             upload(&client, &folder, format, groups).await;
-            rates.bare.push(per_second(options.messages, began.elapsed()));
+            rates
+                .bare
+                .push(per_second(options.messages, began.elapsed()));
         }
         rates.print(format);
     }
 }
 
 async fn upload(client: &AmazonS3, folder: &str, format: &'static str, groups: Vec<Vec<Envelope>>) {
-    let uploads = groups.into_iter().enumerate().map(|(number, group)| async move {
-        let object = spawn_blocking(move || match format {
-            "ndjson" => lines(&group),
-            "ndjson.zst" => zstd::bulk::compress(&lines(&group), zstd::DEFAULT_COMPRESSION_LEVEL).unwrap(),
-            _ => columns(&group),
+    let uploads = groups
+        .into_iter()
+        .enumerate()
+        .map(|(number, group)| async move {
+            let object = spawn_blocking(move || match format {
+                "ndjson" => lines(&group),
+                "ndjson.zst" => {
+                    zstd::bulk::compress(&lines(&group), zstd::DEFAULT_COMPRESSION_LEVEL).unwrap()
+                }
+                _ => columns(&group),
+            });
+            let path = format!("bare/{folder}/{number}.{format}").into();
+            client
+                .put(&path, Bytes::from(object.await.unwrap()).into())
+                .await
+                .unwrap();
         });
-        let path = format!("bare/{folder}/{number}.{format}").into();
-        client.put(&path, Bytes::from(object.await.unwrap()).into()).await.unwrap();
-    });
-    stream::iter(uploads).buffered(IN_FLIGHT).for_each(async |()| {}).await;
+    stream::iter(uploads)
+        .buffered(IN_FLIGHT)
+        .for_each(async |()| {})
+        .await;
 }
 
 /// The fields of a full record (docs/reference/records.md).
@@ -84,7 +102,11 @@ struct Record<'a> {
 }
 
 fn headers(message: &Envelope) -> BTreeMap<&str, &str> {
-    message.headers.iter().map(|(name, value)| (name, std::str::from_utf8(value).unwrap())).collect()
+    message
+        .headers
+        .iter()
+        .map(|(name, value)| (name, std::str::from_utf8(value).unwrap()))
+        .collect()
 }
 
 fn lines(messages: &[Envelope]) -> Vec<u8> {
@@ -112,19 +134,31 @@ fn columns(messages: &[Envelope]) -> Vec<u8> {
         REQUIRED BINARY subject (STRING); OPTIONAL BINARY message_id (STRING); REQUIRED BINARY headers (STRING); \
         OPTIONAL BINARY payload (STRING); OPTIONAL BINARY payload_base64 (STRING); }";
     let schema = parse_message_type(schema).unwrap().into();
-    let properties = WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
-    let mut writer = SerializedFileWriter::new(Vec::new(), schema, properties.build().into()).unwrap();
+    let properties =
+        WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+    let mut writer =
+        SerializedFileWriter::new(Vec::new(), schema, properties.build().into()).unwrap();
     let mut rows = writer.next_row_group().unwrap();
     let sequence = |message: &Envelope| i64::try_from(message.stream_sequence).ok();
     column::<Int64Type>(&mut rows, messages, true, sequence);
-    column::<Int64Type>(&mut rows, messages, true, |message| Some(message.stored_at.0));
-    column::<Int64Type>(&mut rows, messages, true, |message| Some(message.stored_at.0 / 1000));
-    column::<ByteArrayType>(&mut rows, messages, true, |message| Some(message.subject.as_str().into()));
-    column::<ByteArrayType>(&mut rows, messages, false, |message| message.message_id().map(ByteArray::from));
+    column::<Int64Type>(&mut rows, messages, true, |message| {
+        Some(message.stored_at.0)
+    });
+    column::<Int64Type>(&mut rows, messages, true, |message| {
+        Some(message.stored_at.0 / 1000)
+    });
+    column::<ByteArrayType>(&mut rows, messages, true, |message| {
+        Some(message.subject.as_str().into())
+    });
+    column::<ByteArrayType>(&mut rows, messages, false, |message| {
+        message.message_id().map(ByteArray::from)
+    });
     let headers = |message: &Envelope| Some(serde_json::to_vec(&headers(message)).unwrap().into());
     column::<ByteArrayType>(&mut rows, messages, true, headers);
     let payload = |message: &Envelope| {
-        std::str::from_utf8(&message.payload).is_ok().then(|| message.payload.clone().into())
+        std::str::from_utf8(&message.payload)
+            .is_ok()
+            .then(|| message.payload.clone().into())
     };
     column::<ByteArrayType>(&mut rows, messages, false, payload);
     column::<ByteArrayType>(&mut rows, messages, false, |_| None);
@@ -139,10 +173,16 @@ fn column<T: DataType>(
     value: impl Fn(&Envelope) -> Option<T::T>,
 ) {
     let values: Vec<_> = messages.iter().map(value).collect();
-    let levels: Vec<_> = values.iter().map(|value| i16::from(value.is_some())).collect();
+    let levels: Vec<_> = values
+        .iter()
+        .map(|value| i16::from(value.is_some()))
+        .collect();
     let values: Vec<_> = values.into_iter().flatten().collect();
     let mut column = rows.next_column().unwrap().unwrap();
-    column.typed::<T>().write_batch(&values, (!is_required).then_some(&levels), None).unwrap();
+    column
+        .typed::<T>()
+        .write_batch(&values, (!is_required).then_some(&levels), None)
+        .unwrap();
     column.close().unwrap();
 }
 

@@ -17,15 +17,23 @@ use crate::{Options, Rates, message_of, open, write};
 pub(crate) async fn compare(options: &Options) {
     let server = Postgres::start().await;
     let sink = |lines: &str| {
-        format!("[sink]\ntype = \"postgres\"\n[sink.postgres]\nurl = {:?}\n{lines}", server.url())
+        format!(
+            "[sink]\ntype = \"postgres\"\n[sink.postgres]\nurl = {:?}\n{lines}",
+            server.url()
+        )
     };
     let (inserting, batches) = open(&sink("table = \"orders\"")).await;
     let inserting_process = process_of(&server).await;
     let (replacing, _) = open(&sink("table = \"newest\"\nkey = [\"stream_sequence\"]")).await;
     let replacing_process = process_of(&server).await;
-    server.sql("CREATE TABLE bare (LIKE orders INCLUDING ALL)").await;
+    server
+        .sql("CREATE TABLE bare (LIKE orders INCLUDING ALL)")
+        .await;
     let client = connect(server.port()).await.unwrap();
-    let row = client.query_one("SELECT pg_backend_pid()", &[]).await.unwrap();
+    let row = client
+        .query_one("SELECT pg_backend_pid()", &[])
+        .await
+        .unwrap();
     let bare_process = u32::try_from(row.get::<_, i32>(0)).unwrap();
     let (mut inserts, mut replacements) = (Rates::default(), Rates::default());
     for round in 0..options.rounds {
@@ -35,10 +43,16 @@ pub(crate) async fn compare(options: &Options) {
         let bare = per_second(options.messages, processor_time(bare_process) - before);
         let before = processor_time(inserting_process);
         write(&inserting, batches, sequences.clone()).await;
-        inserts.sink.push(per_second(options.messages, processor_time(inserting_process) - before));
+        inserts.sink.push(per_second(
+            options.messages,
+            processor_time(inserting_process) - before,
+        ));
         let before = processor_time(replacing_process);
         write(&replacing, batches, sequences).await;
-        replacements.sink.push(per_second(options.messages, processor_time(replacing_process) - before));
+        replacements.sink.push(per_second(
+            options.messages,
+            processor_time(replacing_process) - before,
+        ));
         inserts.bare.push(bare);
         replacements.bare.push(bare);
     }
@@ -58,11 +72,19 @@ async fn copy(client: &Client, batch_size: usize, sequences: Range<u64>) {
         let lines = batch.iter().map(|sequence| {
             let message = message_of(*sequence);
             let (subject, payload) = (&message.subject, String::from_utf8_lossy(&message.payload));
-            format!("ORDERS\t{sequence}\t{}\t{subject}\t\\N\t{{}}\t{payload}\n", message.stored_at.rfc3339())
+            format!(
+                "ORDERS\t{sequence}\t{}\t{subject}\t\\N\t{{}}\t{payload}\n",
+                message.stored_at.rfc3339()
+            )
         });
         let lines = Bytes::from(lines.collect::<String>());
         client.batch_execute("BEGIN").await.unwrap();
-        let mut sink = pin!(client.copy_in::<_, Bytes>("COPY bare FROM STDIN").await.unwrap());
+        let mut sink = pin!(
+            client
+                .copy_in::<_, Bytes>("COPY bare FROM STDIN")
+                .await
+                .unwrap()
+        );
         sink.send(lines).await.unwrap();
         sink.finish().await.unwrap();
         client.batch_execute("COMMIT").await.unwrap();

@@ -11,19 +11,27 @@ use crate::{Options, Rates, message_of, open, write};
 pub(crate) async fn compare(options: &Options) {
     let folder = tempfile::tempdir().unwrap();
     let [own, bare] = ["own.db", "bare.db"].map(|name| folder.path().join(name));
-    let sink = format!("[sink]\ntype = \"sqlite\"\n[sink.sqlite]\npath = {own:?}\ntable = \"orders\"\n");
+    let sink =
+        format!("[sink]\ntype = \"sqlite\"\n[sink.sqlite]\npath = {own:?}\ntable = \"orders\"\n");
     let (sink, batches) = open(&sink).await;
     let sql: String = Connection::open(&own)
         .unwrap()
-        .query_row("SELECT sql FROM sqlite_schema WHERE name = 'orders'", [], |row| row.get(0))
+        .query_row(
+            "SELECT sql FROM sqlite_schema WHERE name = 'orders'",
+            [],
+            |row| row.get(0),
+        )
         .unwrap();
     let mut bare = Connection::open(bare).unwrap();
-    bare.execute_batch("PRAGMA journal_mode = wal; PRAGMA synchronous = full").unwrap();
+    bare.execute_batch("PRAGMA journal_mode = wal; PRAGMA synchronous = full")
+        .unwrap();
     bare.execute_batch(&sql).unwrap();
     let mut rates = Rates::default();
     for round in 0..options.rounds {
         let sequences = round * options.messages..(round + 1) * options.messages;
-        rates.bare.push(insert(&mut bare, batches.size, sequences.clone()));
+        rates
+            .bare
+            .push(insert(&mut bare, batches.size, sequences.clone()));
         rates.sink.push(write(&sink, batches, sequences).await);
     }
     rates.print("sqlite");
@@ -35,13 +43,22 @@ fn insert(file: &mut Connection, batch_size: usize, sequences: Range<u64>) -> f6
     let began = Instant::now();
     for batch in messages.chunks(batch_size) {
         let transaction = file.transaction().unwrap();
-        let mut statement =
-            transaction.prepare_cached("INSERT INTO orders VALUES (?, ?, ?, ?, ?, ?, ?)").unwrap();
+        let mut statement = transaction
+            .prepare_cached("INSERT INTO orders VALUES (?, ?, ?, ?, ?, ?, ?)")
+            .unwrap();
         for message in batch {
             let payload = std::str::from_utf8(&message.payload).unwrap();
             let sequence = i64::try_from(message.stream_sequence).unwrap();
             let time = message.stored_at.rfc3339();
-            let values = params!["ORDERS", sequence, time, message.subject, None::<String>, "{}", payload];
+            let values = params![
+                "ORDERS",
+                sequence,
+                time,
+                message.subject,
+                None::<String>,
+                "{}",
+                payload
+            ];
             statement.execute(values).unwrap();
         }
         drop(statement);

@@ -30,7 +30,9 @@ pub(crate) fn spawn(url: &str, letter: &Path, messages: u64) -> Child {
 
 /// Publishes one dead letter again and again, each with a message id of its own, and awaits every confirmation.
 pub(crate) async fn publish_all(words: Vec<String>) {
-    let [url, messages, letter] = &words[..] else { panic!("{ROLE} URL MESSAGES LETTER") };
+    let [url, messages, letter] = &words[..] else {
+        panic!("{ROLE} URL MESSAGES LETTER")
+    };
     let messages: u64 = messages.parse().unwrap();
     let letter: Value = serde_json::from_slice(&std::fs::read(letter).unwrap()).unwrap();
     let body = Bytes::from(STANDARD.decode(letter["body"].as_str().unwrap()).unwrap());
@@ -45,5 +47,8 @@ pub(crate) async fn publish_all(words: Vec<String>) {
         let sent = context.publish_with_headers("bare.letters", headers, body.clone());
         async move { sent.await.unwrap().await.unwrap() }
     });
-    publishes.buffer_unordered(PIPELINE).for_each(async |ack| assert!(!ack.duplicate)).await;
+    publishes
+        .buffer_unordered(PIPELINE)
+        .for_each(async |ack| assert!(!ack.duplicate))
+        .await;
 }

@@ -20,12 +20,23 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
-#![expect(clippy::indexing_slicing, reason = "answers of the server are read by field name")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the figures are the output"
+)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "answers of the server are read by field name"
+)]
 
 mod bare;
 #[path = "../../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the tests as well"
+)]
 mod harness;
 mod run;
 #[path = "../shared/mod.rs"]
@@ -45,9 +56,17 @@ struct Options {
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Self {
-        let mut options = Self { messages: 50_000, rounds: 3, require: 0.0 };
+        let mut options = Self {
+            messages: 50_000,
+            rounds: 3,
+            require: 0.0,
+        };
         while let Some(word) = words.next() {
-            let mut value = || words.next().unwrap_or_else(|| panic!("{word} needs a value"));
+            let mut value = || {
+                words
+                    .next()
+                    .unwrap_or_else(|| panic!("{word} needs a value"))
+            };
             match &*word {
                 "--messages" => options.messages = value().parse().expect("a number of messages"),
                 "--rounds" => options.rounds = value().parse().expect("a number of rounds"),
@@ -71,9 +90,18 @@ fn main() {
     let options = Options::read(words);
     let (daemon, bare) = runtime.block_on(measure(&options));
     let ratio = daemon / bare;
-    println!("{} rejections, medians of {} rounds", options.messages, options.rounds);
-    println!("daemon {daemon:>8.0} rejections/s\nbare   {bare:>8.0} publishes/s\nratio  {ratio:>8.2}");
-    assert!(ratio >= options.require, "the ratio {ratio:.2} is below {}", options.require);
+    println!(
+        "{} rejections, medians of {} rounds",
+        options.messages, options.rounds
+    );
+    println!(
+        "daemon {daemon:>8.0} rejections/s\nbare   {bare:>8.0} publishes/s\nratio  {ratio:>8.2}"
+    );
+    assert!(
+        ratio >= options.require,
+        "the ratio {ratio:.2} is below {}",
+        options.require
+    );
 }
 
 /// The median rates of both.
@@ -83,7 +111,11 @@ async fn measure(options: &Options) -> (f64, f64) {
     for round in 1..=options.rounds {
         daemon.push(storm.let_the_daemon_reject().await);
         bare.push(storm.publish_the_same_letters().await);
-        eprintln!("round {round}: daemon {:.0}/s, bare {:.0}/s", daemon[round - 1], bare[round - 1]);
+        eprintln!(
+            "round {round}: daemon {:.0}/s, bare {:.0}/s",
+            daemon[round - 1],
+            bare[round - 1]
+        );
     }
     (median(daemon).unwrap(), median(bare).unwrap())
 }

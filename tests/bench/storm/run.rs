@@ -28,23 +28,35 @@ pub(crate) struct Storm {
 
 impl Storm {
     pub(crate) async fn prepare(messages: u64) -> Self {
-        let plan = ServerPlan { kind: ServerKind::New, extra: String::new() };
+        let plan = ServerPlan {
+            kind: ServerKind::New,
+            extra: String::new(),
+        };
         let server = Server::start(&plan).await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
         for (name, subjects) in [("STORM", "storm.>"), ("DLQ", "dlq.>"), ("BARE", "bare.>")] {
             client
-                .create_stream(&json!({ "name": name, "subjects": [subjects], "retention": "limits",
-                                        "storage": "file", "num_replicas": 1, "discard": "new" }))
+                .create_stream(
+                    &json!({ "name": name, "subjects": [subjects], "retention": "limits",
+                                        "storage": "file", "num_replicas": 1, "discard": "new" }),
+                )
                 .await;
         }
         let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let message = |_| ("storm.orders".to_owned(), vec![b'x'; PAYLOAD_BYTES]);
         publish(&client, "STORM", messages, message).await;
-        Self { server, client, messages, folder }
+        Self {
+            server,
+            client,
+            messages,
+            folder,
+        }
     }
 
     async fn stored(&self, stream: &str) -> u64 {
-        self.client.stream_info(stream).await["state"]["messages"].as_u64().unwrap()
+        self.client.stream_info(stream).await["state"]["messages"]
+            .as_u64()
+            .unwrap()
     }
 
     /// The daemon dead-letters everything; gives rejections per second.
@@ -59,8 +71,14 @@ impl Storm {
         let mut daemon = Daemon::start(&self.settings(&durable), &[]);
         let rate = self.watch(&durable, &mut daemon).await;
         daemon.stop().await;
-        assert_eq!(self.stored("DLQ").await, self.messages, "every rejection has its dead letter, once");
-        self.client.api(&format!("CONSUMER.DELETE.STORM.{durable}"), &Value::Null).await;
+        assert_eq!(
+            self.stored("DLQ").await,
+            self.messages,
+            "every rejection has its dead letter, once"
+        );
+        self.client
+            .api(&format!("CONSUMER.DELETE.STORM.{durable}"), &Value::Null)
+            .await;
         rate
     }
 
@@ -74,14 +92,24 @@ impl Storm {
             .set("dead_letter.stream", "DLQ")
             .set("size_policy.max_payload_bytes", "256 B")
             .set("sink.type", "file")
-            .set("sink.file.directory", self.folder.path().join(durable).to_str().unwrap());
+            .set(
+                "sink.file.directory",
+                self.folder.path().join(durable).to_str().unwrap(),
+            );
         settings
     }
 
     async fn watch(&self, durable: &str, daemon: &mut Daemon) -> f64 {
         let durables = [durable.to_owned()];
         let mut watch = Watch::of(&self.client, "STORM", &durables);
-        let mut works = || assert_eq!(daemon.ended(), None, "the daemon works to the end:\n{}", daemon.log());
+        let mut works = || {
+            assert_eq!(
+                daemon.ended(),
+                None,
+                "the daemon works to the end:\n{}",
+                daemon.log()
+            )
+        };
         let begun = |look: &Look| {
             works();
             look.delivered > 0
@@ -99,8 +127,10 @@ impl Storm {
     pub(crate) async fn publish_the_same_letters(&self) -> f64 {
         self.client.api("STREAM.DELETE.BARE", &Value::Null).await;
         self.client
-            .create_stream(&json!({ "name": "BARE", "subjects": ["bare.>"], "retention": "limits",
-                                    "storage": "file", "num_replicas": 1, "discard": "new" }))
+            .create_stream(
+                &json!({ "name": "BARE", "subjects": ["bare.>"], "retention": "limits",
+                                    "storage": "file", "num_replicas": 1, "discard": "new" }),
+            )
             .await;
         let letter = self.write_letter().await;
         let mut child = Bare(bare::spawn(&self.server.url(), &letter, self.messages));
@@ -119,13 +149,18 @@ impl Storm {
                 }
                 None | Some(_) => {}
             }
-            assert!(Instant::now() < deadline, "not done in {DEADLINE:?}: {stored}");
+            assert!(
+                Instant::now() < deadline,
+                "not done in {DEADLINE:?}: {stored}"
+            );
         }
     }
 
     /// One of the daemon's dead letters, for the bare loop to repeat.
     async fn write_letter(&self) -> PathBuf {
-        let last = self.client.stream_info("DLQ").await["state"]["last_seq"].as_u64().unwrap();
+        let last = self.client.stream_info("DLQ").await["state"]["last_seq"]
+            .as_u64()
+            .unwrap();
         let stored = self.client.message("DLQ", last).await.unwrap();
         let own = |line: &str| {
             let (name, value) = line.split_once(": ")?;

@@ -30,7 +30,10 @@ const BATCH: usize = 500;
 /// The command that runs a loop as a child process.
 pub(crate) fn command(kind: Loop, url: &str, stream: &str, durable: &str, file: &Path) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([ROLE, &format!("{kind:?}"), url, stream, durable]).arg(file).stdin(Stdio::null());
+    command
+        .args([ROLE, &format!("{kind:?}"), url, stream, durable])
+        .arg(file)
+        .stdin(Stdio::null());
     command
 }
 
@@ -56,7 +59,10 @@ async fn carry(words: Vec<String>) {
     let mut lines = Vec::new();
     let mut next = None;
     loop {
-        let mut batch = next.unwrap_or_else(|| tokio::spawn(fetch(consumer.clone()))).await.unwrap();
+        let mut batch = next
+            .unwrap_or_else(|| tokio::spawn(fetch(consumer.clone())))
+            .await
+            .unwrap();
         next = (!is(Loop::InTurn)).then(|| tokio::spawn(fetch(consumer.clone())));
         for message in &batch {
             lines.extend_from_slice(&message.payload);
@@ -84,7 +90,12 @@ async fn carry(words: Vec<String>) {
 }
 
 async fn fetch(consumer: PullConsumer) -> Vec<Message> {
-    let batch =
-        consumer.batch().max_messages(BATCH).expires(Duration::from_secs(5)).messages().await.unwrap();
+    let batch = consumer
+        .batch()
+        .max_messages(BATCH)
+        .expires(Duration::from_secs(5))
+        .messages()
+        .await
+        .unwrap();
     batch.map(Result::unwrap).collect().await
 }

@@ -14,13 +14,24 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the figures are the output")]
-#![expect(clippy::indexing_slicing, reason = "answers of the server are read by field name")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the figures are the output"
+)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "answers of the server are read by field name"
+)]
 
 mod allocations;
 mod bare;
 #[path = "../../integration/harness/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the harness serves the tests as well")]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the tests as well"
+)]
 mod harness;
 mod report;
 mod run;
@@ -45,16 +56,28 @@ struct Options {
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Self {
-        let mut options =
-            Self { messages: 200_000, rounds: 3, only: Vec::new(), write: false, backlog: None, subjects: 1 };
+        let mut options = Self {
+            messages: 200_000,
+            rounds: 3,
+            only: Vec::new(),
+            write: false,
+            backlog: None,
+            subjects: 1,
+        };
         while let Some(word) = words.next() {
-            let mut value = || words.next().unwrap_or_else(|| panic!("{word} needs a value"));
+            let mut value = || {
+                words
+                    .next()
+                    .unwrap_or_else(|| panic!("{word} needs a value"))
+            };
             match &*word {
                 "--messages" => options.messages = value().parse().expect("a number of messages"),
                 "--rounds" => options.rounds = value().parse().expect("a number of rounds"),
                 "--only" => options.only.push(value()),
                 "--write" => options.write = true,
-                "--backlog" => options.backlog = Some(value().parse().expect("a number of messages")),
+                "--backlog" => {
+                    options.backlog = Some(value().parse().expect("a number of messages"))
+                }
                 "--subjects" => options.subjects = value().parse().expect("a number of subjects"),
                 // Cargo adds this one.
                 "--bench" => {}
@@ -89,8 +112,9 @@ fn main() {
 async fn compare_contestants(options: &Options) -> Report {
     let track = Track::prepare(options.messages, options.subjects).await;
     let mut report = Report::new(options.messages);
-    let is_asked =
-        |one: &&Contestant| options.only.is_empty() || options.only.iter().any(|only| only == one.name());
+    let is_asked = |one: &&Contestant| {
+        options.only.is_empty() || options.only.iter().any(|only| only == one.name())
+    };
     let contestants: Vec<_> = Contestant::ALL.iter().filter(is_asked).collect();
     if contestants.iter().any(|one| one.stream() == "SIGNED") {
         track.publish_signed(options.messages).await;
@@ -103,7 +127,10 @@ async fn compare_contestants(options: &Options) -> Report {
         }
     }
     for contestant in contestants {
-        report.add_allocations(contestant.name(), track.count_allocations(*contestant).await);
+        report.add_allocations(
+            contestant.name(),
+            track.count_allocations(*contestant).await,
+        );
     }
     report
 }

@@ -8,7 +8,10 @@ use crate::run::Figures;
 use crate::shared::median;
 
 /// The table is between these lines of the page.
-const MARKS: [&str; 2] = ["<!-- cargo bench --bench throughput -- --write -->\n", "<!-- end -->\n"];
+const MARKS: [&str; 2] = [
+    "<!-- cargo bench --bench throughput -- --write -->\n",
+    "<!-- end -->\n",
+];
 
 /// The figures of all runs.
 #[derive(Debug)]
@@ -21,7 +24,11 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) const fn new(messages: u64) -> Self {
-        Self { messages, runs: Vec::new(), allocations: BTreeMap::new() }
+        Self {
+            messages,
+            runs: Vec::new(),
+            allocations: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn add(&mut self, name: &'static str, figures: Figures) {
@@ -32,7 +39,8 @@ impl Report {
     }
 
     pub(crate) fn add_allocations(&mut self, name: &'static str, count: u32) {
-        self.allocations.insert(name, f64::from(count) / self.messages as f64);
+        self.allocations
+            .insert(name, f64::from(count) / self.messages as f64);
     }
 
     /// A table in Markdown. The ratio is that of the rates, to the bare loop.
@@ -43,14 +51,30 @@ impl Report {
             median(runs.iter().map(figure).collect()).unwrap_or_default()
         };
         let rate = |runs: &[Figures]| median(runs, |run| run.messages_per_second);
-        let bare = self.runs.iter().find(|(name, _)| *name == "bare").map(|(_, runs)| rate(runs));
+        let bare = self
+            .runs
+            .iter()
+            .find(|(name, _)| *name == "bare")
+            .map(|(_, runs)| rate(runs));
         for (name, runs) in &self.runs {
-            let ratio = bare.map_or_else(|| "-".to_owned(), |bare| format!("{:.2}", rate(runs) / bare));
-            let [own, servers] =
-                [median(runs, |run| run.microseconds[0]), median(runs, |run| run.microseconds[1])];
-            let peak = runs.iter().map(|run| run.peak_rss_kib).max().unwrap_or_default().div_ceil(1024);
-            let allocations =
-                self.allocations.get(name).map_or_else(|| "-".to_owned(), |count| format!("{count:.1}"));
+            let ratio = bare.map_or_else(
+                || "-".to_owned(),
+                |bare| format!("{:.2}", rate(runs) / bare),
+            );
+            let [own, servers] = [
+                median(runs, |run| run.microseconds[0]),
+                median(runs, |run| run.microseconds[1]),
+            ];
+            let peak = runs
+                .iter()
+                .map(|run| run.peak_rss_kib)
+                .max()
+                .unwrap_or_default()
+                .div_ceil(1024);
+            let allocations = self
+                .allocations
+                .get(name)
+                .map_or_else(|| "-".to_owned(), |count| format!("{count:.1}"));
             let rate = rate(runs);
             writeln!(text, "| `{name}` | {rate:.0} | {ratio} | {own:.1} µs | {servers:.1} µs | {allocations} | {peak} MiB |")
                 .unwrap();
@@ -62,9 +86,15 @@ impl Report {
     pub(crate) fn write(&self) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/internals/performance.md");
         let page = std::fs::read_to_string(&path).unwrap();
-        let (before, rest) = page.split_once(MARKS[0]).expect("the page has a place for the table");
+        let (before, rest) = page
+            .split_once(MARKS[0])
+            .expect("the page has a place for the table");
         let (_, after) = rest.split_once(MARKS[1]).expect("the table has an end");
         let [begin, end] = MARKS;
-        std::fs::write(path, format!("{before}{begin}\n{}\n{end}{after}", self.table())).unwrap();
+        std::fs::write(
+            path,
+            format!("{before}{begin}\n{}\n{end}{after}", self.table()),
+        )
+        .unwrap();
     }
 }

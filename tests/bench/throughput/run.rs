@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use async_nats::{ConnectOptions, HeaderMap};
-use jetsink::checks::authenticity::{Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey};
+use jetsink::checks::authenticity::{
+    Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
+};
 use jetsink::envelope::Metadata;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -15,7 +17,9 @@ use crate::allocations;
 use crate::bare::{self, Loop};
 use crate::harness::daemon::processor_time;
 use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
-use crate::shared::{Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers};
+use crate::shared::{
+    Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers,
+};
 
 /// Unacknowledged messages that the durable allows: more than any contestant has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;
@@ -72,7 +76,11 @@ impl Contestant {
     }
 
     pub(crate) const fn stream(self) -> &'static str {
-        if matches!(self, Self::Signed | Self::Bare(Loop::Signed)) { "SIGNED" } else { "BENCH" }
+        if matches!(self, Self::Signed | Self::Bare(Loop::Signed)) {
+            "SIGNED"
+        } else {
+            "BENCH"
+        }
     }
 }
 
@@ -87,7 +95,11 @@ pub(crate) struct Figures {
 
 impl fmt::Display for Figures {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { messages_per_second, peak_rss_kib, microseconds: [own, servers] } = self;
+        let Self {
+            messages_per_second,
+            peak_rss_kib,
+            microseconds: [own, servers],
+        } = self;
         write!(
             formatter,
             "{messages_per_second:.0} messages/s, {peak_rss_kib} KiB, {own:.1} µs and {servers:.1} µs of the server"
@@ -105,28 +117,46 @@ pub(crate) struct Track {
 
 impl Track {
     pub(crate) async fn prepare(messages: u64, subjects: u64) -> Self {
-        let plan = ServerPlan { kind: ServerKind::New, extra: String::new() };
+        let plan = ServerPlan {
+            kind: ServerKind::New,
+            extra: String::new(),
+        };
         let server = Server::start(&plan).await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
         for (stream, subjects) in [("BENCH", "bench.>"), ("SIGNED", "signed.>")] {
             client
-                .create_stream(&json!({ "name": stream, "subjects": [subjects], "retention": "limits",
-                                        "storage": "file", "num_replicas": 1, "discard": "old" }))
+                .create_stream(
+                    &json!({ "name": stream, "subjects": [subjects], "retention": "limits",
+                                        "storage": "file", "num_replicas": 1, "discard": "old" }),
+                )
                 .await;
         }
         publish(&client, "BENCH", messages, |number| {
-            (format!("bench.orders-{}", number % subjects), payload(number))
+            (
+                format!("bench.orders-{}", number % subjects),
+                payload(number),
+            )
         })
         .await;
-        Self { server, client, key: SigningKey::generate(Algorithm::HmacSha256).unwrap() }
+        Self {
+            server,
+            client,
+            key: SigningKey::generate(Algorithm::HmacSha256).unwrap(),
+        }
     }
 
     /// Publishes the messages of the contestant whose messages are signed.
     pub(crate) async fn publish_signed(&self, messages: u64) {
         let names = AuthenticityHeaders::default();
         publish_with_headers(&self.client, "SIGNED", messages, |number| {
-            let (subject, payload, metadata) = ("signed.orders", payload(number), Metadata::default());
-            let input = SigningInput { subject, message_id: None, metadata: &metadata, payload: &payload };
+            let (subject, payload, metadata) =
+                ("signed.orders", payload(number), Metadata::default());
+            let input = SigningInput {
+                subject,
+                message_id: None,
+                metadata: &metadata,
+                payload: &payload,
+            };
             let signature = self.key.sign("bench", &[SignedField::Subject], &input);
             let mut headers = HeaderMap::new();
             for (name, value) in signature.headers(&names) {
@@ -146,7 +176,12 @@ impl Track {
         } else {
             let mut daemon = Daemon::start(&self.settings(contestant, folder.path()), &[]);
             let figures = self.watch(contestant, daemon.id()).await;
-            assert_eq!(daemon.ended(), None, "the daemon works to the end:\n{}", daemon.log());
+            assert_eq!(
+                daemon.ended(),
+                None,
+                "the daemon works to the end:\n{}",
+                daemon.log()
+            );
             daemon.stop().await;
             figures
         };
@@ -158,12 +193,21 @@ impl Track {
     pub(crate) async fn count_allocations(&self, contestant: Contestant) -> u32 {
         let folder = self.begin_run(contestant, 1).await;
         let summary = if let Some(mut command) = self.bare_command(contestant, folder.path()) {
-            let mut child = Bare(command.envs([allocations::COUNT]).stderr(Stdio::piped()).spawn().unwrap());
+            let mut child = Bare(
+                command
+                    .envs([allocations::COUNT])
+                    .stderr(Stdio::piped())
+                    .spawn()
+                    .unwrap(),
+            );
             self.watch(contestant, child.0.id()).await;
             kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
             std::io::read_to_string(child.0.stderr.take().unwrap()).unwrap()
         } else {
-            let mut daemon = Daemon::start(&self.settings(contestant, folder.path()), &[allocations::COUNT]);
+            let mut daemon = Daemon::start(
+                &self.settings(contestant, folder.path()),
+                &[allocations::COUNT],
+            );
             self.watch(contestant, daemon.id()).await;
             daemon.signal(Signal::TERM);
             assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
@@ -176,7 +220,10 @@ impl Track {
     /// Creates the durable of a run, and the folder for its files.
     async fn begin_run(&self, contestant: Contestant, first: u64) -> TempDir {
         let (stream, durable) = (contestant.stream(), contestant.name());
-        let is_cumulative = matches!(contestant, Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative);
+        let is_cumulative = matches!(
+            contestant,
+            Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative
+        );
         let ack_policy = if is_cumulative { "all" } else { "explicit" };
         self.client
             .create_consumer(
@@ -190,12 +237,16 @@ impl Track {
 
     async fn end_run(&self, contestant: Contestant) {
         let (stream, durable) = (contestant.stream(), contestant.name());
-        self.client.api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null).await;
+        self.client
+            .api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null)
+            .await;
     }
 
     /// `None` if the contestant is the daemon.
     fn bare_command(&self, contestant: Contestant, folder: &Path) -> Option<Command> {
-        let Contestant::Bare(kind) = contestant else { return None };
+        let Contestant::Bare(kind) = contestant else {
+            return None;
+        };
         Some(bare::command(
             kind,
             &self.server.url(),
@@ -213,11 +264,28 @@ impl Track {
             .set("consumer.durable", contestant.name())
             // A stop waits for the open pulls.
             .set("consumer.expires", "1s")
-            .set("consumer.ack_policy", if contestant == Contestant::Cumulative { "all" } else { "explicit" })
+            .set(
+                "consumer.ack_policy",
+                if contestant == Contestant::Cumulative {
+                    "all"
+                } else {
+                    "explicit"
+                },
+            )
             .set("sink.type", "file")
             .set("sink.file.directory", folder.join("sink").to_str().unwrap())
-            .set("sink.file.record", if contestant == Contestant::Payload { "payload" } else { "full" })
-            .set("delivery.ack_confirmation.enabled", contestant == Contestant::Confirmed);
+            .set(
+                "sink.file.record",
+                if contestant == Contestant::Payload {
+                    "payload"
+                } else {
+                    "full"
+                },
+            )
+            .set(
+                "delivery.ack_confirmation.enabled",
+                contestant == Contestant::Confirmed,
+            );
         let file = |name: &str, text: &str| {
             let path = folder.join(name);
             std::fs::write(&path, text).unwrap();
@@ -255,7 +323,10 @@ impl Track {
         let began = watch.until(|look| look.delivered > 0).await;
         let ended = watch.until(|look| look.left == 0).await;
         let messages = per_second(began.left, std::time::Duration::from_secs(1));
-        let used = [processor_time(process), processor_time(self.server.id()) - server];
+        let used = [
+            processor_time(process),
+            processor_time(self.server.id()) - server,
+        ];
         Figures {
             messages_per_second: per_second(began.left, ended.at - began.at),
             peak_rss_kib: peak_rss_kib(process),

@@ -12,24 +12,34 @@ use crate::http_sink::numbers;
 /// `JETSINK_RATE_MESSAGES=3000` also checks the rate, which needs an idle machine.
 #[tokio::test]
 async fn behind_a_rate_limit_every_message_arrives_and_few_requests_are_refused() {
-    let wanted = std::env::var("JETSINK_RATE_MESSAGES").ok().map(|count| count.parse::<u32>().unwrap());
+    let wanted = std::env::var("JETSINK_RATE_MESSAGES")
+        .ok()
+        .map(|count| count.parse::<u32>().unwrap());
     let count = wanted.unwrap_or(1_200);
     let endpoint = Endpoint::start();
     let nginx = Nginx::start(&endpoint, "limit_req zone=api burst=10 nodelay;").await;
     let rig = RigPlan::patient().start().await;
-    rig.client.publish_many("src.a", small(count as usize)).await;
+    rig.client
+        .publish_many("src.a", small(count as usize))
+        .await;
     let began = Instant::now();
     let daemon = Daemon::start(&http_settings(&rig, &nginx.url()), &[]);
     rig.drained(2 * SOON).await;
     let rate = f64::from(count) / began.elapsed().as_secs_f64();
     let (requests, refused) = (nginx.requests("POST"), nginx.requests("POST 429"));
     println!("{rate:.1} messages/s; {refused} of {requests} requests were answered 429");
-    assert_eq!((numbers(&endpoint).len(), rig.dead_letters().await), (count as usize, vec![]));
+    assert_eq!(
+        (numbers(&endpoint).len(), rig.dead_letters().await),
+        (count as usize, vec![])
+    );
     assert!(10 * refused < requests, "{refused} of {requests}");
     assert!(wanted.is_none() || rate >= 40.0, "{rate}");
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(metrics.sum("jetsink_attempts_counted_total", &[]), 0.0);
-    assert_eq!(metrics.sum("jetsink_throttled_total", &[]), f64::from(u32::try_from(refused).unwrap()));
+    assert_eq!(
+        metrics.sum("jetsink_throttled_total", &[]),
+        f64::from(u32::try_from(refused).unwrap())
+    );
     daemon.stop().await;
 }
 
@@ -47,9 +57,23 @@ async fn a_redrive_through_the_pipeline_passes_a_rate_limit() {
     let nginx = Nginx::start(&endpoint, "limit_req zone=api burst=10 nodelay;").await;
     let file = rig.folder().join("limited.toml");
     std::fs::write(&file, http_settings(&rig, &nginx.url()).text()).unwrap();
-    dlq(&rig.server, &["redrive", "-c", file.to_str().unwrap(), "--through-pipeline", "--yes"]).await.fine();
+    dlq(
+        &rig.server,
+        &[
+            "redrive",
+            "-c",
+            file.to_str().unwrap(),
+            "--through-pipeline",
+            "--yes",
+        ],
+    )
+    .await
+    .fine();
     assert!(nginx.requests("POST 429") > 0);
-    assert_eq!((numbers(&endpoint).len(), rig.dead_letters().await), (100, vec![]));
+    assert_eq!(
+        (numbers(&endpoint).len(), rig.dead_letters().await),
+        (100, vec![])
+    );
 }
 
 #[tokio::test]
@@ -63,12 +87,19 @@ async fn rate_limit_is_a_ceiling_and_a_stop_does_not_wait_for_the_backlog() {
     let daemon = Daemon::start(&settings, &[]);
     eventually(SOON, "messages arrive", async || {
         let count = endpoint.accepted().len();
-        if count >= 20 { Ok(()) } else { Err(count.to_string()) }
+        if count >= 20 {
+            Ok(())
+        } else {
+            Err(count.to_string())
+        }
     })
     .await;
     daemon.stop().await;
     let count = endpoint.accepted().len();
-    assert!(f64::from(u32::try_from(count).unwrap()) <= 1.0 + 5.0 * began.elapsed().as_secs_f64(), "{count}");
+    assert!(
+        f64::from(u32::try_from(count).unwrap()) <= 1.0 + 5.0 * began.elapsed().as_secs_f64(),
+        "{count}"
+    );
 }
 
 #[tokio::test]
@@ -79,19 +110,28 @@ async fn a_slow_endpoint_gets_each_message_once_and_in_order() {
     rig.client.publish_many("src.a", small(110)).await;
     let mut settings = http_settings(&rig, &endpoint.url());
     // The largest batch takes longer than this.
-    settings.set("delivery.order", "stream").set("delivery.write_timeout", "5s");
+    settings
+        .set("delivery.order", "stream")
+        .set("delivery.write_timeout", "5s");
     let mut daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     daemon.ready().await;
-    assert!(numbers(&endpoint).into_iter().eq(0..110), "{:?}", numbers(&endpoint));
+    assert!(
+        numbers(&endpoint).into_iter().eq(0..110),
+        "{:?}",
+        numbers(&endpoint)
+    );
     daemon.stop().await;
 }
 
 #[tokio::test]
 async fn a_proxy_that_drops_probes_and_idle_connections_stops_no_message() {
     let endpoint = Endpoint::start();
-    let nginx =
-        Nginx::start(&endpoint, "keepalive_timeout 20ms; if ($request_method != POST) { return 444; }").await;
+    let nginx = Nginx::start(
+        &endpoint,
+        "keepalive_timeout 20ms; if ($request_method != POST) { return 444; }",
+    )
+    .await;
     let rig = RigPlan::patient().start().await;
     let mut daemon = Daemon::start(&http_settings(&rig, &nginx.url()), &[]);
     daemon.ready().await;
@@ -111,9 +151,14 @@ async fn plain_http_to_a_tls_port_blames_no_message() {
     let rig = RigPlan::patient().start().await;
     rig.client.publish_many("src.a", small(3)).await;
     let mut daemon = Daemon::start(&http_settings(&rig, &nginx.url()), &[]);
-    daemon.logs("the endpoint responds to HEAD with status 400").await;
     daemon
-        .not_ready_because("sink_down: the endpoint answers with status 400: the server expects TLS", SOON)
+        .logs("the endpoint responds to HEAD with status 400")
+        .await;
+    daemon
+        .not_ready_because(
+            "sink_down: the endpoint answers with status 400: the server expects TLS",
+            SOON,
+        )
         .await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [0; 0]);

@@ -22,8 +22,13 @@ use crate::harness::Endpoint;
 use crate::http_sink::open;
 
 fn with_body(body: &'static [u8], header: Option<(&'static str, &'static str)>) -> Envelope {
-    let mut envelope = Envelope { payload: body.into(), ..message(1) };
-    header.into_iter().for_each(|(name, value)| envelope.headers.append(name, value));
+    let mut envelope = Envelope {
+        payload: body.into(),
+        ..message(1)
+    };
+    header
+        .into_iter()
+        .for_each(|(name, value)| envelope.headers.append(name, value));
     envelope
 }
 
@@ -48,14 +53,27 @@ async fn values_go_into_the_url_and_into_the_idempotency_key() {
     let url = format!("{}/{{payload.id}}?subject={{subject}}", endpoint.url());
     let sink = open(&url, "headers = { Idempotency-Key = \"{message_id}\" }").await;
     let named = with_body(br#"{"id":"../a b"}"#, Some(("Nats-Msg-Id", "order-17")));
-    let failed =
-        write_now(&*sink, vec![named, with_body(br#"{"id":7}"#, None), with_body(br#"{"id":".."}"#, None)])
-            .await;
+    let failed = write_now(
+        &*sink,
+        vec![
+            named,
+            with_body(br#"{"id":7}"#, None),
+            with_body(br#"{"id":".."}"#, None),
+        ],
+    )
+    .await;
     assert!(matches!(failed[..], [(_, Fault::Refused(_))]), "{failed:?}");
-    let [first, second] = &endpoint.accepted()[..] else { panic!("two requests") };
+    let [first, second] = &endpoint.accepted()[..] else {
+        panic!("two requests")
+    };
     assert_eq!(first.target, "/hook/..%2Fa%20b?subject=orders.1");
     assert_eq!(first.headers["idempotency-key"], "order-17");
-    assert!(second.headers["idempotency-key"].to_str().unwrap().starts_with("jetsink-ORDERS-1-"));
+    assert!(
+        second.headers["idempotency-key"]
+            .to_str()
+            .unwrap()
+            .starts_with("jetsink-ORDERS-1-")
+    );
 }
 
 #[tokio::test]
@@ -63,22 +81,46 @@ async fn only_json_is_called_json() {
     let endpoint = Endpoint::start();
     let xml = with_body(b"<order/>", Some(("Content-Type", "application/xml")));
     let sink = open(&endpoint.url(), "").await;
-    assert_eq!(write_now(&*sink, vec![message(1), xml, with_body(b"\x08\xff", None)]).await, []);
-    let types: Vec<_> =
-        endpoint.accepted().iter().map(|request| request.headers["content-type"].clone()).collect();
-    assert_eq!(types, ["application/json", "application/xml", "application/octet-stream"]);
+    assert_eq!(
+        write_now(&*sink, vec![message(1), xml, with_body(b"\x08\xff", None)]).await,
+        []
+    );
+    let types: Vec<_> = endpoint
+        .accepted()
+        .iter()
+        .map(|request| request.headers["content-type"].clone())
+        .collect();
+    assert_eq!(
+        types,
+        [
+            "application/json",
+            "application/xml",
+            "application/octet-stream"
+        ]
+    );
 }
 
 #[tokio::test]
 async fn a_body_can_be_compressed() {
     let endpoint = Endpoint::start();
-    let sink = open(&endpoint.url(), "batch = \"ndjson\"\ncompression = \"gzip\"").await;
+    let sink = open(
+        &endpoint.url(),
+        "batch = \"ndjson\"\ncompression = \"gzip\"",
+    )
+    .await;
     assert_eq!(write_now(&*sink, messages(1..=5_000)).await, []);
-    let [request] = &endpoint.accepted()[..] else { panic!("one request") };
+    let [request] = &endpoint.accepted()[..] else {
+        panic!("one request")
+    };
     let mut lines = String::new();
-    flate2::read::GzDecoder::new(&*request.body).read_to_string(&mut lines).unwrap();
+    flate2::read::GzDecoder::new(&*request.body)
+        .read_to_string(&mut lines)
+        .unwrap();
     assert_eq!(
-        (lines.lines().count(), request.headers["content-encoding"].to_str().unwrap()),
+        (
+            lines.lines().count(),
+            request.headers["content-encoding"].to_str().unwrap()
+        ),
         (5_000, "gzip")
     );
 }
@@ -86,7 +128,8 @@ async fn a_body_can_be_compressed() {
 #[tokio::test]
 async fn a_success_counts_although_its_body_stays_open() {
     let (url, _server) =
-        raw_endpoint("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n8\r\nworking\n\r\n").await;
+        raw_endpoint("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n8\r\nworking\n\r\n")
+            .await;
     assert_eq!(write_now(&*open(&url, "").await, messages(1..=2)).await, []);
 }
 
@@ -94,13 +137,24 @@ async fn a_success_counts_although_its_body_stays_open() {
 async fn an_error_in_the_body_of_a_success_is_a_failure_by_the_rule() {
     let endpoint = Endpoint::start();
     endpoint.answer(|request| {
-        if &*request.body == br#"{"n":2}"# { r#"{"ok":false}"# } else { r#"{"ok":true}"# }.into_response()
+        if &*request.body == br#"{"n":2}"# {
+            r#"{"ok":false}"#
+        } else {
+            r#"{"ok":true}"#
+        }
+        .into_response()
     });
     let unclear = open(&endpoint.url(), "response = { success_field = \"ok\" }").await;
     let failed = write_now(&*unclear, messages(1..=3)).await;
-    assert!(matches!(failed[..], [(2, Fault::Transient { .. })]), "{failed:?}");
-    let refusing =
-        open(&endpoint.url(), "response = { success_field = \"ok\", meaning = \"refused\" }").await;
+    assert!(
+        matches!(failed[..], [(2, Fault::Transient { .. })]),
+        "{failed:?}"
+    );
+    let refusing = open(
+        &endpoint.url(),
+        "response = { success_field = \"ok\", meaning = \"refused\" }",
+    )
+    .await;
     let failed = write_now(&*refusing, messages(1..=3)).await;
     assert!(matches!(failed[..], [(2, Fault::Refused(_))]), "{failed:?}");
 }
@@ -109,11 +163,20 @@ async fn an_error_in_the_body_of_a_success_is_a_failure_by_the_rule() {
 async fn a_redirect_is_named_without_its_query() {
     let endpoint = Endpoint::start();
     endpoint.answer(|_| {
-        (StatusCode::MOVED_PERMANENTLY, [(LOCATION, "/moved/here?token=CANARY")]).into_response()
+        (
+            StatusCode::MOVED_PERMANENTLY,
+            [(LOCATION, "/moved/here?token=CANARY")],
+        )
+            .into_response()
     });
     let failed = write_now(&*open(&endpoint.url(), "").await, messages([1])).await;
-    let [(_, Fault::SinkDown { detail })] = &failed[..] else { panic!("{failed:?}") };
-    assert!(detail.contains("/moved/here:") && !detail.contains("CANARY"), "{detail}");
+    let [(_, Fault::SinkDown { detail })] = &failed[..] else {
+        panic!("{failed:?}")
+    };
+    assert!(
+        detail.contains("/moved/here:") && !detail.contains("CANARY"),
+        "{detail}"
+    );
 }
 
 #[tokio::test]
@@ -122,9 +185,15 @@ async fn the_check_warns_of_a_redirect_and_of_refused_credentials_but_a_probe_pa
     for status in ["301 /new", "401", "502"] {
         let nginx = Nginx::start(&endpoint, &format!("return {status};")).await;
         let settings: HttpSettings = toml::from_str(&format!("url = {:?}", nginx.url())).unwrap();
-        let check = settings.check_destination(&SourceNames::shared("ORDERS", "sink")).await;
+        let check = settings
+            .check_destination(&SourceNames::shared("ORDERS", "sink"))
+            .await;
         assert_eq!(
-            check.findings.iter().map(|finding| finding.level).collect::<Vec<_>>(),
+            check
+                .findings
+                .iter()
+                .map(|finding| finding.level)
+                .collect::<Vec<_>>(),
             [Level::Warning],
             "{status}"
         );
@@ -140,11 +209,17 @@ async fn an_access_token_is_kept_until_the_endpoint_refuses_it() {
     authority.answer(move |request| {
         // jetsink:s%3Acret
         if request.headers["authorization"] != "Basic amV0c2luazpzJTNBY3JldA==" {
-            return (StatusCode::UNAUTHORIZED, r#"{"error":"invalid_client","error_description":"CANARY"}"#)
+            return (
+                StatusCode::UNAUTHORIZED,
+                r#"{"error":"invalid_client","error_description":"CANARY"}"#,
+            )
                 .into_response();
         }
-        format!(r#"{{"access_token":"{}","expires_in":"3600"}}"#, counter.fetch_add(1, Ordering::SeqCst) + 1)
-            .into_response()
+        format!(
+            r#"{{"access_token":"{}","expires_in":"3600"}}"#,
+            counter.fetch_add(1, Ordering::SeqCst) + 1
+        )
+        .into_response()
     });
     endpoint.answer(move |request| {
         let token: u32 = request.headers["authorization"]
@@ -154,8 +229,12 @@ async fn an_access_token_is_kept_until_the_endpoint_refuses_it() {
             .unwrap()
             .parse()
             .unwrap();
-        if token >= lowest.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::UNAUTHORIZED }
-            .into_response()
+        if token >= lowest.load(Ordering::SeqCst) {
+            StatusCode::OK
+        } else {
+            StatusCode::UNAUTHORIZED
+        }
+        .into_response()
     });
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret");
@@ -167,15 +246,23 @@ async fn an_access_token_is_kept_until_the_endpoint_refuses_it() {
     );
     let sink = open(&endpoint.url(), &settings).await;
     assert_eq!(write_now(&*sink, messages(1..=5)).await, []);
-    assert_eq!(authority.accepted()[0].body, "grant_type=client_credentials&scope=a%20b&audience=x%26y");
+    assert_eq!(
+        authority.accepted()[0].body,
+        "grant_type=client_credentials&scope=a%20b&audience=x%26y"
+    );
     lowest_valid.store(2, Ordering::SeqCst);
     assert_eq!(write_now(&*sink, messages(6..=10)).await, []);
-    assert_eq!((issued.load(Ordering::SeqCst), endpoint.accepted().len()), (2, 10));
+    assert_eq!(
+        (issued.load(Ordering::SeqCst), endpoint.accepted().len()),
+        (2, 10)
+    );
 
     lowest_valid.store(3, Ordering::SeqCst);
     std::fs::write(&secret, "wrong").unwrap();
     let failed = write_now(&*sink, messages([11])).await;
-    let [(_, Fault::SinkDown { detail })] = &failed[..] else { panic!("{failed:?}") };
+    let [(_, Fault::SinkDown { detail })] = &failed[..] else {
+        panic!("{failed:?}")
+    };
     assert!(detail.ends_with("status 401 (invalid_client)"), "{detail}");
 }
 
@@ -183,6 +270,9 @@ async fn an_access_token_is_kept_until_the_endpoint_refuses_it() {
 async fn a_port_that_speaks_only_http2_is_reached() {
     let endpoint = Endpoint::start();
     let nginx = Nginx::start_with(&endpoint, "", "http2").await;
-    assert_eq!(write_now(&*open(&nginx.url(), "http2 = true").await, messages(1..=3)).await, []);
+    assert_eq!(
+        write_now(&*open(&nginx.url(), "http2 = true").await, messages(1..=3)).await,
+        []
+    );
     assert_eq!(endpoint.accepted().len(), 3);
 }

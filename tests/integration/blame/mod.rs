@@ -13,7 +13,11 @@ use crate::harness::{Rig, Settings};
 /// Settings with the http sink and its defaults.
 fn http_settings(rig: &Rig, url: &str) -> Settings {
     let mut settings = rig.settings();
-    settings.unset("delivery").unset("sink").set("sink.type", "http").set("sink.http.url", url);
+    settings
+        .unset("delivery")
+        .unset("sink")
+        .set("sink.type", "http")
+        .set("sink.http.url", url);
     settings
 }
 

@@ -43,15 +43,37 @@ impl Nginx {
         );
         fs::write(directory.path().join("nginx.conf"), configuration).unwrap();
         let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/nginx");
-        assert!(binary.is_file(), "{} is missing: run tests/tools.sh", binary.display());
+        assert!(
+            binary.is_file(),
+            "{} is missing: run tests/tools.sh",
+            binary.display()
+        );
         let log = directory.path().join("error.log");
         let mut command = Command::new(binary);
-        command.arg("-p").arg(directory.path()).args(["-c", "nginx.conf", "-e", "stderr"]);
-        let child = command.stdin(Stdio::null()).stderr(File::create(&log).unwrap()).spawn().unwrap();
-        let mut nginx = Self { directory, port, child };
+        command
+            .arg("-p")
+            .arg(directory.path())
+            .args(["-c", "nginx.conf", "-e", "stderr"]);
+        let child = command
+            .stdin(Stdio::null())
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
+        let mut nginx = Self {
+            directory,
+            port,
+            child,
+        };
         eventually(SOON, "nginx accepts connections", async || {
-            assert!(nginx.child.try_wait().unwrap().is_none(), "{}", fs::read_to_string(&log).unwrap());
-            TcpStream::connect(("127.0.0.1", port)).await.map(drop).map_err(|error| error.to_string())
+            assert!(
+                nginx.child.try_wait().unwrap().is_none(),
+                "{}",
+                fs::read_to_string(&log).unwrap()
+            );
+            TcpStream::connect(("127.0.0.1", port))
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         })
         .await;
         nginx

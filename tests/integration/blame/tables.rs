@@ -19,7 +19,11 @@ const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamp
 /// A trigger that raises a code of the user's own, or the code of a lock wait.
 impl Misbehave for Postgres {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
-        let code = if behaviour == Behaviour::Throttles { "55P03" } else { "ZZ999" };
+        let code = if behaviour == Behaviour::Throttles {
+            "55P03"
+        } else {
+            "ZZ999"
+        };
         let condition = condition(behaviour, "(NEW.payload ->> 'n')::int", "random() < 0.33");
         Box::pin(async move {
             self.sql(&format!(
@@ -34,8 +38,16 @@ impl Misbehave for Postgres {
 /// A constraint that throws a code which is on no list, or the code for too many parts.
 impl Misbehave for Clickhouse {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
-        let code = if behaviour == Behaviour::Throttles { 252 } else { 395 };
-        let condition = condition(behaviour, "stream_sequence", "rand(stream_sequence) % 3 = 0");
+        let code = if behaviour == Behaviour::Throttles {
+            252
+        } else {
+            395
+        };
+        let condition = condition(
+            behaviour,
+            "stream_sequence",
+            "rand(stream_sequence) % 3 = 0",
+        );
         Box::pin(async move {
             let check = format!("NOT throwIf({condition}, 'no', toInt32({code}))");
             self.sql(&format!(
@@ -61,7 +73,13 @@ fn conformance_rig<Stored: Future<Output = Vec<u64>>>(
 ) -> conformance::Rig {
     let runtime = tokio::runtime::Handle::current();
     let stored = Box::new(move || tokio::task::block_in_place(|| runtime.block_on(stored())));
-    conformance::Rig { sink, stored, ordered: false, refused: None, largest: message(2) }
+    conformance::Rig {
+        sink,
+        stored,
+        ordered: false,
+        refused: None,
+        largest: message(2),
+    }
 }
 
 fn postgres_settings(rig: &Rig, url: &str, table: &str) -> Settings {
@@ -75,7 +93,11 @@ fn postgres_settings(rig: &Rig, url: &str, table: &str) -> Settings {
 async fn rows_are(server: &Postgres, query: &str, expected: &[&str]) {
     eventually(SOON, query, async || {
         let rows = server.sql(query).await;
-        if rows == expected { Ok(()) } else { Err(format!("{rows:?}")) }
+        if rows == expected {
+            Ok(())
+        } else {
+            Err(format!("{rows:?}"))
+        }
     })
     .await;
 }
@@ -83,7 +105,9 @@ async fn rows_are(server: &Postgres, query: &str, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_postgres_sink_follows_the_rule_of_blame() {
     let server = Arc::new(Postgres::start().await);
-    let sink = postgres_sink::open(&server.url(), "table = \"orders\"").await.unwrap();
+    let sink = postgres_sink::open(&server.url(), "table = \"orders\"")
+        .await
+        .unwrap();
     server.behave(Behaviour::Works).await;
     // Deferred, so that only the whole way of a new row meets it.
     server.sql("CREATE CONSTRAINT TRIGGER fails AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fails()").await;
@@ -98,8 +122,12 @@ async fn the_postgres_sink_follows_the_rule_of_blame() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_clickhouse_sink_follows_the_rule_of_blame() {
     let server = Arc::new(Clickhouse::start().await);
-    server.sql("SET allow_custom_error_code_in_throwif = 1").await;
-    let sink = clickhouse_sink::open(&server.url(), "table = \"orders\"").await.unwrap();
+    server
+        .sql("SET allow_custom_error_code_in_throwif = 1")
+        .await;
+    let sink = clickhouse_sink::open(&server.url(), "table = \"orders\"")
+        .await
+        .unwrap();
     let read = Arc::clone(&server);
     let rig = conformance_rig(sink, move || {
         let server = Arc::clone(&read);
@@ -111,9 +139,15 @@ async fn the_clickhouse_sink_follows_the_rule_of_blame() {
 #[tokio::test]
 async fn a_rehearsal_that_meets_a_unique_value_proves_nothing() {
     let server = Postgres::start().await;
-    server.sql(&format!("CREATE TABLE t (n int, {IDENTITY})")).await;
-    let sink =
-        postgres_sink::open(&server.url(), "table = \"t\"\ncolumns = { n = \"payload.n\" }").await.unwrap();
+    server
+        .sql(&format!("CREATE TABLE t (n int, {IDENTITY})"))
+        .await;
+    let sink = postgres_sink::open(
+        &server.url(),
+        "table = \"t\"\ncolumns = { n = \"payload.n\" }",
+    )
+    .await
+    .unwrap();
     assert_eq!(write_now(&*sink, messages([1])).await, []);
     assert_eq!(sink.rehearse().await, Some(true));
     server.sql("CREATE UNIQUE INDEX ON t (n)").await;
@@ -131,18 +165,41 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
         ))
         .await;
     let rig = RigPlan::patient().start().await;
-    let url = format!("postgres://sink:made-up@127.0.0.1:{}/postgres", server.port());
-    let mut settings =
-        postgres_settings(&rig, &url, "columns = { tenant = \"payload.tenant\", v = \"payload.v\" }");
+    let url = format!(
+        "postgres://sink:made-up@127.0.0.1:{}/postgres",
+        server.port()
+    );
+    let mut settings = postgres_settings(
+        &rig,
+        &url,
+        "columns = { tenant = \"payload.tenant\", v = \"payload.v\" }",
+    );
     settings.set("delivery.retry.initial", "20ms");
-    rig.client.publish("src.a", r#"{"tenant":"a","v":{}}"#).await;
+    rig.client
+        .publish("src.a", r#"{"tenant":"a","v":{}}"#)
+        .await;
     let mut daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
-    let bodies = [json!({ "tenant": "b" }), json!({ "tenant": "a", "v": "[".repeat(60_000) })];
-    let bad = rig.client.publish_many("src.a", bodies.map(|body| body.to_string().into_bytes()).into()).await;
+    let bodies = [
+        json!({ "tenant": "b" }),
+        json!({ "tenant": "a", "v": "[".repeat(60_000) }),
+    ];
+    let bad = rig
+        .client
+        .publish_many(
+            "src.a",
+            bodies.map(|body| body.to_string().into_bytes()).into(),
+        )
+        .await;
     rig.drained(SOON).await;
     daemon.ready().await;
-    assert_eq!((rig.dead_letters().await, postgres_sink::stored(&server, "t").await), (bad, vec![1]));
+    assert_eq!(
+        (
+            rig.dead_letters().await,
+            postgres_sink::stored(&server, "t").await
+        ),
+        (bad, vec![1])
+    );
     daemon.stop().await;
 }
 
@@ -151,20 +208,28 @@ async fn a_locked_row_waits_alone_and_gets_no_dead_letter() {
     let server = Postgres::start().await;
     server.sql("CREATE TABLE t (k int PRIMARY KEY, v int, stream_created timestamptz, stream_sequence bigint); INSERT INTO t VALUES (0, 0)").await;
     let other = connect(server.port()).await.unwrap();
-    other.batch_execute("BEGIN; SELECT * FROM t FOR UPDATE").await.unwrap();
+    other
+        .batch_execute("BEGIN; SELECT * FROM t FOR UPDATE")
+        .await
+        .unwrap();
     let rig = RigPlan::patient().start().await;
     let mut settings = postgres_settings(
         &rig,
         &server.url(),
         "columns = { k = \"payload.k\", v = \"payload.v\" }\nkey = [\"k\"]",
     );
-    settings.set("delivery.max_attempts", 1).set("delivery.retry.max", "500ms");
+    settings
+        .set("delivery.max_attempts", 1)
+        .set("delivery.retry.max", "500ms");
     let bodies = [1, 2, 0, 3, 4, 5].map(|key| json!({ "k": key, "v": 1 }).to_string().into_bytes());
     rig.client.publish_many("src.a", bodies.into()).await;
     let mut daemon = Daemon::start(&settings, &[]);
     rows_are(&server, "SELECT sum(v) FROM t", &["5"]).await;
     daemon
-        .not_ready_because("messages_waiting: stream sequence 3 waits: another session holds a lock", SOON)
+        .not_ready_because(
+            "messages_waiting: stream sequence 3 waits: another session holds a lock",
+            SOON,
+        )
         .await;
     other.batch_execute("ROLLBACK").await.unwrap();
     rig.drained(SOON).await;
@@ -179,13 +244,29 @@ async fn a_missing_parent_gets_the_longest_delay() {
     server.sql(&format!("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1); CREATE TABLE t (n int REFERENCES p, {IDENTITY})")).await;
     let rig = RigPlan::patient().start().await;
     let mut settings = postgres_settings(&rig, &server.url(), "columns = { n = \"payload.n\" }");
-    settings.set("delivery.retry.initial", "5ms").set("delivery.retry.max", "6s");
+    settings
+        .set("delivery.retry.initial", "5ms")
+        .set("delivery.retry.max", "6s");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     let began = Instant::now();
-    rig.client.publish_many("src.a", vec![br#"{"n":1}"#.to_vec(), br#"{"n":2}"#.to_vec()]).await;
+    rig.client
+        .publish_many(
+            "src.a",
+            vec![br#"{"n":1}"#.to_vec(), br#"{"n":2}"#.to_vec()],
+        )
+        .await;
     rig.drained(SOON).await;
-    assert!(began.elapsed() >= Duration::from_secs(6), "{:?}", began.elapsed());
-    assert!(only_letter(&rig).await["error"].as_str().unwrap().contains("a row in another table is missing"));
+    assert!(
+        began.elapsed() >= Duration::from_secs(6),
+        "{:?}",
+        began.elapsed()
+    );
+    assert!(
+        only_letter(&rig).await["error"]
+            .as_str()
+            .unwrap()
+            .contains("a row in another table is missing")
+    );
     daemon.stop().await;
 }

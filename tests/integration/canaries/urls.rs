@@ -19,9 +19,18 @@ fn urls(address: &str) -> Vec<(&'static str, String)> {
         ("http", format!("http://CANARY:CANARY@{address}/hook")),
         ("http", format!("http://{address}{WEBHOOK}")),
         ("http", format!("https://{address}/CANARY/{{tokens[1]}}")),
-        ("clickhouse", format!("http://{address}/?user=me@shop&password=x@CANARY")),
-        ("postgres", format!("postgres://{address}/app?user=me@shop&password=CANARY")),
-        ("postgres", format!("postgres://me:CANARY/a?CANARY@CANARY@{address},{address}/app")),
+        (
+            "clickhouse",
+            format!("http://{address}/?user=me@shop&password=x@CANARY"),
+        ),
+        (
+            "postgres",
+            format!("postgres://{address}/app?user=me@shop&password=CANARY"),
+        ),
+        (
+            "postgres",
+            format!("postgres://me:CANARY/a?CANARY@CANARY@{address},{address}/app"),
+        ),
         ("mqtt", format!("ws://{address}/CANARY?token=a@CANARY")),
         ("object_store", format!("http://u:CANARY@{address}/CANARY")),
     ]
@@ -29,7 +38,10 @@ fn urls(address: &str) -> Vec<(&'static str, String)> {
 
 fn settings(rig: &Rig, sink: &str, url: &str) -> Settings {
     let mut settings = rig.settings();
-    settings.unset("sink").set("sink.type", sink).set("logging.filter", "trace");
+    settings
+        .unset("sink")
+        .set("sink.type", sink)
+        .set("logging.filter", "trace");
     let keys = match sink {
         "clickhouse" | "postgres" => vec![("url", url), ("table", "t")],
         "object_store" => vec![
@@ -71,14 +83,22 @@ async fn assert_silent(daemon: &mut Daemon, settings: &Settings) {
     ];
     for words in commands {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));
-        command.args(words).args(["-c", "jetsink.toml"]).current_dir(&folder).env("MADE_UP_KEY", "made-up");
+        command
+            .args(words)
+            .args(["-c", "jetsink.toml"])
+            .current_dir(&folder)
+            .env("MADE_UP_KEY", "made-up");
         let output = command.output().await.unwrap();
         assert!(!output.stdout.is_empty(), "{words:?}: {output:?}");
-        outputs.push(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned());
+        outputs
+            .push(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned());
     }
     for output in outputs {
         assert!(!output.is_empty(), "{}", settings.text());
-        let shown: Vec<_> = output.lines().filter(|line| line.to_uppercase().contains(CANARY)).collect();
+        let shown: Vec<_> = output
+            .lines()
+            .filter(|line| line.to_uppercase().contains(CANARY))
+            .collect();
         assert_eq!(shown, [""; 0], "{}", settings.text());
     }
 }
@@ -115,13 +135,33 @@ async fn a_destination_that_redirects_to_a_similar_url() {
 async fn an_endpoint_that_quotes_its_url_in_a_refusal() {
     let (rig, endpoint) = (Rig::start().await, Endpoint::start());
     endpoint.answer(|request| {
-        (StatusCode::BAD_REQUEST, format!("cannot POST {}", request.target)).into_response()
+        (
+            StatusCode::BAD_REQUEST,
+            format!("cannot POST {}", request.target),
+        )
+            .into_response()
     });
-    let settings = settings(&rig, "http", &format!("http://127.0.0.1:{}{WEBHOOK}", endpoint.port()));
+    let settings = settings(
+        &rig,
+        "http",
+        &format!("http://127.0.0.1:{}{WEBHOOK}", endpoint.port()),
+    );
     rig.client.publish("src.a", "{}").await;
     let mut daemon = start(&settings);
-    let first = async || rig.client.messages("DLQ").await.pop().ok_or_else(|| daemon.log());
-    let letter = eventually(SOON, "there is a dead letter", first).await.json().to_string();
-    assert!(letter.contains("cannot POST [redacted]") && !letter.contains(CANARY), "{letter}");
+    let first = async || {
+        rig.client
+            .messages("DLQ")
+            .await
+            .pop()
+            .ok_or_else(|| daemon.log())
+    };
+    let letter = eventually(SOON, "there is a dead letter", first)
+        .await
+        .json()
+        .to_string();
+    assert!(
+        letter.contains("cannot POST [redacted]") && !letter.contains(CANARY),
+        "{letter}"
+    );
     assert_silent(&mut daemon, &settings).await;
 }

@@ -23,7 +23,10 @@ fn with_options(kind: ServerKind) -> Value {
 
 async fn change(client: &Client, fields: &Value) {
     let mut config = client.consumer_info("A", "w").await["config"].clone();
-    config.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
     client.create_consumer("A", &config).await;
 }
 
@@ -36,7 +39,11 @@ async fn a_change_right_after_a_restart_of_the_server_is_a_change_like_others() 
     bench.server.restart().await;
     settings.set("consumer.ack_wait", "40s");
     let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-    assert_eq!((code, &plan["applied"]), (Some(0), &json!("changed")), "{plan:#}");
+    assert_eq!(
+        (code, &plan["applied"]),
+        (Some(0), &json!("changed")),
+        "{plan:#}"
+    );
 }
 
 #[tokio::test]
@@ -49,7 +56,10 @@ async fn it_changes_what_the_file_names_and_nothing_else() {
         bench.durable("A", "w", options).await;
         in_the_middle(&bench).await;
         if let Some(until) = &pause {
-            bench.client.api("CONSUMER.PAUSE.A.w", &json!({ "pause_until": until })).await;
+            bench
+                .client
+                .api("CONSUMER.PAUSE.A.w", &json!({ "pause_until": until }))
+                .await;
         }
         settings
             .set("consumer.ack_wait", "90s")
@@ -61,7 +71,11 @@ async fn it_changes_what_the_file_names_and_nothing_else() {
         }
         let (before, stood) = (config(&bench).await, standing(&bench).await);
         let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-        assert_eq!((code, &plan["applied"]), (Some(0), &json!("changed")), "{plan:#}");
+        assert_eq!(
+            (code, &plan["applied"]),
+            (Some(0), &json!("changed")),
+            "{plan:#}"
+        );
         let mut expected = before;
         expected.as_object_mut().unwrap().extend(
             json!({ "ack_wait": 90_000_000_000_u64, "max_ack_pending": 77, "max_deliver": 20 })
@@ -75,17 +89,32 @@ async fn it_changes_what_the_file_names_and_nothing_else() {
             expected["num_replicas"] = json!(1);
             expected["metadata"]["team"] = json!("billing");
             assert_eq!(expected["metadata"]["owner"], "them");
-            assert!(expected.get("pause_until") == pause.as_ref(), "{expected:#}");
-            assert_eq!(bench.client.consumer_info("A", "w").await["paused"], true, "it is still paused");
+            assert!(
+                expected.get("pause_until") == pause.as_ref(),
+                "{expected:#}"
+            );
+            assert_eq!(
+                bench.client.consumer_info("A", "w").await["paused"],
+                true,
+                "it is still paused"
+            );
         }
         assert_eq!(config(&bench).await, expected);
         assert_eq!(standing(&bench).await, stood);
         let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-        assert_eq!((code, &plan["applied"]), (Some(0), &json!("nothing")), "{plan:#}");
+        assert_eq!(
+            (code, &plan["applied"]),
+            (Some(0), &json!("nothing")),
+            "{plan:#}"
+        );
         if pause.is_some() {
             bench.client.api("CONSUMER.PAUSE.A.w", &json!({})).await;
         }
-        assert_eq!(bench.pull("A", "w", Some("+ACK")).await, 4, "the durable continues at its old position");
+        assert_eq!(
+            bench.pull("A", "w", Some("+ACK")).await,
+            4,
+            "the durable continues at its old position"
+        );
     })
     .await;
 }
@@ -94,27 +123,67 @@ async fn it_changes_what_the_file_names_and_nothing_else() {
 async fn a_plan_with_a_refusal_changes_nothing_at_all() {
     on_both(async |kind| {
         let (bench, settings) = prepared(kind).await;
-        bench.durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64 })).await;
+        bench
+            .durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64 }))
+            .await;
         in_the_middle(&bench).await;
         let before = (config(&bench).await, standing(&bench).await);
         for (key, value, verdict) in [
-            ("consumer.deliver_policy", toml::Value::from("new"), "loses_position"),
-            ("consumer.storage", toml::Value::from("memory"), "loses_position"),
-            ("consumer.max_deliver", toml::Value::from(11), "loses_position"),
-            ("consumer.filter_subjects", toml::Value::from(vec!["a.b"]), "loses_position"),
-            ("consumer.max_waiting", toml::Value::from(64), "cannot_change"),
-            ("consumer.headers_only", toml::Value::from("expected"), "cannot_change"),
+            (
+                "consumer.deliver_policy",
+                toml::Value::from("new"),
+                "loses_position",
+            ),
+            (
+                "consumer.storage",
+                toml::Value::from("memory"),
+                "loses_position",
+            ),
+            (
+                "consumer.max_deliver",
+                toml::Value::from(11),
+                "loses_position",
+            ),
+            (
+                "consumer.filter_subjects",
+                toml::Value::from(vec!["a.b"]),
+                "loses_position",
+            ),
+            (
+                "consumer.max_waiting",
+                toml::Value::from(64),
+                "cannot_change",
+            ),
+            (
+                "consumer.headers_only",
+                toml::Value::from("expected"),
+                "cannot_change",
+            ),
         ] {
             let mut settings = settings.clone();
             settings.set("consumer.ack_wait", "90s").set(key, value);
             settings.unset("dead_letter");
             let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-            assert_eq!((code, &plan["applied"]), (Some(78), &json!("nothing")), "{key}: {plan:#}");
+            assert_eq!(
+                (code, &plan["applied"]),
+                (Some(78), &json!("nothing")),
+                "{key}: {plan:#}"
+            );
             let fields = plan["fields"].as_array().unwrap();
-            let refused: Vec<_> = fields.iter().filter(|own| own["verdict"] == verdict).collect();
+            let refused: Vec<_> = fields
+                .iter()
+                .filter(|own| own["verdict"] == verdict)
+                .collect();
             let name = key.trim_start_matches("consumer.");
-            assert!(refused.len() == 1 && refused[0]["field"] == name, "{key}: {plan:#}");
-            assert_eq!((config(&bench).await, standing(&bench).await), before, "{key}");
+            assert!(
+                refused.len() == 1 && refused[0]["field"] == name,
+                "{key}: {plan:#}"
+            );
+            assert_eq!(
+                (config(&bench).await, standing(&bench).await),
+                before,
+                "{key}"
+            );
         }
     })
     .await;
@@ -124,15 +193,29 @@ async fn a_plan_with_a_refusal_changes_nothing_at_all() {
 async fn an_ack_wait_beside_an_unnamed_backoff_is_refused() {
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
-        bench.durable("A", "w", json!({ "backoff": [60_000_000_000_u64], "max_deliver": 20 })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "backoff": [60_000_000_000_u64], "max_deliver": 20 }),
+            )
+            .await;
         let before = config(&bench).await;
         settings.set("consumer.ack_wait", "90s");
         let ran = command(&bench, &settings, &["apply", "--yes"]).await;
-        assert!(ran.code == Some(78) && ran.text().contains("backoff"), "{ran:?}");
+        assert!(
+            ran.code == Some(78) && ran.text().contains("backoff"),
+            "{ran:?}"
+        );
         assert_eq!(config(&bench).await, before);
-        settings.unset("consumer.ack_wait").set("consumer.backoff", vec!["60s", "70s"]);
+        settings
+            .unset("consumer.ack_wait")
+            .set("consumer.backoff", vec!["60s", "70s"]);
         command(&bench, &settings, &["apply", "--yes"]).await.fine();
-        assert_eq!(config(&bench).await["backoff"], json!([60_000_000_000_u64, 70_000_000_000_u64]));
+        assert_eq!(
+            config(&bench).await["backoff"],
+            json!([60_000_000_000_u64, 70_000_000_000_u64])
+        );
     })
     .await;
 }
@@ -142,13 +225,21 @@ async fn what_the_server_refuses_is_foreseen_or_said_in_its_words() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
     bench.durable("A", "w", json!({})).await;
     let before = config(&bench).await;
-    settings.set("consumer.ack_wait", "90s").set("consumer.replicas", 3);
+    settings
+        .set("consumer.ack_wait", "90s")
+        .set("consumer.replicas", 3);
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
-    assert!(ran.code == Some(78) && ran.text().contains("3 replicas"), "{ran:?}");
+    assert!(
+        ran.code == Some(78) && ran.text().contains("3 replicas"),
+        "{ran:?}"
+    );
     let blind = "permissions { publish { deny: [\"$JS.API.STREAM.INFO.A\"] } }";
     restricted(&mut bench, &mut settings, blind).await;
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
-    assert!(ran.code == Some(1) && ran.err.contains("replicas > 1 not supported"), "{ran:?}");
+    assert!(
+        ran.code == Some(1) && ran.err.contains("replicas > 1 not supported"),
+        "{ran:?}"
+    );
     assert_eq!(config(&bench).await, before);
 }
 
@@ -157,17 +248,34 @@ async fn an_inactive_threshold_is_taken_away() {
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
         settings.set("consumer.mode", "bind");
-        bench.durable("A", "w", json!({ "inactive_threshold": 300_000_000_000_u64 })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "inactive_threshold": 300_000_000_000_u64 }),
+            )
+            .await;
         let ran = command(&bench, &settings, &["plan"]).await;
         let text = ran.text();
         assert!(
-            ran.code == Some(2) && text.contains("inactive_threshold: 300s -> none: the server would delete"),
+            ran.code == Some(2)
+                && text.contains("inactive_threshold: 300s -> none: the server would delete"),
             "{text}"
         );
         let ran = command(&bench, &settings, &["apply"]).await;
-        assert!(ran.code == Some(1) && ran.err.contains("use --yes"), "{ran:?}");
-        assert_eq!(config(&bench).await["inactive_threshold"], 300_000_000_000_u64, "no --yes, no change");
-        let text = command(&bench, &settings, &["apply", "--yes"]).await.fine().text();
+        assert!(
+            ran.code == Some(1) && ran.err.contains("use --yes"),
+            "{ran:?}"
+        );
+        assert_eq!(
+            config(&bench).await["inactive_threshold"],
+            300_000_000_000_u64,
+            "no --yes, no change"
+        );
+        let text = command(&bench, &settings, &["apply", "--yes"])
+            .await
+            .fine()
+            .text();
         assert!(text.contains("the durable was changed"), "{text}");
         assert!(config(&bench).await["inactive_threshold"].is_null());
     })
@@ -185,7 +293,11 @@ async fn a_durable_that_was_changed_or_deleted_since_the_plan_is_left_alone() {
         wanted.ack_wait = Some(Duration::from_secs(90));
         let reconciler = Reconciler::new(&connection, &wanted, 1000);
         let plan = reconciler.plan().await.unwrap();
-        change(&bench.client, &json!({ "description": "somebody was here" })).await;
+        change(
+            &bench.client,
+            &json!({ "description": "somebody was here" }),
+        )
+        .await;
         let before = config(&bench).await;
         let error = reconciler.apply(&plan).await.unwrap_err();
         assert!(matches!(error, NatsError::Changed(_)), "{error}");
@@ -216,8 +328,14 @@ async fn a_durable_that_was_changed_or_deleted_since_the_plan_is_left_alone() {
 async fn the_commands_run_under_exactly_the_permissions_that_are_printed() {
     on_both(async |kind| {
         let (mut bench, mut settings) = prepared(kind).await;
-        settings.set("nats.inbox_prefix", "_INBOX_consumer").unset("dead_letter");
-        let block = bench.run(&settings, &["permissions", "--for", "consumer"]).await.fine().text();
+        settings
+            .set("nats.inbox_prefix", "_INBOX_consumer")
+            .unset("dead_letter");
+        let block = bench
+            .run(&settings, &["permissions", "--for", "consumer"])
+            .await
+            .fine()
+            .text();
         restricted(&mut bench, &mut settings, &block).await;
         command(&bench, &settings, &["apply", "--yes"]).await.fine();
         command(&bench, &settings, &["show"]).await.fine();
@@ -235,7 +353,11 @@ async fn without_the_permission_to_change_a_plan_can_still_be_made() {
         .set("nats.inbox_prefix", "_INBOX_consumer")
         .set("nats.request_timeout", "1s")
         .unset("dead_letter");
-    let block = bench.run(&settings, &["permissions", "--for", "consumer"]).await.fine().text();
+    let block = bench
+        .run(&settings, &["permissions", "--for", "consumer"])
+        .await
+        .fine()
+        .text();
     let is_create = |line: &&str| line.contains("CONSUMER.CREATE");
     assert_eq!(block.lines().filter(is_create).count(), 1);
     let read_only: Vec<_> = block.lines().filter(|line| !is_create(line)).collect();
@@ -245,6 +367,9 @@ async fn without_the_permission_to_change_a_plan_can_still_be_made() {
     settings.set("consumer.ack_wait", "90s");
     assert_eq!(answered(&bench, &settings, &["plan"]).await.0, Some(2));
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
-    assert!(ran.code == Some(69) && ran.err.contains("is denied"), "{ran:?}");
+    assert!(
+        ran.code == Some(69) && ran.err.contains("is denied"),
+        "{ran:?}"
+    );
     assert_eq!(config(&bench).await, before);
 }

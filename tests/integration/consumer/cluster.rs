@@ -14,7 +14,9 @@ const FORMED: Duration = Duration::from_secs(60);
 /// Starts three nodes. Returns two of them, and a bench with the third.
 async fn cluster(kind: ServerKind) -> (Vec<Server>, Bench) {
     let ports = [free_port(), free_port(), free_port()];
-    let routes = ports.map(|port| format!("\"nats://127.0.0.1:{port}\"")).join(", ");
+    let routes = ports
+        .map(|port| format!("\"nats://127.0.0.1:{port}\""))
+        .join(", ");
     let mut nodes = Vec::new();
     for (number, port) in ports.iter().enumerate() {
         let extra = format!(
@@ -25,9 +27,11 @@ async fn cluster(kind: ServerKind) -> (Vec<Server>, Bench) {
     let server = nodes.pop().unwrap();
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let stream = json!({ "name": "A", "subjects": ["a.>"], "num_replicas": 3, "storage": "file", "retention": "limits" });
-    eventually(FORMED, "the cluster creates a stream with three replicas", async || {
-        client.try_api("STREAM.CREATE.A", &stream).await.map(drop)
-    })
+    eventually(
+        FORMED,
+        "the cluster creates a stream with three replicas",
+        async || client.try_api("STREAM.CREATE.A", &stream).await.map(drop),
+    )
     .await;
     (nodes, Bench::on(server, client))
 }
@@ -40,15 +44,31 @@ async fn dead_letters_are_kept_by_as_many_servers_as_their_originals() {
     let mut settings = bench.settings("A");
     settings.set("dead_letter.stream", "DLQ");
     let checked = bench.check(&settings).await;
-    checked.says("dead_letter_replicas", "warning", &["DLQ has 1 of the 3 replicas of stream A"]);
-    let refused = bench.run(&settings, &["dlq", "init", "--without-advisories"]).await;
-    assert!(refused.err.contains("num_replicas: it has 1, and needs 3"), "{refused:?}");
+    checked.says(
+        "dead_letter_replicas",
+        "warning",
+        &["DLQ has 1 of the 3 replicas of stream A"],
+    );
+    let refused = bench
+        .run(&settings, &["dlq", "init", "--without-advisories"])
+        .await;
+    assert!(
+        refused.err.contains("num_replicas: it has 1, and needs 3"),
+        "{refused:?}"
+    );
     bench.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
     bench.run(&settings, &["dlq", "init"]).await.fine();
     for stream in ["DLQ", "advisories-A-w"] {
-        assert_eq!(bench.client.stream_info(stream).await["config"]["num_replicas"], 3, "{stream}");
+        assert_eq!(
+            bench.client.stream_info(stream).await["config"]["num_replicas"],
+            3,
+            "{stream}"
+        );
     }
-    bench.check(&settings).await.is_silent_about("dead_letter_replicas");
+    bench
+        .check(&settings)
+        .await
+        .is_silent_about("dead_letter_replicas");
 }
 
 #[tokio::test]
@@ -56,7 +76,13 @@ async fn replicas_change_in_place_but_for_old_servers_which_forget_the_position(
     on_both(async |kind| {
         let (_nodes, bench) = cluster(kind).await;
         let mut settings = bench.settings("A");
-        bench.durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64, "num_replicas": 1 })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "ack_wait": 60_000_000_000_u64, "num_replicas": 1 }),
+            )
+            .await;
         in_the_middle(&bench).await;
         let before = standing(&bench).await;
         // The changes follow each other at once. No change may be lost while the server still applies the one before.
@@ -67,18 +93,28 @@ async fn replicas_change_in_place_but_for_old_servers_which_forget_the_position(
                 assert_eq!(config(&bench).await["num_replicas"], replicas);
             } else if replicas == 3 {
                 let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-                assert!(code == Some(78) && plan.to_string().contains("forget"), "{plan:#}");
+                assert!(
+                    code == Some(78) && plan.to_string().contains("forget"),
+                    "{plan:#}"
+                );
                 assert_eq!(config(&bench).await["num_replicas"], 1);
             }
         }
-        eventually(FORMED, "the durable has a leader and its old position", async || {
-            let info = bench.client.try_api("CONSUMER.INFO.A.w", &Value::Null).await?;
-            let now = standing(&bench).await;
-            if now == before && info["cluster"]["leader"].is_string() {
-                return Ok(());
-            }
-            Err(format!("{now}, before {before}; {}", info["cluster"]))
-        })
+        eventually(
+            FORMED,
+            "the durable has a leader and its old position",
+            async || {
+                let info = bench
+                    .client
+                    .try_api("CONSUMER.INFO.A.w", &Value::Null)
+                    .await?;
+                let now = standing(&bench).await;
+                if now == before && info["cluster"]["leader"].is_string() {
+                    return Ok(());
+                }
+                Err(format!("{now}, before {before}; {}", info["cluster"]))
+            },
+        )
         .await;
         // The durable continues at its old position.
         pull_exactly(&bench, 4, Some("+ACK")).await;

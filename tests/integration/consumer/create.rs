@@ -32,11 +32,24 @@ async fn it_is_created_as_the_file_says() {
         ] {
             assert!(text.contains(line), "{line} is missing in\n{text}");
         }
-        assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
+        assert_eq!(
+            bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"],
+            0
+        );
         let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-        assert_eq!((code, &plan["applied"]), (Some(0), &json!("created")), "{plan:#}");
+        assert_eq!(
+            (code, &plan["applied"]),
+            (Some(0), &json!("created")),
+            "{plan:#}"
+        );
         assert_eq!(plan["passed_over"], false);
-        for field in ["num_replicas", "replicas", "mem_storage", "storage", "filter_subjects"] {
+        for field in [
+            "num_replicas",
+            "replicas",
+            "mem_storage",
+            "storage",
+            "filter_subjects",
+        ] {
             assert_eq!(said(&plan, field).unwrap().0, "change", "{field}");
         }
         let created = config(&bench).await;
@@ -71,13 +84,21 @@ async fn an_old_server_gets_no_durable_without_what_it_would_ignore() {
     settings.set("consumer.metadata", r#"{"team": "billing"}"#);
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
     assert!(ran.code == Some(78) && ran.err.contains("2.10"), "{ran:?}");
-    settings.unset("consumer.metadata").set("consumer.filter_subjects", vec!["a.a", "a.b"]);
+    settings
+        .unset("consumer.metadata")
+        .set("consumer.filter_subjects", vec!["a.a", "a.b"]);
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
     assert!(ran.code == Some(78) && ran.err.contains("2.10"), "{ran:?}");
-    assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
+    assert_eq!(
+        bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"],
+        0
+    );
     bench.durable("A", "w", json!({})).await;
     let (code, plan) = answered(&bench, &settings, &["plan"]).await;
-    assert!(code == Some(78) && plan.to_string().contains("several need 2.10"), "{plan:#}");
+    assert!(
+        code == Some(78) && plan.to_string().contains("several need 2.10"),
+        "{plan:#}"
+    );
 }
 
 #[tokio::test]
@@ -86,16 +107,29 @@ async fn the_daemon_creates_one_that_starts_where_the_file_says() {
         let (bench, mut settings) = prepared(kind).await;
         settings.set("consumer.mode", "create_if_missing");
         bench.client.publish_many("a.a", small(3)).await;
-        let third = bench.client.api("STREAM.MSG.GET.A", &json!({ "seq": 3 })).await;
+        let third = bench
+            .client
+            .api("STREAM.MSG.GET.A", &json!({ "seq": 3 }))
+            .await;
         let time = third["message"]["time"].as_str().unwrap();
-        settings.set("consumer.deliver_policy", "start_time").set("consumer.start_time", time);
+        settings
+            .set("consumer.deliver_policy", "start_time")
+            .set("consumer.start_time", time);
         bench.client.publish_many("a.a", small(2)).await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        eventually(std::time::Duration::from_secs(30), "messages 3 to 5 are settled", async || {
-            let info = bench.client.consumer_info("A", "w").await;
-            if info["ack_floor"]["stream_seq"] == 5 { Ok(()) } else { Err(info.to_string()) }
-        })
+        eventually(
+            std::time::Duration::from_secs(30),
+            "messages 3 to 5 are settled",
+            async || {
+                let info = bench.client.consumer_info("A", "w").await;
+                if info["ack_floor"]["stream_seq"] == 5 {
+                    Ok(())
+                } else {
+                    Err(info.to_string())
+                }
+            },
+        )
         .await;
         daemon.stop().await;
         assert_eq!(sequences(&bench.sink()), [3, 4, 5]);

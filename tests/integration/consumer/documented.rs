@@ -9,9 +9,20 @@ use crate::harness::ServerKind;
 async fn every_command_of_the_page_does_what_it_says() {
     let page = include_str!("../../../docs/guides/consumers.md");
     let is_tried = |line: &&str| line.starts_with("jetsink ") && !line.starts_with("jetsink run ");
-    let lines = page.lines().filter(is_tried).filter(|line| line.contains(" -c "));
-    let commands: Vec<Vec<&str>> =
-        lines.map(|line| line.split(" #").next().unwrap().split_whitespace().skip(1).collect()).collect();
+    let lines = page
+        .lines()
+        .filter(is_tried)
+        .filter(|line| line.contains(" -c "));
+    let commands: Vec<Vec<&str>> = lines
+        .map(|line| {
+            line.split(" #")
+                .next()
+                .unwrap()
+                .split_whitespace()
+                .skip(1)
+                .collect()
+        })
+        .collect();
     assert!(commands.len() >= 6, "{commands:?}");
     let (bench, mut settings) = prepared(ServerKind::New).await;
     bench.durable("A", "w", json!({})).await;
@@ -32,5 +43,8 @@ async fn every_command_of_the_page_does_what_it_says() {
         applied |= own.starts_with(&["consumer", "apply"]) && own.contains(&"--yes");
     }
     assert!(applied);
-    assert_eq!(bench.client.consumer_info("A", "w").await["config"]["ack_wait"], 90_000_000_000_u64);
+    assert_eq!(
+        bench.client.consumer_info("A", "w").await["config"]["ack_wait"],
+        90_000_000_000_u64
+    );
 }

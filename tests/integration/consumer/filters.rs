@@ -7,7 +7,9 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::{answered, command, config, prepared, pull_exactly, standing};
-use crate::harness::{Daemon, Proxy, SOON, ServerKind, Settings, eventually, on_both, sequences, small};
+use crate::harness::{
+    Daemon, Proxy, SOON, ServerKind, Settings, eventually, on_both, sequences, small,
+};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
 
@@ -17,14 +19,21 @@ const MINUTE: u64 = 60_000_000_000;
 async fn is_refused(bench: &Bench, settings: &Settings, words: &str) {
     let before = config(bench).await;
     let (code, plan) = answered(bench, settings, &["apply", "--yes"]).await;
-    assert!(code == Some(78) && plan.to_string().contains(words), "{plan:#}");
+    assert!(
+        code == Some(78) && plan.to_string().contains(words),
+        "{plan:#}"
+    );
     assert_eq!(config(bench).await, before);
 }
 
 async fn sink_holds(bench: &Bench, expected: &[u64]) {
     eventually(SOON, "the sink has the messages", async || {
         let found = sequences(&bench.sink());
-        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
 }
@@ -32,13 +41,23 @@ async fn sink_holds(bench: &Bench, expected: &[u64]) {
 #[tokio::test]
 async fn the_daemon_adds_a_subject_and_gets_the_messages_of_both() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
-    bench.durable("A", "w", json!({ "filter_subject": "a.a" })).await;
+    bench
+        .durable("A", "w", json!({ "filter_subject": "a.a" }))
+        .await;
     bench.client.publish_many("a.a", small(3)).await;
-    settings.set("consumer.apply", true).set("consumer.filter_subjects", vec!["a.a", "a.b"]);
-    bench.check(&settings).await.says("durable_to_be_changed", "info", &["filter_subjects"]);
+    settings
+        .set("consumer.apply", true)
+        .set("consumer.filter_subjects", vec!["a.a", "a.b"]);
+    bench
+        .check(&settings)
+        .await
+        .says("durable_to_be_changed", "info", &["filter_subjects"]);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    assert_eq!(config(&bench).await["filter_subjects"], json!(["a.a", "a.b"]));
+    assert_eq!(
+        config(&bench).await["filter_subjects"],
+        json!(["a.a", "a.b"])
+    );
     for subject in ["a.b", "a.c", "a.a"] {
         bench.client.publish(subject, "{}").await;
     }
@@ -51,7 +70,13 @@ async fn the_daemon_adds_a_subject_and_gets_the_messages_of_both() {
 async fn a_subject_is_added_only_if_the_durable_has_passed_none_of_its_messages() {
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
-        bench.durable("A", "w", json!({ "filter_subject": "a.*", "ack_wait": MINUTE })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "filter_subject": "a.*", "ack_wait": MINUTE }),
+            )
+            .await;
         for subject in ["a.a", "a.a", "a.b.c", "a.a"] {
             bench.client.publish(subject, "{}").await;
         }
@@ -66,10 +91,19 @@ async fn a_subject_is_added_only_if_the_durable_has_passed_none_of_its_messages(
             bench.client.delete_many("A", &[5]).await;
         }
         let (code, plan) = answered(&bench, &settings, &["apply", "--yes"]).await;
-        assert_eq!((code, &plan["passed_over"]), (Some(0), &json!(false)), "{plan:#}");
+        assert_eq!(
+            (code, &plan["passed_over"]),
+            (Some(0), &json!(false)),
+            "{plan:#}"
+        );
         assert_eq!(config(&bench).await["filter_subject"], "a.>");
         bench.client.publish("a.d.e", "{}").await;
-        pull_exactly(&bench, if kind == ServerKind::New { 1 } else { 2 }, Some("+ACK")).await;
+        pull_exactly(
+            &bench,
+            if kind == ServerKind::New { 1 } else { 2 },
+            Some("+ACK"),
+        )
+        .await;
     })
     .await;
 }
@@ -78,7 +112,9 @@ async fn a_subject_is_added_only_if_the_durable_has_passed_none_of_its_messages(
 #[tokio::test]
 async fn a_subject_that_a_waiting_daemon_has_passed_is_not_added() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
-    settings.set("consumer.filter_subjects", vec!["a.a"]).set("consumer.apply", true);
+    settings
+        .set("consumer.filter_subjects", vec!["a.a"])
+        .set("consumer.apply", true);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     bench.client.publish("a.a", "{}").await;
@@ -86,7 +122,14 @@ async fn a_subject_that_a_waiting_daemon_has_passed_is_not_added() {
     sink_holds(&bench, &[1]).await;
     daemon.stop().await;
     settings.set("consumer.filter_subjects", vec!["a.a", "a.b"]);
-    bench.both_say(&settings, "durable_differs", "refusal", &["message 2 has an added subject"]).await;
+    bench
+        .both_say(
+            &settings,
+            "durable_differs",
+            "refusal",
+            &["message 2 has an added subject"],
+        )
+        .await;
     assert_eq!(config(&bench).await["filter_subject"], "a.a");
 }
 
@@ -116,7 +159,9 @@ async fn a_subject_is_removed_only_if_all_its_messages_are_settled() {
 async fn an_old_server_gets_no_wildcard_for_a_plain_subject() {
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
-        bench.durable("A", "w", json!({ "filter_subject": "a.a" })).await;
+        bench
+            .durable("A", "w", json!({ "filter_subject": "a.a" }))
+            .await;
         settings.set("consumer.filter_subjects", vec!["a.*"]);
         if kind == ServerKind::New {
             command(&bench, &settings, &["apply", "--yes"]).await.fine();
@@ -132,25 +177,40 @@ async fn an_old_server_gets_no_wildcard_for_a_plain_subject() {
 #[tokio::test]
 async fn several_filters_come_and_go_and_the_position_stays() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
-    bench.durable("A", "w", json!({ "filter_subject": "a.a", "description": "theirs" })).await;
+    bench
+        .durable(
+            "A",
+            "w",
+            json!({ "filter_subject": "a.a", "description": "theirs" }),
+        )
+        .await;
     bench.client.publish_many("a.a", small(3)).await;
     pull_exactly(&bench, 3, Some("+ACK")).await;
     let before = standing(&bench).await;
-    for (filters, one, several) in
-        [(vec!["a.a", "a.b"], json!(null), json!(["a.a", "a.b"])), (vec!["a.b"], json!("a.b"), json!(null))]
-    {
+    for (filters, one, several) in [
+        (vec!["a.a", "a.b"], json!(null), json!(["a.a", "a.b"])),
+        (vec!["a.b"], json!("a.b"), json!(null)),
+    ] {
         settings.set("consumer.filter_subjects", filters);
         command(&bench, &settings, &["apply", "--yes"]).await.fine();
         let now = config(&bench).await;
-        assert_eq!((&now["filter_subject"], &now["filter_subjects"]), (&one, &several));
-        assert_eq!((&now["description"], &standing(&bench).await), (&json!("theirs"), &before));
+        assert_eq!(
+            (&now["filter_subject"], &now["filter_subjects"]),
+            (&one, &several)
+        );
+        assert_eq!(
+            (&now["description"], &standing(&bench).await),
+            (&json!("theirs"), &before)
+        );
     }
 }
 
 #[tokio::test]
 async fn a_change_that_cannot_be_checked_is_refused() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
-    bench.durable("A", "w", json!({ "filter_subject": "a.*" })).await;
+    bench
+        .durable("A", "w", json!({ "filter_subject": "a.*" }))
+        .await;
     bench.client.publish_many("a.a", small(150)).await;
     settings.set("consumer.filter_subjects", vec!["a.>"]);
     is_refused(&bench, &settings, "filters of its own").await;
@@ -164,12 +224,21 @@ async fn a_change_that_cannot_be_checked_is_refused() {
 #[tokio::test]
 async fn a_message_that_arrives_during_the_change_is_named() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
-    bench.durable("A", "w", json!({ "filter_subject": "a.a" })).await;
+    bench
+        .durable("A", "w", json!({ "filter_subject": "a.a" }))
+        .await;
     let proxy = Proxy::start(bench.server.port()).await;
     // The delay leaves time to publish between the change and the second search.
     proxy.slow_down(Duration::from_millis(500));
-    settings.set("nats.servers", vec![proxy.url()]).set("consumer.filter_subjects", vec!["a.a", "a.b"]);
-    let mut requests = bench.client.core().subscribe("$JS.API.CONSUMER.CREATE.A.w").await.unwrap();
+    settings
+        .set("nats.servers", vec![proxy.url()])
+        .set("consumer.filter_subjects", vec!["a.a", "a.b"]);
+    let mut requests = bench
+        .client
+        .core()
+        .subscribe("$JS.API.CONSUMER.CREATE.A.w")
+        .await
+        .unwrap();
     bench.client.core().flush().await.unwrap();
     let publish_meanwhile = async {
         timeout(SOON, requests.next()).await.unwrap();
@@ -179,6 +248,10 @@ async fn a_message_that_arrives_during_the_change_is_named() {
     let apply = command(&bench, &settings, &["apply", "--yes", "--format", "json"]);
     let (ran, ()) = tokio::join!(apply, publish_meanwhile);
     let result: serde_json::Value = serde_json::from_slice(&ran.out).unwrap();
-    assert_eq!((ran.code, &result["passed_over"]), (Some(0), &json!(true)), "{ran:?}");
+    assert_eq!(
+        (ran.code, &result["passed_over"]),
+        (Some(0), &json!(true)),
+        "{ran:?}"
+    );
     assert!(ran.err.contains("message 1 of an added subject"), "{ran:?}");
 }

@@ -33,7 +33,11 @@ async fn in_the_middle(bench: &Bench) {
     // The server counts them for the durable a moment later.
     eventually(SOON, "four messages wait", async || {
         let pending = &bench.client.consumer_info("A", "w").await["num_pending"];
-        if *pending == 4 { Ok(()) } else { Err(pending.to_string()) }
+        if *pending == 4 {
+            Ok(())
+        } else {
+            Err(pending.to_string())
+        }
     })
     .await;
 }
@@ -43,7 +47,11 @@ async fn pull_exactly(bench: &Bench, count: usize, settlement: Option<&'static s
     let mut pulled = 0;
     eventually(SOON, "the durable delivers the messages", async || {
         pulled += bench.pull("A", "w", settlement).await;
-        if pulled >= count { Ok(()) } else { Err(format!("{pulled} of {count}")) }
+        if pulled >= count {
+            Ok(())
+        } else {
+            Err(format!("{pulled} of {count}"))
+        }
     })
     .await;
     assert_eq!(pulled, count, "the durable delivers no other messages");
@@ -80,6 +88,14 @@ async fn answered(bench: &Bench, settings: &Settings, words: &[&str]) -> (Option
 
 /// The entry of the plan for a field: verdict, server, file.
 fn said(plan: &Value, field: &str) -> Option<(String, Value, Value)> {
-    let found = plan["fields"].as_array().unwrap().iter().find(|own| own["field"] == field)?;
-    Some((found["verdict"].as_str().unwrap().to_owned(), found["server"].clone(), found["file"].clone()))
+    let found = plan["fields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|own| own["field"] == field)?;
+    Some((
+        found["verdict"].as_str().unwrap().to_owned(),
+        found["server"].clone(),
+        found["file"].clone(),
+    ))
 }

@@ -43,15 +43,26 @@ async fn a_plan_says_field_by_field_what_would_change_and_changes_nothing() {
 async fn a_plan_promises_nothing_that_the_server_would_refuse() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
-    bench.durable("Q", "other", json!({ "filter_subject": "q.a" })).await;
-    settings.set("consumer.stream", "Q").set("consumer.filter_subjects", vec!["q.>"]);
+    bench
+        .durable("Q", "other", json!({ "filter_subject": "q.a" }))
+        .await;
+    settings
+        .set("consumer.stream", "Q")
+        .set("consumer.filter_subjects", vec!["q.>"]);
     for words in [&["plan"][..], &["apply", "--yes"]] {
         let (code, plan) = answered(&bench, &settings, words).await;
         assert_eq!(code, Some(78), "{plan:#}");
-        assert_eq!(said(&plan, "work_queue_overlap").unwrap().0, "refused_by_server");
+        assert_eq!(
+            said(&plan, "work_queue_overlap").unwrap().0,
+            "refused_by_server"
+        );
     }
     let text = command(&bench, &settings, &["plan"]).await.text();
-    assert!(text.contains("q.>") && text.contains("consumer other") && !text.contains("would be created"));
+    assert!(
+        text.contains("q.>")
+            && text.contains("consumer other")
+            && !text.contains("would be created")
+    );
     settings.set("consumer.filter_subjects", vec!["q.b"]);
     assert_eq!(answered(&bench, &settings, &["plan"]).await.0, Some(2));
 }
@@ -62,7 +73,13 @@ async fn show_gives_everything_the_server_has_and_where_it_stands() {
         let (bench, settings) = prepared(kind).await;
         let missing = command(&bench, &settings, &["show"]).await;
         assert_eq!(missing.code, Some(69), "{missing:?}");
-        bench.durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64, "sample_freq": "10%" })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "ack_wait": 60_000_000_000_u64, "sample_freq": "10%" }),
+            )
+            .await;
         in_the_middle(&bench).await;
         let (code, shown) = answered(&bench, &settings, &["show"]).await;
         assert_eq!((code, &shown["config"]), (Some(0), &config(&bench).await));
@@ -75,9 +92,15 @@ async fn show_gives_everything_the_server_has_and_where_it_stands() {
         ] {
             assert_eq!(shown[field], value, "{field}");
         }
-        assert_eq!((&shown["num_ack_pending"], &shown["num_pending"]), (&json!(2), &json!(4)));
         assert_eq!(
-            (&shown["delivered"]["stream_seq"], &shown["ack_floor"]["stream_seq"]),
+            (&shown["num_ack_pending"], &shown["num_pending"]),
+            (&json!(2), &json!(4))
+        );
+        assert_eq!(
+            (
+                &shown["delivered"]["stream_seq"],
+                &shown["ack_floor"]["stream_seq"]
+            ),
             (&json!(5), &json!(3))
         );
         let text = command(&bench, &settings, &["show"]).await.fine().text();
@@ -96,15 +119,28 @@ async fn show_gives_everything_the_server_has_and_where_it_stands() {
 async fn what_is_not_there_is_said_and_has_an_exit_code() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
     let (code, plan) = answered(&bench, &settings, &["plan"]).await;
-    assert_eq!((code, &plan["exists"]), (Some(2), &json!(false)), "{plan:#}");
+    assert_eq!(
+        (code, &plan["exists"]),
+        (Some(2), &json!(false)),
+        "{plan:#}"
+    );
     settings.set("consumer.mode", "bind");
     let ran = command(&bench, &settings, &["plan"]).await;
-    assert!(ran.code == Some(69) && ran.err.contains("creates none"), "{ran:?}");
+    assert!(
+        ran.code == Some(69) && ran.err.contains("creates none"),
+        "{ran:?}"
+    );
     let ran = command(&bench, &settings, &["apply", "--yes"]).await;
-    assert!(ran.code == Some(69) && ran.err.contains("creates none"), "{ran:?}");
+    assert!(
+        ran.code == Some(69) && ran.err.contains("creates none"),
+        "{ran:?}"
+    );
     settings.set("consumer.stream", "NOWHERE");
     let ran = command(&bench, &settings, &["plan"]).await;
-    assert!(ran.code == Some(69) && ran.err.contains("stream NOWHERE does not exist"), "{ran:?}");
+    assert!(
+        ran.code == Some(69) && ran.err.contains("stream NOWHERE does not exist"),
+        "{ran:?}"
+    );
     bench.server.stop().await;
     let ran = command(&bench, &settings, &["plan"]).await;
     assert_eq!(ran.code, Some(69), "{ran:?}");
@@ -113,18 +149,42 @@ async fn what_is_not_there_is_said_and_has_an_exit_code() {
 #[tokio::test]
 async fn the_check_says_what_the_daemon_will_change() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
-    bench.durable("A", "w", json!({ "inactive_threshold": 300_000_000_000_u64 })).await;
-    settings.set("consumer.ack_wait", "40s").set("dead_letter.stream", "DLQ");
+    bench
+        .durable(
+            "A",
+            "w",
+            json!({ "inactive_threshold": 300_000_000_000_u64 }),
+        )
+        .await;
+    settings
+        .set("consumer.ack_wait", "40s")
+        .set("dead_letter.stream", "DLQ");
     let checked = bench.check(&settings).await;
-    checked.says("durable_differs", "refusal", &["ack_wait", "10s", "40s", "jetsink consumer plan"]);
-    checked.says("inactive_threshold", "warning", &["300s", "jetsink consumer apply"]);
+    checked.says(
+        "durable_differs",
+        "refusal",
+        &["ack_wait", "10s", "40s", "jetsink consumer plan"],
+    );
+    checked.says(
+        "inactive_threshold",
+        "warning",
+        &["300s", "jetsink consumer apply"],
+    );
     assert_eq!(checked.code, Some(78));
     settings.set("consumer.apply", true);
     let checked = bench.check(&settings).await;
     checked.says("durable_to_be_changed", "info", &["ack_wait: 10s -> 40s"]);
-    checked.says("durable_to_be_changed", "info", &["inactive_threshold: 300s -> none"]);
+    checked.says(
+        "durable_to_be_changed",
+        "info",
+        &["inactive_threshold: 300s -> none"],
+    );
     checked.is_silent_about("durable_differs");
     checked.is_healthy();
     settings.set("consumer.deliver_policy", "new");
-    bench.check(&settings).await.says("durable_differs", "refusal", &["deliver_policy", "all", "new"]);
+    bench.check(&settings).await.says(
+        "durable_differs",
+        "refusal",
+        &["deliver_policy", "all", "new"],
+    );
 }

@@ -10,10 +10,18 @@ use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
 
 async fn settled(bench: &Bench, last: u64) {
-    eventually(Duration::from_secs(40), "everything is settled", async || {
-        let info = bench.client.consumer_info("A", "w").await;
-        if info["ack_floor"]["stream_seq"] == last { Ok(()) } else { Err(info.to_string()) }
-    })
+    eventually(
+        Duration::from_secs(40),
+        "everything is settled",
+        async || {
+            let info = bench.client.consumer_info("A", "w").await;
+            if info["ack_floor"]["stream_seq"] == last {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        },
+    )
     .await;
 }
 
@@ -24,7 +32,10 @@ async fn without_apply_the_plan_is_logged_and_a_difference_is_refused() {
     let before = config(&bench).await;
     settings.set("consumer.ack_wait", "90s");
     let log = Daemon::start(&settings, &[]).refuses().await;
-    assert!(log.contains("plan for the durable: ack_wait: 10s -> 90s"), "{log}");
+    assert!(
+        log.contains("plan for the durable: ack_wait: 10s -> 90s"),
+        "{log}"
+    );
     assert!(log.contains("is left as it is"), "{log}");
     assert_eq!(config(&bench).await, before);
 }
@@ -33,9 +44,21 @@ async fn without_apply_the_plan_is_logged_and_a_difference_is_refused() {
 async fn without_apply_nothing_is_created() {
     let (bench, settings) = prepared(ServerKind::New).await;
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_eq!(daemon.exit_code(Duration::from_secs(30)).await, Some(69), "{}", daemon.log());
-    assert!(daemon.log().contains("consumer.apply = true"), "{}", daemon.log());
-    assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
+    assert_eq!(
+        daemon.exit_code(Duration::from_secs(30)).await,
+        Some(69),
+        "{}",
+        daemon.log()
+    );
+    assert!(
+        daemon.log().contains("consumer.apply = true"),
+        "{}",
+        daemon.log()
+    );
+    assert_eq!(
+        bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"],
+        0
+    );
 }
 
 #[tokio::test]
@@ -73,7 +96,9 @@ async fn with_apply_the_durable_is_changed_and_goes_on_where_it_stood() {
 async fn a_durable_that_is_changed_under_a_running_daemon_loses_and_repeats_nothing() {
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
-        bench.durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64 })).await;
+        bench
+            .durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64 }))
+            .await;
         settings.set("consumer.mode", "bind");
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
@@ -81,10 +106,19 @@ async fn a_durable_that_is_changed_under_a_running_daemon_loses_and_repeats_noth
         for round in 1..=10_u64 {
             published.extend(bench.client.publish_many("a.a", small(300)).await);
             let mut changed = settings.clone();
-            changed.set("consumer.max_ack_pending", i64::try_from(1000 + round).unwrap());
+            changed.set(
+                "consumer.max_ack_pending",
+                i64::try_from(1000 + round).unwrap(),
+            );
             changed.set("consumer.ack_wait", format!("{}s", 60 + round));
-            bench.run(&changed, &["consumer", "apply", "--yes"]).await.fine();
-            assert_eq!(config(&bench).await["ack_wait"], (60 + round) * 1_000_000_000);
+            bench
+                .run(&changed, &["consumer", "apply", "--yes"])
+                .await
+                .fine();
+            assert_eq!(
+                config(&bench).await["ack_wait"],
+                (60 + round) * 1_000_000_000
+            );
         }
         settled(&bench, 3000).await;
         daemon.ready().await;
@@ -104,7 +138,9 @@ async fn the_flag_of_the_command_does_the_same_and_creates() {
     settled(&bench, 1).await;
     daemon.stop().await;
     settings.set("consumer.mode", "bind");
-    let log = Daemon::start_under(&launcher, &settings, &[]).refuses().await;
+    let log = Daemon::start_under(&launcher, &settings, &[])
+        .refuses()
+        .await;
     assert!(log.contains("--apply needs"), "{log}");
 }
 
@@ -118,9 +154,16 @@ async fn a_refused_plan_is_not_carried_out_and_the_daemon_does_not_start() {
         .set("consumer.ack_wait", "90s")
         .set("consumer.deliver_policy", "new");
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_eq!(daemon.exit_code(Duration::from_secs(30)).await, Some(78), "{}", daemon.log());
+    assert_eq!(
+        daemon.exit_code(Duration::from_secs(30)).await,
+        Some(78),
+        "{}",
+        daemon.log()
+    );
     assert!(
-        daemon.log().contains("plan for the durable: deliver_policy: the server has all, the file says new"),
+        daemon.log().contains(
+            "plan for the durable: deliver_policy: the server has all, the file says new"
+        ),
         "{}",
         daemon.log()
     );
@@ -131,14 +174,26 @@ async fn a_refused_plan_is_not_carried_out_and_the_daemon_does_not_start() {
 async fn an_inactive_threshold_alone_stops_nobody_and_is_said() {
     for mode in ["bind", "reconcile"] {
         let (bench, mut settings) = prepared(ServerKind::New).await;
-        bench.durable("A", "w", json!({ "inactive_threshold": 300_000_000_000_u64 })).await;
+        bench
+            .durable(
+                "A",
+                "w",
+                json!({ "inactive_threshold": 300_000_000_000_u64 }),
+            )
+            .await;
         settings.set("consumer.mode", mode);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         let log = daemon.log();
-        assert!(log.contains("the durable has an inactive threshold of 300s"), "{log}");
+        assert!(
+            log.contains("the durable has an inactive threshold of 300s"),
+            "{log}"
+        );
         daemon.stop().await;
-        assert_eq!(config(&bench).await["inactive_threshold"], 300_000_000_000_u64);
+        assert_eq!(
+            config(&bench).await["inactive_threshold"],
+            300_000_000_000_u64
+        );
     }
 }
 
@@ -149,24 +204,47 @@ async fn what_vanished_while_the_daemon_ran_is_not_created_again() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     bench.client.api("CONSUMER.DELETE.A.w", &Value::Null).await;
-    daemon.not_ready_because("consumer_gone", Duration::from_secs(30)).await;
-    eventually(Duration::from_secs(30), "jetsink has looked for the durable again", async || {
-        let log = daemon.log();
-        if log.contains("was deleted, and its position is lost") { Ok(()) } else { Err(log) }
-    })
+    daemon
+        .not_ready_because("consumer_gone", Duration::from_secs(30))
+        .await;
+    eventually(
+        Duration::from_secs(30),
+        "jetsink has looked for the durable again",
+        async || {
+            let log = daemon.log();
+            if log.contains("was deleted, and its position is lost") {
+                Ok(())
+            } else {
+                Err(log)
+            }
+        },
+    )
     .await;
-    assert_eq!(bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"], 0);
+    assert_eq!(
+        bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"],
+        0
+    );
 }
 
 #[tokio::test]
 async fn several_that_start_at_once_all_come_to_run() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
     bench.durable("A", "w", json!({})).await;
-    settings.set("consumer.apply", true).set("consumer.ack_wait", "20s").set("consumer.max_ack_pending", 500);
+    settings
+        .set("consumer.apply", true)
+        .set("consumer.ack_wait", "20s")
+        .set("consumer.max_ack_pending", 500);
     let mut daemons: Vec<_> = (0..4)
         .map(|number| {
             let mut own = settings.clone();
-            own.set("sink.file.directory", bench.folder().join(number.to_string()).display().to_string());
+            own.set(
+                "sink.file.directory",
+                bench
+                    .folder()
+                    .join(number.to_string())
+                    .display()
+                    .to_string(),
+            );
             Daemon::start(&own, &[])
         })
         .collect();
@@ -174,7 +252,10 @@ async fn several_that_start_at_once_all_come_to_run() {
         daemon.ready().await;
     }
     let now = config(&bench).await;
-    assert_eq!((&now["ack_wait"], &now["max_ack_pending"]), (&json!(20_000_000_000_u64), &json!(500)));
+    assert_eq!(
+        (&now["ack_wait"], &now["max_ack_pending"]),
+        (&json!(20_000_000_000_u64), &json!(500))
+    );
     for daemon in daemons {
         daemon.stop().await;
     }
@@ -184,7 +265,10 @@ async fn several_that_start_at_once_all_come_to_run() {
 async fn the_daemon_changes_it_under_exactly_the_permissions_that_are_printed() {
     on_both(async |kind| {
         let (mut bench, mut settings) = prepared(kind).await;
-        settings.set("consumer.apply", true).set("consumer.ack_wait", "3s").set("dead_letter.stream", "DLQ");
+        settings
+            .set("consumer.apply", true)
+            .set("consumer.ack_wait", "3s")
+            .set("dead_letter.stream", "DLQ");
         settings.set("nats.inbox_prefix", "_INBOX_jetsink");
         bench.durable("A", "w", json!({})).await;
 
@@ -195,7 +279,11 @@ async fn the_daemon_changes_it_under_exactly_the_permissions_that_are_printed() 
         daemon.ready().await;
         bench.client.publish("a.b.c", "{}").await;
         settled(&bench, 2).await;
-        let denied = daemon.metrics().await.unwrap().sum("jetsink_permission_violations_total", &[]);
+        let denied = daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_permission_violations_total", &[]);
         assert_eq!(denied, 0.0, "{}", daemon.log());
         daemon.stop().await;
         assert_eq!(sequences(&bench.sink()), [1, 2]);

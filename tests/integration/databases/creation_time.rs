@@ -25,7 +25,10 @@ impl Database {
                 "postgres"
             }
             Self::Sqlite(path) => {
-                rusqlite::Connection::open(path).unwrap().execute_batch(&script("sqlite")).unwrap();
+                rusqlite::Connection::open(path)
+                    .unwrap()
+                    .execute_batch(&script("sqlite"))
+                    .unwrap();
                 "sqlite"
             }
         };
@@ -46,7 +49,10 @@ impl Database {
             Self::Sqlite(path) => {
                 let file = rusqlite::Connection::open(path).unwrap();
                 let mut rows = file.prepare(sql).unwrap();
-                rows.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+                rows.query_map([], |row| row.get(0))
+                    .unwrap()
+                    .map(Result::unwrap)
+                    .collect()
             }
         }
     }
@@ -65,24 +71,42 @@ async fn keeps_the_newest_rows(database: &Database) {
     // The rows are from messages 4 and 5. Messages 1 and 2 are older than the new creation time, and 3 is not.
     rig.client.delete_many("SRC", &[4, 5]).await;
     run(&rig, &settings).await;
-    assert_eq!(database.values().await, ["4", "5"], "old messages replace no row");
+    assert_eq!(
+        database.values().await,
+        ["4", "5"],
+        "old messages replace no row"
+    );
 
     rig.client.publish("src._a", "{\"n\":6}").await;
     run(&rig, &settings).await;
-    assert_eq!(database.values().await, ["6", "5"], "a newer message replaces its row");
+    assert_eq!(
+        database.values().await,
+        ["6", "5"],
+        "a newer message replaces its row"
+    );
 
     rig.client.delete_many("SRC", &[6]).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    rig.client.create_consumer("SRC", &RigPlan::patient().durable).await;
+    rig.client
+        .create_consumer("SRC", &RigPlan::patient().durable)
+        .await;
     run(&rig, &settings).await;
-    assert_eq!(database.values().await, ["6", "5"], "the table has rows with both times now");
+    assert_eq!(
+        database.values().await,
+        ["6", "5"],
+        "the table has rows with both times now"
+    );
 
     rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
     RigPlan::patient().make(&rig.client).await;
     rig.client.publish("src._a", "{\"n\":7}").await;
     rig.client.publish("src._b", "{\"n\":8}").await;
     run(&rig, &settings).await;
-    assert_eq!(database.values().await, ["7", "8"], "a stream that was created again wins");
+    assert_eq!(
+        database.values().await,
+        ["7", "8"],
+        "a stream that was created again wins"
+    );
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
@@ -108,11 +132,21 @@ async fn dead_letters_from_before_the_change_can_be_redriven_and_replace_no_newe
     let database = Database::Sqlite(rig.folder().join("orders.db"));
     let settings = database.restore(&rig).await;
     rig.client.delete_many("SRC", &[4, 5]).await;
-    run(&rig, settings.clone().set("size_policy.max_payload_bytes", "1 B")).await;
+    run(
+        &rig,
+        settings.clone().set("size_policy.max_payload_bytes", "1 B"),
+    )
+    .await;
     assert_eq!(rig.dead_letters().await.len(), 3);
     let configuration = rig.folder().join("jetsink.toml");
     fs::write(&configuration, settings.text()).unwrap();
-    let words = ["redrive", "--through-pipeline", "--yes", "-c", configuration.to_str().unwrap()];
+    let words = [
+        "redrive",
+        "--through-pipeline",
+        "--yes",
+        "-c",
+        configuration.to_str().unwrap(),
+    ];
     dlq(&rig.server, &words).await.fine();
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     assert_eq!(database.values().await, ["4", "5"]);
@@ -124,11 +158,20 @@ async fn a_directory_still_shows_that_the_durable_of_its_stream_was_deleted() {
     let rig = server_with_changed_creation_time().await;
     run(&rig, &rig.settings()).await;
     let before_the_change = jetsink::jetstream::nanoseconds("2026-12-26T04:03:06.860173202Z");
-    fs::write(rig.sink().join(".jetsink/stream"), before_the_change.to_string()).unwrap();
+    fs::write(
+        rig.sink().join(".jetsink/stream"),
+        before_the_change.to_string(),
+    )
+    .unwrap();
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     let mut settings = rig.settings();
     settings.set("consumer.mode", "create_if_missing");
     let mut daemon = Daemon::start(&settings, &[]);
     assert_ne!(daemon.exit_code(SOON).await, Some(0));
-    assert!(rig.client.try_api("CONSUMER.INFO.SRC.w", &Value::Null).await.is_err());
+    assert!(
+        rig.client
+            .try_api("CONSUMER.INFO.SRC.w", &Value::Null)
+            .await
+            .is_err()
+    );
 }

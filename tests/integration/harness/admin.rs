@@ -24,11 +24,16 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     fn parse(text: &str) -> Self {
-        let lines = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
-            let (series, value) = line.rsplit_once(' ')?;
-            Some((series.to_owned(), value.parse().ok()?))
-        });
-        Self { lines: lines.collect() }
+        let lines = text
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| {
+                let (series, value) = line.rsplit_once(' ')?;
+                Some((series.to_owned(), value.parse().ok()?))
+            });
+        Self {
+            lines: lines.collect(),
+        }
     }
 
     /// The sum over all series of a metric that carry every one of these labels, such as `reason="sink_refused"`.
@@ -37,7 +42,11 @@ impl Metrics {
             let (own, rest) = series.split_once('{').unwrap_or((series, ""));
             own == name && labels.iter().all(|label| rest.contains(label))
         };
-        self.lines.iter().filter(|(series, _)| fits(series)).map(|(_, value)| value).sum()
+        self.lines
+            .iter()
+            .filter(|(series, _)| fits(series))
+            .map(|(_, value)| value)
+            .sum()
     }
 }
 
@@ -65,18 +74,27 @@ pub(crate) async fn request(
         stream.read_to_string(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answer =
-        timeout(deadline, request).await.map_err(|_| format!("{path}: no answer in {deadline:?}"))?;
+    let answer = timeout(deadline, request)
+        .await
+        .map_err(|_| format!("{path}: no answer in {deadline:?}"))?;
     let answer = answer.map_err(|error| format!("{path}: {error}"))?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| format!("{path}: {answer:?}"))?;
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let (head, body) = answer
+        .split_once("\r\n\r\n")
+        .ok_or_else(|| format!("{path}: {answer:?}"))?;
+    let status = head
+        .split(' ')
+        .nth(1)
+        .and_then(|status| status.parse().ok());
     Ok((status.ok_or_else(|| head.to_owned())?, body.to_owned()))
 }
 
 /// Asks `/readyz`, with the warnings.
 pub(super) async fn readiness(port: u16) -> Result<Readiness, String> {
     let (status, body) = get(port, "/readyz?verbose").await?;
-    Ok(Readiness { ready: status == 200, body })
+    Ok(Readiness {
+        ready: status == 200,
+        body,
+    })
 }
 
 /// Asks `/livez`.
@@ -92,5 +110,9 @@ pub(super) async fn metrics(port: u16) -> Result<Metrics, String> {
 /// Asks `/metrics`. Returns the text.
 pub(super) async fn metrics_text(port: u16) -> Result<String, String> {
     let (status, body) = get(port, "/metrics").await?;
-    if status == 200 { Ok(body) } else { Err(format!("/metrics answered {status}")) }
+    if status == 200 {
+        Ok(body)
+    } else {
+        Err(format!("/metrics answered {status}"))
+    }
 }

@@ -35,12 +35,22 @@ impl Bucket {
     pub(crate) async fn start() -> Self {
         let (directory, secret) = (tempfile::tempdir().unwrap(), "secret-of-jetsink".to_owned());
         let port = free_port();
-        let mut bucket = Self { directory, port, secret, child: None, proxy: Proxy::start(port).await };
+        let mut bucket = Self {
+            directory,
+            port,
+            secret,
+            child: None,
+            proxy: Proxy::start(port).await,
+        };
         fs::create_dir_all(bucket.folder()).unwrap();
         fs::write(bucket.key(), &bucket.secret).unwrap();
         let guest = json!({ "access": "guest", "secret": bucket.secret, "role": "user" });
         let users = json!({ "accessAccounts": { "guest": guest } });
-        fs::write(bucket.directory.path().join("users.json"), users.to_string()).unwrap();
+        fs::write(
+            bucket.directory.path().join("users.json"),
+            users.to_string(),
+        )
+        .unwrap();
         bucket.restart().await;
         bucket
     }
@@ -49,7 +59,13 @@ impl Bucket {
     pub(crate) fn allow_guest(&self, actions: &[&str]) {
         let policy = json!({ "Statement": [{ "Effect": "Allow", "Principal": "guest", "Action": actions,
                                              "Resource": ["arn:aws:s3:::events", "arn:aws:s3:::events/*"] }] });
-        setxattr(self.folder(), "user.policy", policy.to_string().as_bytes(), XattrFlags::empty()).unwrap();
+        setxattr(
+            self.folder(),
+            "user.policy",
+            policy.to_string().as_bytes(),
+            XattrFlags::empty(),
+        )
+        .unwrap();
     }
 
     /// From now on the server accepts only this secret key.
@@ -69,10 +85,16 @@ impl Bucket {
             .arg(format!("127.0.0.1:{}", self.port))
             .arg("posix")
             .arg(self.directory.path().join("buckets"));
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.child = Some(command.spawn().unwrap());
         eventually(SOON, "the S3 server accepts connections", async || {
-            TcpStream::connect(("127.0.0.1", self.port)).await.map(drop).map_err(|error| error.to_string())
+            TcpStream::connect(("127.0.0.1", self.port))
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         })
         .await;
     }
@@ -92,18 +114,28 @@ impl Bucket {
 
     /// How many records the objects of this format have, and how many different messages.
     pub(crate) fn counts(&self, format: &str) -> (u64, u64) {
-        let text = self.select("count(*), count(DISTINCT (stream_sequence, timestamp))", format);
+        let text = self.select(
+            "count(*), count(DISTINCT (stream_sequence, timestamp))",
+            format,
+        );
         let (records, messages) = text.trim().split_once(',').unwrap();
         (records.parse().unwrap(), messages.parse().unwrap())
     }
 
     /// What DuckDB selects from the objects of this format, as sorted lines of CSV.
     pub(crate) fn select(&self, columns: &str, format: &str) -> String {
-        let reader = if format == "parquet" { "read_parquet" } else { "read_json" };
+        let reader = if format == "parquet" {
+            "read_parquet"
+        } else {
+            "read_json"
+        };
         let files = format!("{}/archive/**/*.{format}", self.folder().display());
         let sql = format!("SELECT {columns} FROM {reader}('{files}') ORDER BY ALL");
         let duckdb = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/duckdb");
-        let output = Command::new(duckdb).args(["-csv", "-noheader", "-c", &sql]).output().unwrap();
+        let output = Command::new(duckdb)
+            .args(["-csv", "-noheader", "-c", &sql])
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
@@ -126,7 +158,10 @@ impl Bucket {
             .set("sink.object_store.url", "s3://events/archive")
             .set("sink.object_store.endpoint", self.endpoint())
             .set("sink.object_store.access_key_id", "jetsink")
-            .set("sink.object_store.secret_access_key_file", key.to_str().unwrap())
+            .set(
+                "sink.object_store.secret_access_key_file",
+                key.to_str().unwrap(),
+            )
             .set("delivery.linger", "0s");
     }
 }

@@ -18,7 +18,11 @@ pub(crate) struct Clickhouse {
 
 impl Clickhouse {
     pub(crate) async fn start() -> Self {
-        let mut server = Self { directory: tempfile::tempdir().unwrap(), port: free_port(), child: None };
+        let mut server = Self {
+            directory: tempfile::tempdir().unwrap(),
+            port: free_port(),
+            child: None,
+        };
         server.restart().await;
         server
     }
@@ -28,16 +32,35 @@ impl Clickhouse {
         self.kill();
         let project = Path::new(env!("CARGO_MANIFEST_DIR"));
         let runner = project.join("target/tools/clickhouse");
-        assert!(runner.is_file(), "{} is missing: run tests/tools.sh", runner.display());
-        let log = File::options().create(true).append(true).open(self.directory.path().join("log")).unwrap();
+        assert!(
+            runner.is_file(),
+            "{} is missing: run tests/tools.sh",
+            runner.display()
+        );
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.directory.path().join("log"))
+            .unwrap();
         let mut command = Command::new(runner);
         command.arg(project.join("tests/integration/harness/clickhouse.py"));
-        command.arg(self.port.to_string()).arg(self.directory.path());
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .arg(self.port.to_string())
+            .arg(self.directory.path());
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.child = Some(command.spawn().unwrap());
         eventually(SOON, "ClickHouse answers", async || {
-            assert!(self.child.as_mut().unwrap().try_wait().unwrap().is_none(), "{}", self.log());
-            admin::request(self.port, "POST /?user=tests", "SELECT 1", SOON).await.map(drop)
+            assert!(
+                self.child.as_mut().unwrap().try_wait().unwrap().is_none(),
+                "{}",
+                self.log()
+            );
+            admin::request(self.port, "POST /?user=tests", "SELECT 1", SOON)
+                .await
+                .map(drop)
         })
         .await;
     }

@@ -53,19 +53,29 @@ impl Client {
     /// Connects to any of these servers.
     pub(crate) async fn connect_to(urls: Vec<String>, options: ConnectOptions) -> Self {
         let options = options.request_timeout(Some(Duration::from_secs(5)));
-        Self { inner: options.connect(urls).await.unwrap() }
+        Self {
+            inner: options.connect(urls).await.unwrap(),
+        }
     }
 
     /// A JetStream API request; the error object of the answer becomes the error.
     pub(crate) async fn try_api(&self, subject: &str, body: &Value) -> Result<Value, String> {
-        let body = if body.is_null() { Vec::new() } else { serde_json::to_vec(body).unwrap() };
+        let body = if body.is_null() {
+            Vec::new()
+        } else {
+            serde_json::to_vec(body).unwrap()
+        };
         let answer = self
             .inner
             .request(format!("$JS.API.{subject}"), body.into())
             .await
             .map_err(|error| format!("{subject}: {error}"))?;
         let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
-        if answer["error"].is_null() { Ok(answer) } else { Err(answer["error"].to_string()) }
+        if answer["error"].is_null() {
+            Ok(answer)
+        } else {
+            Err(answer["error"].to_string())
+        }
     }
 
     /// A JetStream API request that must succeed in the end: a server that has just started may need a moment.
@@ -75,29 +85,43 @@ impl Client {
 
     /// Creates a stream.
     pub(crate) async fn create_stream(&self, config: &Value) {
-        self.api(&format!("STREAM.CREATE.{}", config["name"].as_str().unwrap()), config).await;
+        self.api(
+            &format!("STREAM.CREATE.{}", config["name"].as_str().unwrap()),
+            config,
+        )
+        .await;
     }
 
     /// Changes a stream.
     pub(crate) async fn update_stream(&self, config: &Value) {
-        self.api(&format!("STREAM.UPDATE.{}", config["name"].as_str().unwrap()), config).await;
+        self.api(
+            &format!("STREAM.UPDATE.{}", config["name"].as_str().unwrap()),
+            config,
+        )
+        .await;
     }
 
     /// Creates a durable consumer.
     pub(crate) async fn create_consumer(&self, stream: &str, config: &Value) {
         let durable = config["durable_name"].as_str().unwrap();
         let body = json!({ "stream_name": stream, "config": config });
-        self.api(&format!("CONSUMER.DURABLE.CREATE.{stream}.{durable}"), &body).await;
+        self.api(
+            &format!("CONSUMER.DURABLE.CREATE.{stream}.{durable}"),
+            &body,
+        )
+        .await;
     }
 
     /// `state` and `config` of a stream.
     pub(crate) async fn stream_info(&self, stream: &str) -> Value {
-        self.api(&format!("STREAM.INFO.{stream}"), &Value::Null).await
+        self.api(&format!("STREAM.INFO.{stream}"), &Value::Null)
+            .await
     }
 
     /// What the server says about a durable.
     pub(crate) async fn consumer_info(&self, stream: &str, durable: &str) -> Value {
-        self.api(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null).await
+        self.api(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null)
+            .await
     }
 
     /// Publishes a message and awaits the stream's confirmation. Returns the sequence.
@@ -114,14 +138,21 @@ impl Client {
         let payload = payload.into();
         eventually(SOON, "the stream confirms a publish", async || {
             let sent = if headers.is_empty() {
-                self.inner.request(subject.to_owned(), payload.clone().into()).await
+                self.inner
+                    .request(subject.to_owned(), payload.clone().into())
+                    .await
             } else {
                 self.inner
-                    .request_with_headers(subject.to_owned(), headers.clone(), payload.clone().into())
+                    .request_with_headers(
+                        subject.to_owned(),
+                        headers.clone(),
+                        payload.clone().into(),
+                    )
                     .await
             };
             let answer = sent.map_err(|error| error.to_string())?;
-            let answer: Value = serde_json::from_slice(&answer.payload).map_err(|error| error.to_string())?;
+            let answer: Value =
+                serde_json::from_slice(&answer.payload).map_err(|error| error.to_string())?;
             answer["seq"].as_u64().ok_or_else(|| answer.to_string())
         })
         .await
@@ -137,12 +168,22 @@ impl Client {
         for chunk in payloads.chunks(PIPELINE) {
             for payload in chunk {
                 let payload = payload.clone().into();
-                self.inner.publish_with_reply(subject.to_owned(), inbox.clone(), payload).await.unwrap();
+                self.inner
+                    .publish_with_reply(subject.to_owned(), inbox.clone(), payload)
+                    .await
+                    .unwrap();
             }
             for _ in chunk {
-                let answer = timeout(SOON, answers.next()).await.expect("no confirmation in time").unwrap();
+                let answer = timeout(SOON, answers.next())
+                    .await
+                    .expect("no confirmation in time")
+                    .unwrap();
                 let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
-                sequences.push(answer["seq"].as_u64().unwrap_or_else(|| panic!("not stored: {answer}")));
+                sequences.push(
+                    answer["seq"]
+                        .as_u64()
+                        .unwrap_or_else(|| panic!("not stored: {answer}")),
+                );
             }
         }
         sequences
@@ -156,10 +197,16 @@ impl Client {
             for sequence in chunk {
                 let body = json!({ "seq": sequence, "no_erase": true }).to_string();
                 let subject = format!("$JS.API.STREAM.MSG.DELETE.{stream}");
-                self.inner.publish_with_reply(subject, inbox.clone(), body.into()).await.unwrap();
+                self.inner
+                    .publish_with_reply(subject, inbox.clone(), body.into())
+                    .await
+                    .unwrap();
             }
             for _ in chunk {
-                let answer = timeout(SOON, answers.next()).await.expect("no answer in time").unwrap();
+                let answer = timeout(SOON, answers.next())
+                    .await
+                    .expect("no answer in time")
+                    .unwrap();
                 let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
                 assert_eq!(answer["success"], true, "{answer}");
             }
@@ -168,8 +215,13 @@ impl Client {
 
     /// One stored message; `None` if it is not there.
     pub(crate) async fn message(&self, stream: &str, sequence: u64) -> Option<Stored> {
-        let answer =
-            self.try_api(&format!("STREAM.MSG.GET.{stream}"), &json!({ "seq": sequence })).await.ok()?;
+        let answer = self
+            .try_api(
+                &format!("STREAM.MSG.GET.{stream}"),
+                &json!({ "seq": sequence }),
+            )
+            .await
+            .ok()?;
         let message = &answer["message"];
         let decode = |field: &Value| STANDARD.decode(field.as_str().unwrap_or_default()).unwrap();
         Some(Stored {
@@ -183,7 +235,10 @@ impl Client {
     /// Every stored message.
     pub(crate) async fn messages(&self, stream: &str) -> Vec<Stored> {
         let info = self.stream_info(stream).await;
-        let (first, last) = (info["state"]["first_seq"].as_u64(), info["state"]["last_seq"].as_u64());
+        let (first, last) = (
+            info["state"]["first_seq"].as_u64(),
+            info["state"]["last_seq"].as_u64(),
+        );
         let mut stored = Vec::new();
         for sequence in first.unwrap()..=last.unwrap() {
             stored.extend(self.message(stream, sequence).await);

@@ -20,7 +20,11 @@ pub(crate) struct Collector {
 impl Collector {
     /// A collector that does not run yet.
     pub(crate) fn new() -> Self {
-        Self { directory: tempfile::tempdir().unwrap(), port: free_port(), child: None }
+        Self {
+            directory: tempfile::tempdir().unwrap(),
+            port: free_port(),
+            child: None,
+        }
     }
 
     /// The port for OTLP over HTTP.
@@ -31,17 +35,31 @@ impl Collector {
     /// Starts the collector, and waits until it accepts connections.
     pub(crate) async fn start(&mut self) {
         let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/rotel");
-        assert!(binary.is_file(), "{} is missing: run tests/tools.sh", binary.display());
+        assert!(
+            binary.is_file(),
+            "{} is missing: run tests/tools.sh",
+            binary.display()
+        );
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = Command::new(binary);
         command.args(["start", "--exporter", "blackhole", "--debug-log", "traces"]);
         command.args(["--debug-log-verbosity", "detailed"]);
-        command.arg("--otlp-http-endpoint").arg(format!("127.0.0.1:{}", self.port));
-        command.arg("--otlp-grpc-endpoint").arg(format!("127.0.0.1:{}", free_port()));
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .arg("--otlp-http-endpoint")
+            .arg(format!("127.0.0.1:{}", self.port));
+        command
+            .arg("--otlp-grpc-endpoint")
+            .arg(format!("127.0.0.1:{}", free_port()));
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.child = Some(command.spawn().unwrap());
         eventually(SOON, "the collector accepts connections", async || {
-            TcpStream::connect(("127.0.0.1", self.port)).await.map(drop).map_err(|error| error.to_string())
+            TcpStream::connect(("127.0.0.1", self.port))
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         })
         .await;
     }
@@ -51,7 +69,11 @@ impl Collector {
         eventually(SOON, "the collector has the spans", async || {
             let log = fs::read_to_string(self.directory.path().join("log")).unwrap();
             let spans: Vec<_> = log.split("Span #").skip(1).map(str::to_owned).collect();
-            if spans.len() >= count { Ok(spans) } else { Err(log) }
+            if spans.len() >= count {
+                Ok(spans)
+            } else {
+                Err(log)
+            }
         })
         .await
     }

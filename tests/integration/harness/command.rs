@@ -37,7 +37,10 @@ impl Ran {
 
     /// Each line as JSON.
     pub(crate) fn lines(&self) -> Vec<Value> {
-        self.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        self.text()
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
     }
 
     /// Fails the test unless the exit code is 0.
@@ -68,13 +71,21 @@ pub(super) fn dlq_command(server: &Server, arguments: &[&str]) -> Command {
 /// Starts `jetsink dlq …` on a server, its output piped, killed when dropped.
 pub(crate) fn start_dlq(server: &Server, arguments: &[&str]) -> Child {
     let mut command = dlq_command(server, arguments);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
 }
 
 /// Runs `jetsink dlq …` to its end.
 pub(crate) async fn dlq(server: &Server, arguments: &[&str]) -> Ran {
     let running = start_dlq(server, arguments).wait_with_output();
-    let output: Output = timeout(ENDS, running).await.expect("the command does not end").unwrap();
+    let output: Output = timeout(ENDS, running)
+        .await
+        .expect("the command does not end")
+        .unwrap();
     Ran {
         code: output.status.code(),
         out: output.stdout,
@@ -96,17 +107,37 @@ pub(crate) fn letter(
         detail: "made by a test".into(),
         quote: None,
     };
-    let failed_at = REJECTED.plus(Duration::from_secs(60) * u32::try_from(envelope.stream_sequence).unwrap());
-    let letter = Letter { envelope, rejection: &rejection, failed_at, sink: None };
-    let settings = RecordSettings { format, ..RecordSettings::default() };
-    render(&letter, &settings, SizeBudget { max_payload, source_keeps_body: false }).unwrap()
+    let failed_at =
+        REJECTED.plus(Duration::from_secs(60) * u32::try_from(envelope.stream_sequence).unwrap());
+    let letter = Letter {
+        envelope,
+        rejection: &rejection,
+        failed_at,
+        sink: None,
+    };
+    let settings = RecordSettings {
+        format,
+        ..RecordSettings::default()
+    };
+    render(
+        &letter,
+        &settings,
+        SizeBudget {
+            max_payload,
+            source_keeps_body: false,
+        },
+    )
+    .unwrap()
 }
 
 /// The headers for the async-nats client.
 pub(crate) fn header_map(lines: &[(Cow<'static, str>, String)]) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in lines {
-        headers.append(name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap());
+        headers.append(
+            name.parse::<HeaderName>().unwrap(),
+            value.parse::<HeaderValue>().unwrap(),
+        );
     }
     headers
 }
@@ -121,15 +152,26 @@ impl Client {
             for part in chunk {
                 let headers = header_map(&part.headers);
                 let (subject, inbox) = (subject.to_owned(), inbox.clone());
-                let sent =
-                    self.core().publish_with_reply_and_headers(subject, inbox, headers, part.body.clone());
+                let sent = self.core().publish_with_reply_and_headers(
+                    subject,
+                    inbox,
+                    headers,
+                    part.body.clone(),
+                );
                 sent.await.unwrap();
             }
             for _ in chunk {
-                let answer = timeout(ENDS, answers.next()).await.expect("no confirmation in time").unwrap();
+                let answer = timeout(ENDS, answers.next())
+                    .await
+                    .expect("no confirmation in time")
+                    .unwrap();
                 let answer: Value = serde_json::from_slice(&answer.payload).unwrap();
                 assert_ne!(answer["duplicate"], true, "two letters with one id");
-                sequences.push(answer["seq"].as_u64().unwrap_or_else(|| panic!("not stored: {answer}")));
+                sequences.push(
+                    answer["seq"]
+                        .as_u64()
+                        .unwrap_or_else(|| panic!("not stored: {answer}")),
+                );
             }
         }
         sequences

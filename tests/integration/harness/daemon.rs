@@ -48,7 +48,11 @@ impl Daemon {
             .stderr(log)
             .spawn()
             .unwrap();
-        Self { directory, admin_port, child }
+        Self {
+            directory,
+            admin_port,
+            child,
+        }
     }
 
     /// Writes its configuration again.
@@ -101,7 +105,12 @@ impl Daemon {
     pub(crate) async fn stop(mut self) {
         self.signal(Signal::TERM);
         let code = self.exit_code(Duration::from_secs(40)).await;
-        assert_eq!(code, Some(0), "a stopped daemon exits with 0; its log:\n{}", self.log());
+        assert_eq!(
+            code,
+            Some(0),
+            "a stopped daemon exits with 0; its log:\n{}",
+            self.log()
+        );
     }
 
     /// The answer of `/readyz`.
@@ -128,10 +137,18 @@ impl Daemon {
 
     /// Waits until it says that it is not ready, for this reason among others.
     pub(crate) async fn not_ready_because(&mut self, reason: &str, deadline: Duration) {
-        eventually(deadline, &format!("the daemon is not ready: {reason}"), async || {
-            let seen = self.readiness().await?;
-            if !seen.ready && seen.body.contains(reason) { Ok(()) } else { Err(format!("{seen:?}")) }
-        })
+        eventually(
+            deadline,
+            &format!("the daemon is not ready: {reason}"),
+            async || {
+                let seen = self.readiness().await?;
+                if !seen.ready && seen.body.contains(reason) {
+                    Ok(())
+                } else {
+                    Err(format!("{seen:?}"))
+                }
+            },
+        )
         .await;
     }
 
@@ -139,13 +156,20 @@ impl Daemon {
     pub(crate) async fn status(&self, arguments: &[&str]) -> (Option<i32>, String) {
         let address = format!("127.0.0.1:{}", self.admin_port);
         let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_jetsink"));
-        let told = command.args(["status", "--address", &address]).args(arguments).output().await.unwrap();
+        let told = command
+            .args(["status", "--address", &address])
+            .args(arguments)
+            .output()
+            .await
+            .unwrap();
         (told.status.code(), String::from_utf8(told.stdout).unwrap())
     }
 
     /// Its page for browsers.
     pub(crate) async fn page(&self) -> String {
-        let (status, page) = admin::request(self.admin_port, "GET /", "", SOON).await.unwrap();
+        let (status, page) = admin::request(self.admin_port, "GET /", "", SOON)
+            .await
+            .unwrap();
         assert_eq!(status, 200, "{page}");
         page
     }
@@ -204,7 +228,12 @@ impl Drop for Daemon {
 pub(crate) fn processor_time(process: u32) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     // The second field is the name in brackets; 14 and 15 are user and system time in hundredths of a second.
-    let fields = stat.rsplit_once(')').unwrap().1.split_whitespace().collect::<Vec<_>>();
+    let fields = stat
+        .rsplit_once(')')
+        .unwrap()
+        .1
+        .split_whitespace()
+        .collect::<Vec<_>>();
     let ticks: u64 = fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap();
     Duration::from_millis(ticks * 10)
 }

@@ -49,7 +49,11 @@ impl Endpoint {
             judge: Mutex::new(accepts),
             delay: Mutex::new(Duration::ZERO),
         };
-        let mut endpoint = Self { port: free_port(), memory: Arc::new(memory), runtime: None };
+        let mut endpoint = Self {
+            port: free_port(),
+            memory: Arc::new(memory),
+            runtime: None,
+        };
         endpoint.restart();
         endpoint
     }
@@ -63,7 +67,9 @@ impl Endpoint {
             .enable_all()
             .build()
             .unwrap();
-        let routes = Router::new().fallback(any(receive)).layer(DefaultBodyLimit::disable());
+        let routes = Router::new()
+            .fallback(any(receive))
+            .layer(DefaultBodyLimit::disable());
         let routes = routes.with_state(Arc::clone(&self.memory));
         let port = self.port;
         let (listening, is_listening) = std::sync::mpsc::channel();
@@ -79,7 +85,9 @@ impl Endpoint {
     pub(crate) fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // A runtime may not wait for another one on its own thread.
-            std::thread::spawn(move || runtime.shutdown_timeout(SOON)).join().unwrap();
+            std::thread::spawn(move || runtime.shutdown_timeout(SOON))
+                .join()
+                .unwrap();
         }
     }
 
@@ -95,7 +103,11 @@ impl Endpoint {
 
     /// What the endpoint has accepted.
     pub(crate) fn accepted(&self) -> Vec<Request> {
-        self.memory.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.memory
+            .accepted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     pub(crate) const fn port(&self) -> u16 {
@@ -123,7 +135,11 @@ async fn receive(
     if method == axum::http::Method::HEAD {
         return StatusCode::METHOD_NOT_ALLOWED.into_response();
     }
-    let request = Request { target: target.to_string(), headers, body };
+    let request = Request {
+        target: target.to_string(),
+        headers,
+        body,
+    };
     let delay = *memory.delay.lock().unwrap();
     if !delay.is_zero() {
         sleep(delay).await;

@@ -20,7 +20,11 @@ pub(crate) struct Mosquitto {
 impl Mosquitto {
     /// Starts a broker with these lines in its configuration, and waits until it accepts connections.
     pub(crate) async fn start(settings: &str) -> Self {
-        let mut broker = Self { directory: tempfile::tempdir().unwrap(), port: free_port(), child: None };
+        let mut broker = Self {
+            directory: tempfile::tempdir().unwrap(),
+            port: free_port(),
+            child: None,
+        };
         broker.configure(settings);
         broker.restart().await;
         broker
@@ -30,7 +34,8 @@ impl Mosquitto {
     pub(crate) fn configure(&self, settings: &str) {
         let port = self.port;
         // Otherwise mosquitto drops messages for a subscriber that reads slowly, or cannot read files of root.
-        let text = format!("user root\nmax_queued_messages 0\nlistener {port} 127.0.0.1\n{settings}\n");
+        let text =
+            format!("user root\nmax_queued_messages 0\nlistener {port} 127.0.0.1\n{settings}\n");
         fs::write(self.folder().join("mosquitto.conf"), text).unwrap();
     }
 
@@ -38,15 +43,29 @@ impl Mosquitto {
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/mosquitto");
-        assert!(binary.is_file(), "{} is missing: run tests/tools.sh", binary.display());
+        assert!(
+            binary.is_file(),
+            "{} is missing: run tests/tools.sh",
+            binary.display()
+        );
         let log = File::create(self.folder().join("log")).unwrap();
         let mut command = Command::new(binary);
         command.arg("-c").arg(self.folder().join("mosquitto.conf"));
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.child = Some(command.spawn().unwrap());
         eventually(SOON, "mosquitto accepts connections", async || {
-            assert!(self.child.as_mut().unwrap().try_wait().unwrap().is_none(), "{}", self.log());
-            TcpStream::connect(("127.0.0.1", self.port)).await.map(drop).map_err(|error| error.to_string())
+            assert!(
+                self.child.as_mut().unwrap().try_wait().unwrap().is_none(),
+                "{}",
+                self.log()
+            );
+            TcpStream::connect(("127.0.0.1", self.port))
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         })
         .await;
     }
@@ -78,7 +97,10 @@ impl Drop for Mosquitto {
         if std::thread::panicking() {
             let log = self.log();
             let tail = log.lines().rev().take(15).collect::<Vec<_>>();
-            eprintln!("--- mosquitto's log, last lines, newest first ---\n{}", tail.join("\n"));
+            eprintln!(
+                "--- mosquitto's log, last lines, newest first ---\n{}",
+                tail.join("\n")
+            );
         }
         self.kill();
     }

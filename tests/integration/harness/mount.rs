@@ -23,13 +23,19 @@ impl Tmpfs {
     /// The same on a new folder of this name.
     pub(crate) fn mount_as(parent: &Path, name: &str, size: &str) -> Self {
         fs::create_dir_all(parent).unwrap();
-        let folder = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(parent);
+        let folder = tempfile::Builder::new()
+            .prefix(name)
+            .rand_bytes(0)
+            .tempdir_in(parent);
         Self::mount_on(folder.unwrap(), size)
     }
 
     fn mount_on(directory: TempDir, size: &str) -> Self {
         let mounted = Self { directory };
-        mounted.run("mount", &["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]);
+        mounted.run(
+            "mount",
+            &["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"],
+        );
         mounted
     }
 
@@ -39,7 +45,11 @@ impl Tmpfs {
     }
 
     fn run(&self, command: &str, words: &[&str]) {
-        let done = Command::new(command).args(words).arg(self.directory.path()).output().unwrap();
+        let done = Command::new(command)
+            .args(words)
+            .arg(self.directory.path())
+            .output()
+            .unwrap();
         let said = String::from_utf8_lossy(&done.stderr).into_owned();
         assert!(
             done.status.success(),
@@ -64,10 +74,19 @@ impl Tmpfs {
 impl Drop for Tmpfs {
     fn drop(&mut self) {
         // A lazy unmount: a process that still has a file open there must not block the test.
-        let done = Command::new("umount").arg("-l").arg(self.directory.path()).status();
+        let done = Command::new("umount")
+            .arg("-l")
+            .arg(self.directory.path())
+            .status();
         if !std::thread::panicking() {
             assert!(done.unwrap().success(), "umount failed");
-            assert!(fs::read_dir(self.directory.path()).unwrap().next().is_none(), "still mounted");
+            assert!(
+                fs::read_dir(self.directory.path())
+                    .unwrap()
+                    .next()
+                    .is_none(),
+                "still mounted"
+            );
         }
     }
 }

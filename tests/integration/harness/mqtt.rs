@@ -22,7 +22,10 @@ impl ServerPlan {
     /// Adds a listener of the MQTT gateway; gives its port.
     pub(crate) fn open_mqtt_gateway(&mut self) -> u16 {
         let port = free_port();
-        self.extra = format!("{}\nserver_name: gateway\nmqtt {{ listen: \"127.0.0.1:{port}\" }}", self.extra);
+        self.extra = format!(
+            "{}\nserver_name: gateway\nmqtt {{ listen: \"127.0.0.1:{port}\" }}",
+            self.extra
+        );
         port
     }
 }
@@ -42,7 +45,14 @@ pub(crate) struct MqttPublish<'a> {
 
 impl<'a> MqttPublish<'a> {
     pub(crate) const fn new(topic: &'a str, qos: u8, body: &'a [u8]) -> Self {
-        Self { topic, body, qos, retain: false, again: false, packet: 1 }
+        Self {
+            topic,
+            body,
+            qos,
+            retain: false,
+            again: false,
+            packet: 1,
+        }
     }
 
     fn bytes(&self) -> Vec<u8> {
@@ -51,7 +61,10 @@ impl<'a> MqttPublish<'a> {
             content.extend(self.packet.to_be_bytes());
         }
         content.extend(self.body);
-        packet(PUBLISH | u8::from(self.again) << 3 | self.qos << 1 | u8::from(self.retain), &content)
+        packet(
+            PUBLISH | u8::from(self.again) << 3 | self.qos << 1 | u8::from(self.retain),
+            &content,
+        )
     }
 }
 
@@ -64,18 +77,24 @@ pub(crate) struct MqttClient {
 impl MqttClient {
     /// Connects with a clean session.
     pub(crate) async fn connect(port: u16, id: &str) -> Self {
-        Self::open(port, id, None).await.expect("the gateway closed the connection")
+        Self::open(port, id, None)
+            .await
+            .expect("the gateway closed the connection")
     }
 
     /// The same with a will: its topic, its quality of service and its body.
     pub(crate) async fn connect_with_will(port: u16, id: &str, will: (&str, u8, &[u8])) -> Self {
-        Self::open(port, id, Some(will)).await.expect("the gateway closed the connection")
+        Self::open(port, id, Some(will))
+            .await
+            .expect("the gateway closed the connection")
     }
 
     /// Connects; `None` when the gateway closes the connection instead of answering.
     pub(crate) async fn open(port: u16, id: &str, will: Option<(&str, u8, &[u8])>) -> Option<Self> {
         let stream = eventually(SOON, "the MQTT listener is open", async || {
-            TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())
+            TcpStream::connect(("127.0.0.1", port))
+                .await
+                .map_err(|error| error.to_string())
         })
         .await;
         let clean_session = 0x02;
@@ -84,13 +103,20 @@ impl MqttClient {
         // The connection may be silent for ever.
         content.extend([4, flags, 0, 0]);
         content.extend(text(id.as_bytes()));
-        for part in will.iter().flat_map(|(topic, _, body)| [topic.as_bytes(), body]) {
+        for part in will
+            .iter()
+            .flat_map(|(topic, _, body)| [topic.as_bytes(), body])
+        {
             content.extend(text(part));
         }
         let mut client = Self { stream };
         client.write(&packet(CONNECT, &content)).await;
         let (kind, answer) = client.read().await?;
-        assert_eq!((kind, answer.as_slice()), (CONNACK, &[0, 0][..]), "the gateway's answer to CONNECT");
+        assert_eq!(
+            (kind, answer.as_slice()),
+            (CONNACK, &[0, 0][..]),
+            "the gateway's answer to CONNECT"
+        );
         Some(client)
     }
 
@@ -115,7 +141,8 @@ impl MqttClient {
 
     /// PUBREL and its PUBCOMP.
     pub(crate) async fn release(&mut self, packet_identifier: u16) {
-        self.write(&packet(PUBREL, &packet_identifier.to_be_bytes())).await;
+        self.write(&packet(PUBREL, &packet_identifier.to_be_bytes()))
+            .await;
         self.answered(PUBCOMP, packet_identifier).await;
     }
 
@@ -127,7 +154,11 @@ impl MqttClient {
 
     /// Subscribes with quality of service 0.
     pub(crate) async fn subscribe(&mut self, filter: &str) {
-        self.write(&packet(SUBSCRIBE, &[&[0, 1], &text(filter.as_bytes())[..], &[0]].concat())).await;
+        self.write(&packet(
+            SUBSCRIBE,
+            &[&[0, 1], &text(filter.as_bytes())[..], &[0]].concat(),
+        ))
+        .await;
         let answer = self.read().await.expect("the broker closed the connection");
         assert_eq!(answer, (SUBACK, vec![0, 1, 0]));
     }
@@ -140,7 +171,11 @@ impl MqttClient {
             if kind & 0xf0 == PUBLISH {
                 let length = usize::from(u16::from_be_bytes([content[0], content[1]]));
                 let body = content.split_off(2 + length);
-                return Some((String::from_utf8(content.split_off(2)).unwrap(), body, kind & 1 == 1));
+                return Some((
+                    String::from_utf8(content.split_off(2)).unwrap(),
+                    body,
+                    kind & 1 == 1,
+                ));
             }
         }
     }
@@ -157,12 +192,18 @@ impl MqttClient {
     /// PINGREQ and its PINGRESP: the gateway has read everything before it.
     async fn settle(&mut self) {
         self.write(&packet(PINGREQ, &[])).await;
-        let answer = self.read().await.expect("the gateway closed the connection");
+        let answer = self
+            .read()
+            .await
+            .expect("the gateway closed the connection");
         assert_eq!(answer.0, PINGRESP);
     }
 
     async fn answered(&mut self, kind: u8, packet_identifier: u16) {
-        let answer = self.read().await.expect("the gateway closed the connection");
+        let answer = self
+            .read()
+            .await
+            .expect("the gateway closed the connection");
         assert_eq!(answer, (kind, packet_identifier.to_be_bytes().to_vec()));
     }
 
@@ -172,7 +213,10 @@ impl MqttClient {
 
     /// One packet, its first byte and its content; `None` when the connection is closed.
     async fn read(&mut self) -> Option<(u8, Vec<u8>)> {
-        timeout(SOON, self.read_packet()).await.expect("no answer of the gateway in time").ok()
+        timeout(SOON, self.read_packet())
+            .await
+            .expect("no answer of the gateway in time")
+            .ok()
     }
 
     async fn read_packet(&mut self) -> std::io::Result<(u8, Vec<u8>)> {

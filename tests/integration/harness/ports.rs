@@ -11,7 +11,10 @@ use tokio::net::TcpSocket;
 const ALL: Range<u16> = 11_000..30_000;
 const BLOCK: u16 = 100;
 
-static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks { guards: Vec::new(), left: 0..0 });
+static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks {
+    guards: Vec::new(),
+    left: 0..0,
+});
 
 /// The ports that this process may use. Test processes run side by side, and a port is used long after it was given: a
 /// process therefore takes whole blocks, each by listening on its first port until the process ends.

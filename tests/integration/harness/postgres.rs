@@ -38,14 +38,28 @@ impl Postgres {
         let password = folder.join("password");
         fs::write(&password, PASSWORD).unwrap();
         let made = tool("initdb")
-            .args(["--username=postgres", "--auth=scram-sha-256", "--encoding=UTF8", "--locale=C"])
+            .args([
+                "--username=postgres",
+                "--auth=scram-sha-256",
+                "--encoding=UTF8",
+                "--locale=C",
+            ])
             .args(["--no-sync", "--wal-segsize=1", "--pwfile"])
             .arg(&password)
             .arg(&data)
             .output()
             .unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let mut server = Self { _directory: None, data, port: free_port(), child: None };
+        assert!(
+            made.status.success(),
+            "{}",
+            String::from_utf8_lossy(&made.stderr)
+        );
+        let mut server = Self {
+            _directory: None,
+            data,
+            port: free_port(),
+            child: None,
+        };
         server.restart().await;
         server
     }
@@ -55,21 +69,55 @@ impl Postgres {
         self.kill();
         eventually(SOON, "PostgreSQL accepts connections", async || {
             // The processes of a killed server end a moment after it. Until then a new server refuses to start.
-            if self.child.as_mut().is_none_or(|child| child.try_wait().unwrap().is_some()) {
+            if self
+                .child
+                .as_mut()
+                .is_none_or(|child| child.try_wait().unwrap().is_some())
+            {
                 self.child = Some(self.spawn());
             }
-            connect(self.port).await.map(drop).map_err(|error| format!("{error:?}\n{}", self.log()))
+            connect(self.port)
+                .await
+                .map(drop)
+                .map_err(|error| format!("{error:?}\n{}", self.log()))
         })
         .await;
     }
 
     fn spawn(&self) -> Child {
-        let log = File::options().create(true).append(true).open(self.data.join("log")).unwrap();
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.data.join("log"))
+            .unwrap();
         let mut command = tool("postgres");
-        command.arg("-D").arg(&self.data).args(["-p", &self.port.to_string(), "-k", "", "-h", "127.0.0.1"]);
-        command.args(["-c", "shared_buffers=8MB", "-c", "max_wal_size=8MB", "-c", "min_wal_size=2MB"]);
-        command.args(["-c", "log_error_verbosity=terse", "-c", "log_min_error_statement=panic"]);
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).process_group(0);
+        command.arg("-D").arg(&self.data).args([
+            "-p",
+            &self.port.to_string(),
+            "-k",
+            "",
+            "-h",
+            "127.0.0.1",
+        ]);
+        command.args([
+            "-c",
+            "shared_buffers=8MB",
+            "-c",
+            "max_wal_size=8MB",
+            "-c",
+            "min_wal_size=2MB",
+        ]);
+        command.args([
+            "-c",
+            "log_error_verbosity=terse",
+            "-c",
+            "log_min_error_statement=panic",
+        ]);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .process_group(0);
         command.spawn().unwrap()
     }
 
@@ -84,10 +132,17 @@ impl Postgres {
     /// Runs SQL as `postgres`. Returns the rows, their values joined by `|`.
     pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
         let client = connect(self.port).await.unwrap();
-        let answer = client.simple_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
-        let rows = answer
-            .into_iter()
-            .filter_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None });
+        let answer = client
+            .simple_query(sql)
+            .await
+            .unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+        let rows = answer.into_iter().filter_map(|message| {
+            if let SimpleQueryMessage::Row(row) = message {
+                Some(row)
+            } else {
+                None
+            }
+        });
         let joined = rows.map(|row| {
             let values = (0..row.len()).map(|column| row.get(column).unwrap_or("NULL"));
             values.collect::<Vec<_>>().join("|")
@@ -101,7 +156,10 @@ impl Postgres {
 
     /// The URL for clients that sign in as `postgres`.
     pub(crate) fn url(&self) -> String {
-        format!("postgres://postgres:{PASSWORD}@127.0.0.1:{}/postgres", self.port)
+        format!(
+            "postgres://postgres:{PASSWORD}@127.0.0.1:{}/postgres",
+            self.port
+        )
     }
 
     pub(crate) fn log(&self) -> String {
@@ -114,7 +172,10 @@ impl Drop for Postgres {
         if std::thread::panicking() {
             let log = self.log();
             let tail = log.lines().rev().take(30).collect::<Vec<_>>();
-            eprintln!("--- PostgreSQL's log, last lines, newest first ---\n{}", tail.join("\n"));
+            eprintln!(
+                "--- PostgreSQL's log, last lines, newest first ---\n{}",
+                tail.join("\n")
+            );
         }
         self.kill();
     }
@@ -139,15 +200,33 @@ impl Pooler {
             server.port
         );
         fs::write(directory.path().join("settings.ini"), settings).unwrap();
-        fs::write(directory.path().join("users"), format!("\"postgres\" \"{PASSWORD}\"\n")).unwrap();
+        fs::write(
+            directory.path().join("users"),
+            format!("\"postgres\" \"{PASSWORD}\"\n"),
+        )
+        .unwrap();
         let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/pgbouncer");
-        assert!(runner.is_file(), "{} is missing: run tests/tools.sh", runner.display());
+        assert!(
+            runner.is_file(),
+            "{} is missing: run tests/tools.sh",
+            runner.display()
+        );
         let mut command = Command::new(runner);
-        command.arg(directory.path().join("settings.ini")).stdin(Stdio::null()).stderr(Stdio::null());
-        let pooler = Self { directory, port, child: command.spawn().unwrap() };
+        command
+            .arg(directory.path().join("settings.ini"))
+            .stdin(Stdio::null())
+            .stderr(Stdio::null());
+        let pooler = Self {
+            directory,
+            port,
+            child: command.spawn().unwrap(),
+        };
         eventually(SOON, "pgbouncer accepts connections", async || {
             let log = fs::read_to_string(pooler.directory.path().join("log")).unwrap_or_default();
-            connect(port).await.map(drop).map_err(|error| format!("{error:?} {log}"))
+            connect(port)
+                .await
+                .map(drop)
+                .map_err(|error| format!("{error:?} {log}"))
         })
         .await;
         pooler
@@ -168,7 +247,12 @@ impl Drop for Pooler {
 /// Signs in as `postgres`.
 pub(crate) async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> {
     let mut config = Config::new();
-    config.host("127.0.0.1").port(port).user("postgres").password(PASSWORD).dbname("postgres");
+    config
+        .host("127.0.0.1")
+        .port(port)
+        .user("postgres")
+        .password(PASSWORD)
+        .dbname("postgres");
     let (client, connection) = config.connect(NoTls).await?;
     tokio::spawn(connection);
     Ok(client)
@@ -177,7 +261,11 @@ pub(crate) async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> 
 /// One of PostgreSQL's programs.
 fn tool(program: &str) -> Command {
     let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/postgresql");
-    assert!(runner.is_file(), "{} is missing: run tests/tools.sh", runner.display());
+    assert!(
+        runner.is_file(),
+        "{} is missing: run tests/tools.sh",
+        runner.display()
+    );
     let mut command = Command::new(runner);
     command.arg(program);
     command

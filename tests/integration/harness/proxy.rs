@@ -62,10 +62,18 @@ impl Proxy {
     pub(crate) async fn start(target: u16) -> Self {
         let port = free_port();
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-        let network =
-            Arc::new(watch::Sender::new(Network { mode: Mode::Open, cuts: 0, connections: 0, carried: 0 }));
+        let network = Arc::new(watch::Sender::new(Network {
+            mode: Mode::Open,
+            cuts: 0,
+            connections: 0,
+            carried: 0,
+        }));
         let accepting = tokio::spawn(accept(listener, target, Arc::clone(&network)));
-        Self { port, network, accepting }
+        Self {
+            port,
+            network,
+            accepting,
+        }
     }
 
     /// The port for clients.
@@ -142,17 +150,32 @@ impl Drop for Proxy {
 
 async fn accept(listener: TcpListener, target: u16, network: Arc<watch::Sender<Network>>) {
     loop {
-        let Ok((near, _)) = listener.accept().await else { continue };
+        let Ok((near, _)) = listener.accept().await else {
+            continue;
+        };
         if network.borrow().mode == Mode::Refused {
             continue;
         }
-        let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await else { continue };
+        let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await else {
+            continue;
+        };
         // Without it each small response would wait for the acknowledgement of the last one.
         drop(near.set_nodelay(true));
         network.send_modify(|network| network.connections += 1);
-        let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
-        tokio::spawn(carry(near_read, far_write, Way::ToServer, Arc::clone(&network)));
-        tokio::spawn(carry(far_read, near_write, Way::ToClient, Arc::clone(&network)));
+        let ((near_read, near_write), (far_read, far_write)) =
+            (near.into_split(), far.into_split());
+        tokio::spawn(carry(
+            near_read,
+            far_write,
+            Way::ToServer,
+            Arc::clone(&network),
+        ));
+        tokio::spawn(carry(
+            far_read,
+            near_write,
+            Way::ToClient,
+            Arc::clone(&network),
+        ));
     }
 }
 
@@ -177,10 +200,15 @@ async fn carry(
         if now.cuts > cuts {
             return;
         }
-        let rate = if let (Mode::Limited(rate), Way::ToClient) = (now.mode, way) { Some(rate) } else { None };
+        let rate = if let (Mode::Limited(rate), Way::ToClient) = (now.mode, way) {
+            Some(rate)
+        } else {
+            None
+        };
         // A limited link passes small pieces, fifty a second.
-        let piece =
-            rate.map_or(bytes.len(), |rate| usize::try_from(rate / 50).unwrap().clamp(1, bytes.len()));
+        let piece = rate.map_or(bytes.len(), |rate| {
+            usize::try_from(rate / 50).unwrap().clamp(1, bytes.len())
+        });
         let read = tokio::select! {
             biased;
             changed = changes.changed() => match changed {
@@ -190,15 +218,25 @@ async fn carry(
             read = from.read(&mut bytes[..piece]), if !stops => read,
         };
         // Bytes that were read while the network changes are on the wire: they may arrive.
-        let Some(count) = read.ok().filter(|count| *count > 0) else { return };
+        let Some(count) = read.ok().filter(|count| *count > 0) else {
+            return;
+        };
         if let Mode::Slow(delay) = now.mode {
             sleep(delay).await;
         }
         if let Some(rate) = rate {
             sleep(Duration::from_secs(u64::try_from(count).unwrap()) / rate).await;
         }
-        let most = if let Mode::CutAfter(left) = now.mode { left } else { count };
-        let passing = if way == Way::ToServer { count.min(most) } else { count };
+        let most = if let Mode::CutAfter(left) = now.mode {
+            left
+        } else {
+            count
+        };
+        let passing = if way == Way::ToServer {
+            count.min(most)
+        } else {
+            count
+        };
         if to.write_all(&bytes[..passing]).await.is_err() {
             return;
         }
@@ -218,14 +256,18 @@ impl Network {
     /// Counts an answer. Returns true if no other one passes.
     fn count_answer(&mut self, bytes: usize) -> bool {
         self.carried += bytes;
-        let Mode::WithoutAnswers(left) = &mut self.mode else { return false };
+        let Mode::WithoutAnswers(left) = &mut self.mode else {
+            return false;
+        };
         *left = left.saturating_sub(1);
         *left == 0
     }
 
     /// Counts bytes of a client. Returns true if all connections must be closed now.
     fn count(&mut self, bytes: usize) -> bool {
-        let Mode::CutAfter(left) = &mut self.mode else { return false };
+        let Mode::CutAfter(left) = &mut self.mode else {
+            return false;
+        };
         *left = left.saturating_sub(bytes);
         let is_used_up = *left == 0;
         if is_used_up {

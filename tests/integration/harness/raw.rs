@@ -19,16 +19,26 @@ impl RawClient {
 
     /// The same, signed in.
     pub(crate) async fn connect_as(server: &Server, user: &str, password: &str) -> Self {
-        Self::connect_with(server, &format!(",\"user\":\"{user}\",\"pass\":\"{password}\"")).await
+        Self::connect_with(
+            server,
+            &format!(",\"user\":\"{user}\",\"pass\":\"{password}\""),
+        )
+        .await
     }
 
     async fn connect_with(server: &Server, more: &str) -> Self {
-        let stream = TcpStream::connect(("127.0.0.1", server.port())).await.unwrap();
+        let stream = TcpStream::connect(("127.0.0.1", server.port()))
+            .await
+            .unwrap();
         // Without this, the kernel would hold each PING back until the server has confirmed the bytes of the message.
         stream.set_nodelay(true).unwrap();
-        let mut client = Self { stream: BufReader::new(stream) };
+        let mut client = Self {
+            stream: BufReader::new(stream),
+        };
         let options = format!("{{\"verbose\":false,\"pedantic\":false,\"headers\":true{more}}}");
-        client.send(format!("CONNECT {options}\r\n").as_bytes()).await;
+        client
+            .send(format!("CONNECT {options}\r\n").as_bytes())
+            .await;
         client.settle().await;
         client
     }
@@ -54,25 +64,38 @@ impl RawClient {
     }
 
     /// `PUB` or `HPUB` with any subject that the protocol can carry.
-    pub(crate) async fn publish_bytes(&mut self, subject: &[u8], block: Option<&[u8]>, payload: &[u8]) {
+    pub(crate) async fn publish_bytes(
+        &mut self,
+        subject: &[u8],
+        block: Option<&[u8]>,
+        payload: &[u8],
+    ) {
         let head = block.unwrap_or_default();
         let sizes = match block {
             Some(_) => format!(" {} {}\r\n", head.len(), head.len() + payload.len()),
             None => format!(" {}\r\n", payload.len()),
         };
         let verb: &[u8] = if block.is_some() { b"HPUB " } else { b"PUB " };
-        self.send(&[verb, subject, sizes.as_bytes(), head, payload, b"\r\n"].concat()).await;
+        self.send(&[verb, subject, sizes.as_bytes(), head, payload, b"\r\n"].concat())
+            .await;
         self.settle().await;
     }
 
     /// Pulls messages from durable `w` of stream `SRC` and leaves them unsettled.
     pub(crate) async fn pull_and_leave(mut self, count: usize) {
         let batch = count.to_string();
-        let pull = format!("PUB $JS.API.CONSUMER.MSG.NEXT.SRC.w raw {}\r\n{batch}\r\n", batch.len());
+        let pull = format!(
+            "PUB $JS.API.CONSUMER.MSG.NEXT.SRC.w raw {}\r\n{batch}\r\n",
+            batch.len()
+        );
         self.send(format!("SUB raw 1\r\n{pull}").as_bytes()).await;
         let (mut lines, mut deliveries) = (self.stream.split(b'\n'), 0);
         while deliveries < count {
-            let line = timeout(SOON, lines.next_segment()).await.unwrap().unwrap().unwrap();
+            let line = timeout(SOON, lines.next_segment())
+                .await
+                .unwrap()
+                .unwrap()
+                .unwrap();
             deliveries += usize::from(line.starts_with(b"MSG ") || line.starts_with(b"HMSG "));
         }
     }

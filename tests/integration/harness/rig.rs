@@ -12,7 +12,9 @@ use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, sequences};
+use super::{
+    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, sequences,
+};
 
 /// The settings of a rig that a test can change.
 #[derive(Clone, Debug)]
@@ -78,9 +80,11 @@ impl RigPlan {
 
     /// Starts the server and makes streams and durable.
     pub(crate) async fn start(self) -> Rig {
-        let options = self.login.map_or_else(ConnectOptions::new, |(user, password)| {
-            ConnectOptions::with_user_and_password(user.into(), password.into())
-        });
+        let options = self
+            .login
+            .map_or_else(ConnectOptions::new, |(user, password)| {
+                ConnectOptions::with_user_and_password(user.into(), password.into())
+            });
         self.start_as(options).await
     }
 
@@ -116,7 +120,11 @@ impl Rig {
 
     /// A rig on a server whose streams and durable are made already.
     pub(crate) fn on(server: Server, client: Client) -> Self {
-        Self { server, client, directory: tempfile::tempdir().unwrap() }
+        Self {
+            server,
+            client,
+            directory: tempfile::tempdir().unwrap(),
+        }
     }
 
     /// Where the file sink writes.
@@ -166,7 +174,9 @@ impl Rig {
     /// messages. Tests that kill often would reach the rig's crash limit of 3.
     pub(crate) fn settings_with_usual_limits(&self) -> Settings {
         let mut settings = self.settings();
-        settings.unset("delivery.max_attempts").unset("delivery.crash_limit");
+        settings
+            .unset("delivery.max_attempts")
+            .unset("delivery.crash_limit");
         settings
     }
 
@@ -178,8 +188,13 @@ impl Rig {
     /// The stream sequences that stand in dead letters, sorted, repeats included.
     pub(crate) async fn dead_letters(&self) -> Vec<u64> {
         let stored = self.client.messages("DLQ").await;
-        let own =
-            stored.iter().map(|letter| letter.header("Jetsink-Stream-Sequence").unwrap().parse().unwrap());
+        let own = stored.iter().map(|letter| {
+            letter
+                .header("Jetsink-Stream-Sequence")
+                .unwrap()
+                .parse()
+                .unwrap()
+        });
         let mut sequences = own.collect::<Vec<u64>>();
         sequences.sort_unstable();
         sequences
@@ -189,15 +204,19 @@ impl Rig {
     /// Returns the sequences of the good ones.
     pub(crate) async fn publish_until_dead_letters(&self, subject: &str, bad: &[u64]) -> Vec<u64> {
         let mut good = Vec::new();
-        eventually(SOON, "the bad messages have their dead letters", async || {
-            good.push(self.client.publish(subject, "{\"n\":0}").await);
-            let letters = self.dead_letters().await;
-            if bad.iter().all(|sequence| letters.contains(sequence)) {
-                Ok(())
-            } else {
-                Err(format!("{letters:?}"))
-            }
-        })
+        eventually(
+            SOON,
+            "the bad messages have their dead letters",
+            async || {
+                good.push(self.client.publish(subject, "{\"n\":0}").await);
+                let letters = self.dead_letters().await;
+                if bad.iter().all(|sequence| letters.contains(sequence)) {
+                    Ok(())
+                } else {
+                    Err(format!("{letters:?}"))
+                }
+            },
+        )
         .await;
         good
     }
@@ -206,7 +225,11 @@ impl Rig {
     pub(crate) async fn has_open_pull(&self) {
         eventually(SOON, "a pull is open", async || {
             let info = self.client.consumer_info("SRC", "w").await;
-            if info["num_waiting"] == 0 { Err(info.to_string()) } else { Ok(()) }
+            if info["num_waiting"] == 0 {
+                Err(info.to_string())
+            } else {
+                Ok(())
+            }
         })
         .await;
     }
@@ -220,8 +243,13 @@ impl Rig {
     pub(crate) async fn settled(&self, stream: &str, durable: &str, deadline: Duration) {
         eventually(deadline, "the durable is drained", async || {
             let info = self.client.consumer_info(stream, durable).await;
-            let left = info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-            if left == 0 { Ok(()) } else { Err(info.to_string()) }
+            let left =
+                info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
+            if left == 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
         })
         .await;
     }
@@ -229,36 +257,61 @@ impl Rig {
     /// Every stored sequence is in the sink or in a dead letter at least once.
     pub(crate) async fn all_accounted_for(&self) {
         let state = self.client.stream_info("SRC").await["state"].clone();
-        let (first, last) = (state["first_seq"].as_u64().unwrap(), state["last_seq"].as_u64().unwrap());
-        let found = sequences(&self.sink()).into_iter().chain(self.dead_letters().await);
+        let (first, last) = (
+            state["first_seq"].as_u64().unwrap(),
+            state["last_seq"].as_u64().unwrap(),
+        );
+        let found = sequences(&self.sink())
+            .into_iter()
+            .chain(self.dead_letters().await);
         let found = found.collect::<BTreeSet<_>>();
-        let missing = (first..=last).filter(|sequence| !found.contains(sequence)).collect::<Vec<_>>();
-        assert!(missing.is_empty(), "neither in the sink nor in a dead letter: {missing:?}");
+        let missing = (first..=last)
+            .filter(|sequence| !found.contains(sequence))
+            .collect::<Vec<_>>();
+        assert!(
+            missing.is_empty(),
+            "neither in the sink nor in a dead letter: {missing:?}"
+        );
     }
 
     /// Waits until the sink holds exactly these sequences, each once.
     pub(crate) async fn sink_holds(&self, expected: &[u64], deadline: Duration) {
-        eventually(deadline, "the sink holds each expected message once", async || {
-            let found = sequences(&self.sink());
-            if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
-        })
+        eventually(
+            deadline,
+            "the sink holds each expected message once",
+            async || {
+                let found = sequences(&self.sink());
+                if found == expected {
+                    Ok(())
+                } else {
+                    Err(format!("{found:?}"))
+                }
+            },
+        )
         .await;
     }
 }
 
 /// Bodies that every policy lets pass.
 pub(crate) fn small(count: usize) -> Vec<Vec<u8>> {
-    (0..count).map(|number| format!("{{\"number\":{number}}}").into_bytes()).collect()
+    (0..count)
+        .map(|number| format!("{{\"number\":{number}}}").into_bytes())
+        .collect()
 }
 
 /// Bodies that break the policy of [`Rig::settings_for_small`].
 pub(crate) fn oversized(count: usize) -> Vec<Vec<u8>> {
     (0..count)
-        .map(|number| format!("{{\"number\":{number},\"pad\":\"{}\"}}", "x".repeat(2000)).into_bytes())
+        .map(|number| {
+            format!("{{\"number\":{number},\"pad\":\"{}\"}}", "x".repeat(2000)).into_bytes()
+        })
         .collect()
 }
 
 /// Runs a test on the newest and on the oldest server that jetsink supports, side by side.
 pub(crate) async fn on_both(test: impl AsyncFn(ServerKind)) {
-    tokio::join!(Box::pin(test(ServerKind::New)), Box::pin(test(ServerKind::Old)));
+    tokio::join!(
+        Box::pin(test(ServerKind::New)),
+        Box::pin(test(ServerKind::Old))
+    );
 }

@@ -33,7 +33,10 @@ pub(crate) fn whole_records(directory: &Path) -> Vec<Record> {
 
 /// The stream sequences of all records, sorted, repeats included.
 pub(crate) fn sequences(directory: &Path) -> Vec<u64> {
-    let mut sequences = records(directory).iter().map(Record::sequence).collect::<Vec<_>>();
+    let mut sequences = records(directory)
+        .iter()
+        .map(Record::sequence)
+        .collect::<Vec<_>>();
     sequences.sort_unstable();
     sequences
 }
@@ -41,9 +44,16 @@ pub(crate) fn sequences(directory: &Path) -> Vec<u64> {
 fn read(directory: &Path, being_written: bool) -> Vec<Record> {
     let mut records = Vec::new();
     for file in files(directory) {
-        let Some(mut bytes) = content(&file) else { continue };
+        let Some(mut bytes) = content(&file) else {
+            continue;
+        };
         if being_written && is_open(&file) {
-            bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1));
+            bytes.truncate(
+                bytes
+                    .iter()
+                    .rposition(|byte| *byte == b'\n')
+                    .map_or(0, |end| end + 1),
+            );
         }
         assert!(
             bytes.is_empty() || bytes.ends_with(b"\n"),
@@ -68,8 +78,13 @@ fn content(file: &Path) -> Option<Vec<u8>> {
     let opened = File::open(file).ok()?;
     let mut bytes = Vec::new();
     match file.extension().and_then(OsStr::to_str) {
-        Some("gz") => flate2::read::MultiGzDecoder::new(opened).read_to_end(&mut bytes).unwrap(),
-        Some("zst") => zstd::Decoder::new(opened).unwrap().read_to_end(&mut bytes).unwrap(),
+        Some("gz") => flate2::read::MultiGzDecoder::new(opened)
+            .read_to_end(&mut bytes)
+            .unwrap(),
+        Some("zst") => zstd::Decoder::new(opened)
+            .unwrap()
+            .read_to_end(&mut bytes)
+            .unwrap(),
         _plain => { opened }.read_to_end(&mut bytes).unwrap(),
     };
     Some(bytes)
@@ -80,7 +95,9 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![directory.to_owned()];
     while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
+        let Ok(entries) = fs::read_dir(&folder) else {
+            continue;
+        };
         for entry in entries.map(Result::unwrap) {
             let name = entry.file_name();
             let name = name.to_str().unwrap();

@@ -25,7 +25,11 @@ impl ServerKind {
             Self::Old => ("JETSINK_NATS_SERVER_OLD", "nats-server-2.9"),
         };
         let path = std::env::var_os(variable).map_or_else(
-            || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools").join(name),
+            || {
+                Path::new(env!("CARGO_MANIFEST_DIR"))
+                    .join("target/tools")
+                    .join(name)
+            },
             PathBuf::from,
         );
         assert!(
@@ -47,7 +51,10 @@ pub(crate) struct ServerPlan {
 
 impl Default for ServerPlan {
     fn default() -> Self {
-        Self { kind: ServerKind::New, extra: "max_payload: 65536".into() }
+        Self {
+            kind: ServerKind::New,
+            extra: "max_payload: 65536".into(),
+        }
     }
 }
 
@@ -64,7 +71,12 @@ impl Server {
     /// Starts a server and waits until it accepts connections.
     pub(crate) async fn start(plan: &ServerPlan) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut server = Self { binary: plan.kind.binary(), directory, port: free_port(), child: None };
+        let mut server = Self {
+            binary: plan.kind.binary(),
+            directory,
+            port: free_port(),
+            child: None,
+        };
         server.configure(&plan.extra);
         server.restart().await;
         server
@@ -99,12 +111,18 @@ impl Server {
             .unwrap();
         let id = child.id();
         self.child = Some(child);
-        eventually(SOON, "the server writes its ports file", async || self.listens(id)).await;
+        eventually(SOON, "the server writes its ports file", async || {
+            self.listens(id)
+        })
+        .await;
     }
 
     /// The server writes this file once every listener is open.
     fn listens(&mut self, id: u32) -> Result<(), String> {
-        let ended = self.child.as_mut().and_then(|child| child.try_wait().unwrap());
+        let ended = self
+            .child
+            .as_mut()
+            .and_then(|child| child.try_wait().unwrap());
         if let Some(status) = ended {
             let said = fs::read_to_string(self.directory.path().join("output")).unwrap_or_default();
             panic!("the server ended at once with {status}: {said}");
@@ -112,11 +130,18 @@ impl Server {
         let name = self.binary.file_name().unwrap().to_string_lossy();
         let file = self.directory.path().join(format!("{name}_{id}.ports"));
         let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
-        let ports: serde_json::Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+        let ports: serde_json::Value =
+            serde_json::from_str(&text).map_err(|error| error.to_string())?;
         // With TLS the URL begins with `tls://`. Only the address matters here.
-        let listens = ports["nats"][0].as_str().and_then(|url| url.split_once("://"));
+        let listens = ports["nats"][0]
+            .as_str()
+            .and_then(|url| url.split_once("://"));
         let expected = format!("127.0.0.1:{}", self.port);
-        if listens.is_some_and(|(_, address)| address == expected) { Ok(()) } else { Err(text) }
+        if listens.is_some_and(|(_, address)| address == expected) {
+            Ok(())
+        } else {
+            Err(text)
+        }
     }
 
     /// Kills the server (SIGKILL).
@@ -136,9 +161,11 @@ impl Server {
     pub(crate) async fn end_by(&mut self, signal: Signal) {
         self.signal(signal);
         let mut child = self.child.take().unwrap();
-        eventually(SOON, "the server stops", async || match child.try_wait().unwrap() {
-            Some(_) => Ok(()),
-            None => Err("it still runs".into()),
+        eventually(SOON, "the server stops", async || {
+            match child.try_wait().unwrap() {
+                Some(_) => Ok(()),
+                None => Err("it still runs".into()),
+            }
         })
         .await;
     }
@@ -147,11 +174,15 @@ impl Server {
     /// before that. After its restart it would deliver the message again.
     pub(crate) async fn has_saved_the_first_ack(&self) {
         let state = self.store().join("jetstream/$G/streams/SRC/obs/w/o.dat");
-        eventually(SOON, "the server saves the ack floor", async || match fs::read(&state).as_deref() {
-            // Two bytes of header, then the ack floor.
-            Ok([_, _, 1, ..]) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })
+        eventually(
+            SOON,
+            "the server saves the ack floor",
+            async || match fs::read(&state).as_deref() {
+                // Two bytes of header, then the ack floor.
+                Ok([_, _, 1, ..]) => Ok(()),
+                other => Err(format!("{other:?}")),
+            },
+        )
         .await;
     }
 
@@ -160,8 +191,11 @@ impl Server {
         self.signal(Signal::STOP);
         // On a busy machine the signal takes a while to arrive.
         let child = self.child.as_ref().expect("the server does not run");
-        rustix::process::waitpid(Some(Pid::from_child(child)), rustix::process::WaitOptions::UNTRACED)
-            .unwrap();
+        rustix::process::waitpid(
+            Some(Pid::from_child(child)),
+            rustix::process::WaitOptions::UNTRACED,
+        )
+        .unwrap();
     }
 
     /// Ends [`pause`](Self::pause).
@@ -239,7 +273,10 @@ impl Drop for Server {
         if std::thread::panicking() {
             let log = self.log();
             let tail = log.lines().rev().take(15).collect::<Vec<_>>();
-            eprintln!("--- server log, last lines, newest first ---\n{}", tail.join("\n"));
+            eprintln!(
+                "--- server log, last lines, newest first ---\n{}",
+                tail.join("\n")
+            );
         }
         self.kill();
     }

@@ -11,14 +11,22 @@ pub(crate) struct Settings {
 impl Settings {
     /// Reads TOML.
     pub(crate) fn parse(text: &str) -> Self {
-        Self { root: text.parse().unwrap() }
+        Self {
+            root: text.parse().unwrap(),
+        }
     }
 
     /// Sets one key, named by its path: `delivery.max_attempts`.
     pub(crate) fn set(&mut self, path: &str, value: impl Into<Value>) -> &mut Self {
-        let (section, key) = path.rsplit_once('.').expect("a path names a section and a key");
+        let (section, key) = path
+            .rsplit_once('.')
+            .expect("a path names a section and a key");
         let table = section.split('.').fold(&mut self.root, |table, name| {
-            table.entry(name).or_insert_with(|| Table::new().into()).as_table_mut().unwrap()
+            table
+                .entry(name)
+                .or_insert_with(|| Table::new().into())
+                .as_table_mut()
+                .unwrap()
         });
         table.insert(key.to_owned(), value.into());
         self
@@ -34,7 +42,9 @@ impl Settings {
     pub(crate) fn unset(&mut self, path: &str) -> &mut Self {
         let mut names = path.split('.').collect::<Vec<_>>();
         let key = names.pop().unwrap();
-        let table = names.into_iter().fold(&mut self.root, |table, name| table[name].as_table_mut().unwrap());
+        let table = names.into_iter().fold(&mut self.root, |table, name| {
+            table[name].as_table_mut().unwrap()
+        });
         table.remove(key);
         self
     }

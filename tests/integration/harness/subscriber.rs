@@ -37,7 +37,12 @@ impl Subscriber {
     pub(crate) async fn start(port: u16) -> Self {
         let heard = Arc::default();
         let reading = Self::listen(port, &heard).await;
-        Self { port, heard, reading, markers: Mutex::default() }
+        Self {
+            port,
+            heard,
+            reading,
+            markers: Mutex::default(),
+        }
     }
 
     /// Subscribes again after a restart of the broker.
@@ -52,7 +57,11 @@ impl Subscriber {
         let heard = Arc::clone(heard);
         let reading = tokio::spawn(async move {
             while let Some((topic, body, retained)) = client.next_message().await {
-                heard.lock().unwrap().push(Heard { topic, body, retained });
+                heard.lock().unwrap().push(Heard {
+                    topic,
+                    body,
+                    retained,
+                });
             }
         });
         reading.abort_handle()
@@ -86,7 +95,11 @@ impl Subscriber {
 
     /// The number `n` in the body of each message, in order.
     pub(crate) async fn numbers(&self) -> Vec<u64> {
-        self.everything().await.iter().filter_map(|own| own.json()["n"].as_u64()).collect()
+        self.everything()
+            .await
+            .iter()
+            .filter_map(|own| own.json()["n"].as_u64())
+            .collect()
     }
 
     /// The same for code that is not async. The test needs a runtime with several threads.

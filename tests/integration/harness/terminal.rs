@@ -29,11 +29,19 @@ impl Terminal {
         let controller = openpt(flags).unwrap();
         grantpt(&controller).unwrap();
         unlockpt(&controller).unwrap();
-        let size = Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
+        let size = Winsize {
+            ws_row: 24,
+            ws_col: 80,
+            ws_xpixel: 0,
+            ws_ypixel: 0,
+        };
         tcsetwinsize(&controller, size).unwrap();
         let terminal = File::from(ioctl_tiocgptpeer(&controller, flags).unwrap());
         let mut command = dlq_command(server, arguments);
-        command.stdin(terminal.try_clone().unwrap()).stdout(terminal.try_clone().unwrap()).stderr(terminal);
+        command
+            .stdin(terminal.try_clone().unwrap())
+            .stdout(terminal.try_clone().unwrap())
+            .stderr(terminal);
         let child = command.spawn().unwrap();
         // The command holds the terminal too, and would keep it open.
         drop(command);
@@ -47,7 +55,11 @@ impl Terminal {
                 written.lock().unwrap().extend_from_slice(&buffer[..read]);
             }
         });
-        Self { child, keyboard, screen }
+        Self {
+            child,
+            keyboard,
+            screen,
+        }
     }
 
     /// Everything that the command has written so far, control characters included.
@@ -59,18 +71,28 @@ impl Terminal {
     pub(crate) async fn shows(&self, text: &str) {
         eventually(SOON, text, async || {
             let shown = self.text();
-            if shown.contains(text) { Ok(()) } else { Err(shown) }
+            if shown.contains(text) {
+                Ok(())
+            } else {
+                Err(shown)
+            }
         })
         .await;
     }
 
     /// Types a line.
     pub(crate) fn types(&mut self, line: &str) {
-        self.keyboard.write_all(format!("{line}\n").as_bytes()).unwrap();
+        self.keyboard
+            .write_all(format!("{line}\n").as_bytes())
+            .unwrap();
     }
 
     /// Waits for the end; gives the exit code.
     pub(crate) async fn ends(&mut self) -> Option<i32> {
-        timeout(SOON, self.child.wait()).await.expect("the command does not end").unwrap().code()
+        timeout(SOON, self.child.wait())
+            .await
+            .expect("the command does not end")
+            .unwrap()
+            .code()
     }
 }

@@ -28,8 +28,18 @@ impl Trace {
         let directory = tempfile::tempdir().unwrap();
         // --seccomp-bpf: only the calls we ask for stop the daemon; all others run at full speed.
         // -D: strace becomes a grandchild, so that the process we start is the daemon itself; it ends with the daemon.
-        let mut words =
-            ["strace", "-D", "-f", "--seccomp-bpf", "-y", "-s", "256", "-o"].map(str::to_owned).to_vec();
+        let mut words = [
+            "strace",
+            "-D",
+            "-f",
+            "--seccomp-bpf",
+            "-y",
+            "-s",
+            "256",
+            "-o",
+        ]
+        .map(str::to_owned)
+        .to_vec();
         words.push(directory.path().join("calls").to_str().unwrap().to_owned());
         for expression in expressions {
             words.extend(["-e".to_owned(), expression]);
@@ -46,6 +56,9 @@ impl Trace {
     pub(crate) fn calls(&self) -> Vec<String> {
         let path: PathBuf = self.directory.path().join("calls");
         let text = fs::read(path).unwrap_or_default();
-        String::from_utf8_lossy(&text).lines().map(str::to_owned).collect()
+        String::from_utf8_lossy(&text)
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 }

@@ -25,12 +25,19 @@ pub(crate) async fn eventually<T>(
             Ok(Err(not_yet)) => seen = not_yet,
             Err(_elapsed) => panic!("not within {deadline:?}: {what}; seen last: {seen}"),
         }
-        assert!(Instant::now() < end, "not within {deadline:?}: {what}; seen last: {seen}");
+        assert!(
+            Instant::now() < end,
+            "not within {deadline:?}: {what}; seen last: {seen}"
+        );
     }
 }
 
 /// Checks for the whole `duration` that `look` returns no error.
-pub(crate) async fn stays(duration: Duration, what: &str, mut look: impl AsyncFnMut() -> Result<(), String>) {
+pub(crate) async fn stays(
+    duration: Duration,
+    what: &str,
+    mut look: impl AsyncFnMut() -> Result<(), String>,
+) {
     let end = Instant::now() + duration;
     let mut tick = interval(POLL_EVERY * 4);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -10,7 +10,13 @@ use super::{open, to_topic, write_all};
 use crate::harness::{Daemon, RigPlan, SOON, Server, ServerPlan, Subscriber, eventually};
 
 fn hang_up_at(bad: &'static [u64]) -> impl FnMut(u64) -> Reply {
-    |number| if bad.contains(&number) { Reply::HangUp } else { Reply::Ack(0) }
+    |number| {
+        if bad.contains(&number) {
+            Reply::HangUp
+        } else {
+            Reply::Ack(0)
+        }
+    }
 }
 
 #[tokio::test]
@@ -21,7 +27,10 @@ async fn a_bad_message_is_refused_with_the_rest_of_its_batch_and_one_client_id()
     assert!(matches!(failed[..], [(3, Fault::Refused(_))]), "{failed:?}");
     let seen = &broker.script().seen;
     assert_eq!(seen.stored, [0, 1, 2, 4, 5, 6, 7, 8, 9]);
-    assert!(seen.connects.iter().all(|id| id == "jetsink") && seen.connects.len() <= 10, "{seen:?}");
+    assert!(
+        seen.connects.iter().all(|id| id == "jetsink") && seen.connects.len() <= 10,
+        "{seen:?}"
+    );
 }
 
 #[tokio::test]
@@ -42,9 +51,15 @@ async fn a_bad_message_waits_until_later_messages_pass() {
 async fn the_next_batch_alone_has_enough_witnesses() {
     let broker = ScriptedBroker::start(hang_up_at(&[0])).await;
     let sink = open(broker.port(), "").await;
-    assert!(matches!(write_now(&*sink, messages([0])).await[..], [(0, Fault::Transient { .. })]));
+    assert!(matches!(
+        write_now(&*sink, messages([0])).await[..],
+        [(0, Fault::Transient { .. })]
+    ));
     assert_eq!(write_now(&*sink, messages(1..=6)).await, []);
-    assert!(matches!(write_now(&*sink, messages([0])).await[..], [(0, Fault::Refused(_))]));
+    assert!(matches!(
+        write_now(&*sink, messages([0])).await[..],
+        [(0, Fault::Refused(_))]
+    ));
 }
 
 #[tokio::test]
@@ -63,8 +78,16 @@ async fn an_outage_that_ends_every_connection_refuses_nothing() {
     let broker = ScriptedBroker::start(|_| Reply::HangUp).await;
     let sink = open(broker.port(), "").await;
     let failed = write_now(&*sink, messages(0..100)).await;
-    assert!(matches!(failed.last(), Some((_, Fault::SinkDown { .. }))), "{failed:?}");
-    assert!(!failed.iter().any(|(_, fault)| matches!(fault, Fault::Refused(_))), "{failed:?}");
+    assert!(
+        matches!(failed.last(), Some((_, Fault::SinkDown { .. }))),
+        "{failed:?}"
+    );
+    assert!(
+        !failed
+            .iter()
+            .any(|(_, fault)| matches!(fault, Fault::Refused(_))),
+        "{failed:?}"
+    );
     assert!(broker.script().seen.connects.len() <= 33);
     broker.script().on_publish = Box::new(|_| Reply::Ack(0));
     assert!(write_all(&*sink, messages(0..100)).await.0.is_empty());
@@ -75,12 +98,27 @@ async fn an_outage_that_ends_every_connection_refuses_nothing() {
 async fn hang_ups_by_chance_refuse_nothing() {
     for seed in 0..20 {
         let mut rng = Rng::seeded(seed);
-        let on_publish = move |_| if rng.fraction() < 0.5 { Reply::HangUp } else { Reply::Ack(0) };
+        let on_publish = move |_| {
+            if rng.fraction() < 0.5 {
+                Reply::HangUp
+            } else {
+                Reply::Ack(0)
+            }
+        };
         let broker = ScriptedBroker::start(on_publish).await;
         let failed = write_now(&*open(broker.port(), "").await, messages(0..200)).await;
-        assert!(!failed.iter().any(|(_, fault)| matches!(fault, Fault::Refused(_))), "seed {seed}");
-        let confirmed = (0..200).filter(|number| failed.iter().all(|(sequence, _)| sequence != number));
-        assert_eq!(confirmed.collect::<BTreeSet<_>>(), broker.script().seen.stored.iter().copied().collect());
+        assert!(
+            !failed
+                .iter()
+                .any(|(_, fault)| matches!(fault, Fault::Refused(_))),
+            "seed {seed}"
+        );
+        let confirmed =
+            (0..200).filter(|number| failed.iter().all(|(sequence, _)| sequence != number));
+        assert_eq!(
+            confirmed.collect::<BTreeSet<_>>(),
+            broker.script().seen.stored.iter().copied().collect()
+        );
     }
 }
 
@@ -94,8 +132,15 @@ async fn a_disconnect_that_names_the_message_needs_no_witness() {
     })
     .await;
     let failed = write_now(&*open(broker.port(), "").await, messages(0..10)).await;
-    let [forbidden @ .., (9, Fault::Refused(_))] = &failed[..] else { panic!("{failed:?}") };
-    assert!(forbidden.iter().all(|(_, fault)| matches!(fault, Fault::PlaceDown { .. })), "{failed:?}");
+    let [forbidden @ .., (9, Fault::Refused(_))] = &failed[..] else {
+        panic!("{failed:?}")
+    };
+    assert!(
+        forbidden
+            .iter()
+            .all(|(_, fault)| matches!(fault, Fault::PlaceDown { .. })),
+        "{failed:?}"
+    );
     assert_eq!(broker.script().seen.stored, [0, 2, 3, 5, 6, 8]);
 }
 
@@ -107,12 +152,17 @@ async fn a_topic_that_keeps_ending_connections_repeats_few_messages() {
     let subscriber = Subscriber::start(port).await;
     let sink = open(port, "topic = \"{payload.topic}\"").await;
     let is_bad = |sequence: &u64| sequence % 20 == 3 && *sequence < 200;
-    let batch = (0..500).map(|sequence| to_topic(sequence, if is_bad(&sequence) { "a b" } else { "a" }));
+    let batch =
+        (0..500).map(|sequence| to_topic(sequence, if is_bad(&sequence) { "a b" } else { "a" }));
     let (refused, _) = write_all(&*sink, batch.collect()).await;
     assert_eq!(refused, (0..500).filter(is_bad).collect());
     let heard = subscriber.numbers().await;
     assert_eq!(heard.iter().collect::<BTreeSet<_>>().len(), 490);
-    assert!(heard.len() <= 490 + 3, "only the messages before the first bad one may repeat: {}", heard.len());
+    assert!(
+        heard.len() <= 490 + 3,
+        "only the messages before the first bad one may repeat: {}",
+        heard.len()
+    );
 }
 
 /// The host name has dots, which the gateway accepts in no client id.
@@ -126,7 +176,9 @@ async fn the_daemon_dead_letters_a_message_at_which_the_gateway_hangs_up() {
     rig.client
         .publish_many(
             "src.a",
-            rooms.map(|room| format!(r#"{{"room":"{room}"}}"#).into_bytes()).collect::<Vec<_>>(),
+            rooms
+                .map(|room| format!(r#"{{"room":"{room}"}}"#).into_bytes())
+                .collect::<Vec<_>>(),
         )
         .await;
     let mut settings = super::daemon_settings(&rig, port);
@@ -135,9 +187,21 @@ async fn the_daemon_dead_letters_a_message_at_which_the_gateway_hangs_up() {
     daemon.ready().await;
     eventually(SOON, "the bad message has its dead letter", async || {
         let letters = rig.dead_letters().await;
-        if letters == [1] { Ok(()) } else { Err(format!("{letters:?}")) }
+        if letters == [1] {
+            Ok(())
+        } else {
+            Err(format!("{letters:?}"))
+        }
     })
     .await;
     rig.settled("SRC", &format!("to-{port}"), SOON).await;
-    assert_eq!(subscriber.everything().await.iter().filter(|heard| heard.topic == "out/hall").count(), 20);
+    assert_eq!(
+        subscriber
+            .everything()
+            .await
+            .iter()
+            .filter(|heard| heard.topic == "out/hall")
+            .count(),
+        20
+    );
 }

@@ -12,22 +12,39 @@ use crate::harness::{Daemon, Mosquitto, Rig, SOON, eventually, small};
 
 /// The level and the text of each finding of `check --connect`.
 async fn findings(port: u16, lines: &str) -> Vec<(Level, String)> {
-    let check = settings(port, lines).check_destination(&SourceNames::shared("ORDERS", "sink")).await;
-    check.findings.iter().map(|finding| (finding.level, finding.text())).collect()
+    let check = settings(port, lines)
+        .check_destination(&SourceNames::shared("ORDERS", "sink"))
+        .await;
+    check
+        .findings
+        .iter()
+        .map(|finding| (finding.level, finding.text()))
+        .collect()
 }
 
 #[tokio::test]
 async fn quota_and_rate_codes_mean_slow_down() {
     let acks = [0x83, 0x97].map(Reply::Ack);
-    for reply in acks.into_iter().chain([0x83, 0x89, 0x93, 0x96, 0x97, 0x9f].map(Reply::Disconnect)) {
+    for reply in acks
+        .into_iter()
+        .chain([0x83, 0x89, 0x93, 0x96, 0x97, 0x9f].map(Reply::Disconnect))
+    {
         let broker =
-            ScriptedBroker::start(move |number| if number < 2 { Reply::Ack(0) } else { reply }).await;
+            ScriptedBroker::start(move |number| if number < 2 { Reply::Ack(0) } else { reply })
+                .await;
         let sink = open(broker.port(), "").await;
         let failed = write_now(&*sink, messages(0..300)).await;
         assert_eq!(failed.len(), 298, "{reply:?}");
-        assert!(matches!(failed[0].1, Fault::Throttled { .. }), "{reply:?}: {:?}", failed[0]);
+        assert!(
+            matches!(failed[0].1, Fault::Throttled { .. }),
+            "{reply:?}: {:?}",
+            failed[0]
+        );
         assert_eq!(failed[297].1, Fault::Deferred, "{reply:?}");
-        assert!(!failed[0].1.detail().contains(EXPLANATION), "a Reason String can quote the payload");
+        assert!(
+            !failed[0].1.detail().contains(EXPLANATION),
+            "a Reason String can quote the payload"
+        );
         assert_eq!(sink.probe().await, Ok(()));
     }
 }
@@ -39,20 +56,37 @@ async fn a_busy_connack_means_slow_down() {
         let sink = open(broker.port(), "").await;
         broker.script().on_connect = Box::new(move |_| code);
         let failed = write_now(&*sink, messages([1])).await;
-        assert!(matches!(failed[..], [(1, Fault::Throttled { retry_after: Some(_), .. })]), "{failed:?}");
+        assert!(
+            matches!(
+                failed[..],
+                [(
+                    1,
+                    Fault::Throttled {
+                        retry_after: Some(_),
+                        ..
+                    }
+                )]
+            ),
+            "{failed:?}"
+        );
     }
 }
 
 #[tokio::test]
 async fn an_unknown_code_is_unclear() {
-    let broker =
-        ScriptedBroker::start(|number| Reply::Ack([0, 0x80, 0xf0, 0x99][usize::try_from(number).unwrap()]))
-            .await;
+    let broker = ScriptedBroker::start(|number| {
+        Reply::Ack([0, 0x80, 0xf0, 0x99][usize::try_from(number).unwrap()])
+    })
+    .await;
     let failed = write_now(&*open(broker.port(), "").await, messages(0..4)).await;
     assert!(
         matches!(
             failed[..],
-            [(1, Fault::Transient { .. }), (2, Fault::Transient { .. }), (3, Fault::Refused(_))]
+            [
+                (1, Fault::Transient { .. }),
+                (2, Fault::Transient { .. }),
+                (3, Fault::Refused(_))
+            ]
         ),
         "{failed:?}"
     );
@@ -66,13 +100,20 @@ async fn a_refused_connection_shows_the_code_and_the_words_of_the_broker() {
         matches!(&failed[..], [(1, Fault::SinkDown { detail })] if detail.contains(OTHER_SERVER)),
         "{failed:?}"
     );
-    for (code, expected) in
-        [(0x83, "implementation specific"), (0x86, "sink.mqtt.user"), (0x9c, OTHER_SERVER)]
-    {
+    for (code, expected) in [
+        (0x83, "implementation specific"),
+        (0x86, "sink.mqtt.user"),
+        (0x9c, OTHER_SERVER),
+    ] {
         broker.script().on_connect = Box::new(move |_| code);
         let found = findings(broker.port(), "").await;
-        let [(Level::Warning, text)] = &found[..] else { panic!("{found:?}") };
-        assert!(text.contains(expected) && text.contains(EXPLANATION), "{text}");
+        let [(Level::Warning, text)] = &found[..] else {
+            panic!("{found:?}")
+        };
+        assert!(
+            text.contains(expected) && text.contains(EXPLANATION),
+            "{text}"
+        );
         assert_eq!(text.contains("password"), code == 0x86, "{text}");
     }
 }
@@ -82,8 +123,15 @@ async fn the_check_does_not_call_a_broker_down_that_admits_one_client_id() {
     let broker = ScriptedBroker::start(|_| Reply::Ack(0)).await;
     broker.script().on_connect = Box::new(|id| if id == "device-1" { 0 } else { 0x87 });
     let found = findings(broker.port(), "client_id = \"device-1\"").await;
-    assert!(matches!(&found[..], [(Level::Info, text)] if text.contains("not verified")), "{found:?}");
-    assert_eq!(broker.script().seen.connects, ["device-1-check"], "the daemon's id would disconnect it");
+    assert!(
+        matches!(&found[..], [(Level::Info, text)] if text.contains("not verified")),
+        "{found:?}"
+    );
+    assert_eq!(
+        broker.script().seen.connects,
+        ["device-1-check"],
+        "the daemon's id would disconnect it"
+    );
     let found = findings(broker.port(), "client_id = \"jetsink-{durable}-host\"").await;
     assert!(matches!(found[..], [(Level::Warning, _)]), "{found:?}");
 }
@@ -109,7 +157,11 @@ async fn an_idle_sink_follows_server_keep_alive() {
     broker.script().keep_alive = Some(4);
     let _sink = open(broker.port(), "").await;
     eventually(SOON, "the sink sends a ping", async || {
-        if broker.script().seen.pings > 0 { Ok(()) } else { Err("no ping".into()) }
+        if broker.script().seen.pings > 0 {
+            Ok(())
+        } else {
+            Err("no ping".into())
+        }
     })
     .await;
     assert_eq!(broker.script().seen.connects.len(), 1);
@@ -122,11 +174,20 @@ async fn headers_become_user_properties() {
     with_headers.headers.append("Authorization", "CANARY");
     with_headers.headers.append("Odd", "CANARY\u{1}");
     let broker = ScriptedBroker::start(|_| Reply::Ack(0)).await;
-    assert_eq!(write_now(&*open(broker.port(), "").await, vec![with_headers.clone()]).await, []);
+    assert_eq!(
+        write_now(&*open(broker.port(), "").await, vec![with_headers.clone()]).await,
+        []
+    );
     let properties = broker.script().seen.properties.concat();
-    assert!(properties.contains("order.created") && !properties.contains("CANARY"), "{properties:?}");
+    assert!(
+        properties.contains("order.created") && !properties.contains("CANARY"),
+        "{properties:?}"
+    );
     let mosquitto = Mosquitto::start(super::OPEN).await;
-    assert_eq!(write_now(&*open(mosquitto.port(), "").await, vec![with_headers]).await, []);
+    assert_eq!(
+        write_now(&*open(mosquitto.port(), "").await, vec![with_headers]).await,
+        []
+    );
 }
 
 #[tokio::test]
@@ -137,10 +198,18 @@ async fn a_client_whose_id_is_taken_over_backs_off() {
     eventually(SOON, "the sink connects for the fourth time", async || {
         write_now(&*sink, messages([1])).await;
         let connects = broker.script().seen.connects.len();
-        if connects >= 4 { Ok(()) } else { Err(connects.to_string()) }
+        if connects >= 4 {
+            Ok(())
+        } else {
+            Err(connects.to_string())
+        }
     })
     .await;
-    assert!(began.elapsed().as_millis() >= 125 + 250 + 500, "{:?}", began.elapsed());
+    assert!(
+        began.elapsed().as_millis() >= 125 + 250 + 500,
+        "{:?}",
+        began.elapsed()
+    );
     broker.script().on_publish = Box::new(|_| Reply::Ack(0));
     assert!(write_all(&*sink, messages([1])).await.0.is_empty());
 }
@@ -153,7 +222,8 @@ async fn messages_without_a_subscriber_give_one_warning() {
     daemon.ready().await;
     for _ in 0..3 {
         rig.client.publish_many("src.a", small(5)).await;
-        rig.settled("SRC", &format!("to-{}", broker.port()), SOON).await;
+        rig.settled("SRC", &format!("to-{}", broker.port()), SOON)
+            .await;
     }
     daemon.logs("has no subscriber").await;
     assert_eq!(daemon.log().matches("has no subscriber").count(), 1);

@@ -72,7 +72,11 @@ impl ScriptedBroker {
                 connections.spawn(serve(BufReader::new(stream), Arc::clone(&shared)));
             }
         });
-        Self { port, script, _serving: AbortOnDropHandle::new(serving) }
+        Self {
+            port,
+            script,
+            _serving: AbortOnDropHandle::new(serving),
+        }
     }
 
     pub(super) const fn port(&self) -> u16 {
@@ -93,8 +97,16 @@ async fn serve(mut stream: BufReader<TcpStream>, script: Arc<Mutex<Script>>) -> 
         script.seen.connects.push(client_id.clone());
         ((script.on_connect)(&client_id), script.keep_alive)
     };
-    let stated = keep_alive.map_or_else(|| explained(code), |seconds| vec![code, 3, 0x13, 0, seconds]);
-    stream.write_all(&packet(0x20, &[&[0], if is_v5 { &stated[..] } else { &stated[..1] }])).await?;
+    let stated = keep_alive.map_or_else(
+        || explained(code),
+        |seconds| vec![code, 3, 0x13, 0, seconds],
+    );
+    stream
+        .write_all(&packet(
+            0x20,
+            &[&[0], if is_v5 { &stated[..] } else { &stated[..1] }],
+        ))
+        .await?;
     let silence = Duration::from_millis(1500) * keep_alive.map_or(1000, u32::from);
     let mut is_open = code == 0;
     while is_open {
@@ -121,14 +133,25 @@ fn respond(script: &mut Script, first: u8, mut content: &[u8], is_v5: bool) -> (
     let id = content.get_u16().to_be_bytes();
     let length = if is_v5 { take_length(&mut content) } else { 0 };
     let (properties, body) = content.split_at(length);
-    let number = serde_json::from_slice::<Value>(body).unwrap()["n"].as_u64().unwrap();
+    let number = serde_json::from_slice::<Value>(body).unwrap()["n"]
+        .as_u64()
+        .unwrap();
     match (script.on_publish)(number) {
         Reply::Ack(code) => {
             if code < 0x80 {
                 script.seen.stored.push(number);
-                script.seen.properties.push(String::from_utf8_lossy(properties).into_owned());
+                script
+                    .seen
+                    .properties
+                    .push(String::from_utf8_lossy(properties).into_owned());
             }
-            (packet(0x40, &[&id, &if is_v5 { explained(code) } else { Vec::new() }]), true)
+            (
+                packet(
+                    0x40,
+                    &[&id, &if is_v5 { explained(code) } else { Vec::new() }],
+                ),
+                true,
+            )
         }
         Reply::Disconnect(code) => (packet(0xe0, &[&explained(code)]), false),
         Reply::HangUp => (Vec::new(), false),
@@ -138,14 +161,20 @@ fn respond(script: &mut Script, first: u8, mut content: &[u8], is_v5: bool) -> (
 /// A reason code with its properties.
 fn explained(code: u8) -> Vec<u8> {
     let mut properties = Vec::new();
-    for (identifier, text, applies) in [(0x1f, EXPLANATION, code >= 0x80), (0x1c, OTHER_SERVER, code == 0x9c)]
-    {
+    for (identifier, text, applies) in [
+        (0x1f, EXPLANATION, code >= 0x80),
+        (0x1c, OTHER_SERVER, code == 0x9c),
+    ] {
         if applies {
             properties.extend([identifier, 0, text.len().try_into().unwrap()]);
             properties.extend(text.bytes());
         }
     }
-    [&[code, properties.len().try_into().unwrap()][..], &properties].concat()
+    [
+        &[code, properties.len().try_into().unwrap()][..],
+        &properties,
+    ]
+    .concat()
 }
 
 /// A packet of less than 128 bytes.
@@ -161,7 +190,11 @@ fn take_text(bytes: &mut &[u8]) -> String {
 
 fn take_length(bytes: &mut &[u8]) -> usize {
     let byte = usize::from(bytes.get_u8());
-    if byte < 0x80 { byte } else { byte - 0x80 + (take_length(bytes) << 7) }
+    if byte < 0x80 {
+        byte
+    } else {
+        byte - 0x80 + (take_length(bytes) << 7)
+    }
 }
 
 async fn read_packet(stream: &mut BufReader<TcpStream>) -> io::Result<(u8, Vec<u8>)> {

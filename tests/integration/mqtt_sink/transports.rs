@@ -18,7 +18,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::harness::{Mosquitto, Server, ServerPlan, Subscriber, free_port};
 
 async fn open(lines: &str) -> Result<Arc<dyn Sink>, OpenError> {
-    let settings: MqttSettings = toml::from_str(&format!("client_id = \"jetsink\"\n{lines}")).unwrap();
+    let settings: MqttSettings =
+        toml::from_str(&format!("client_id = \"jetsink\"\n{lines}")).unwrap();
     settings.open(&SourceNames::shared("ORDERS", "sink")).await
 }
 
@@ -29,36 +30,56 @@ fn certificate() -> CertifiedKey<KeyPair> {
 #[tokio::test]
 async fn messages_reach_the_gateway_over_websocket() {
     let folder = tempfile::tempdir().unwrap();
-    let (ca_file, key_file) = (folder.path().join("server.pem"), folder.path().join("server.key"));
+    let (ca_file, key_file) = (
+        folder.path().join("server.pem"),
+        folder.path().join("server.key"),
+    );
     let certified = certificate();
     std::fs::write(&ca_file, certified.cert.pem()).unwrap();
     std::fs::write(&key_file, certified.signing_key.serialize_pem()).unwrap();
     let tls = format!("tls {{ cert_file: {ca_file:?}, key_file: {key_file:?} }}");
-    for (scheme, listener, client) in
-        [("ws", "no_tls: true", String::new()), ("wss", &tls, format!("ca_file = {ca_file:?}"))]
-    {
+    for (scheme, listener, client) in [
+        ("ws", "no_tls: true", String::new()),
+        ("wss", &tls, format!("ca_file = {ca_file:?}")),
+    ] {
         let port = free_port();
-        let extra = format!("max_payload: 1MB\nwebsocket {{ listen: \"127.0.0.1:{port}\", {listener} }}");
-        let mut plan = ServerPlan { extra, ..ServerPlan::default() };
+        let extra =
+            format!("max_payload: 1MB\nwebsocket {{ listen: \"127.0.0.1:{port}\", {listener} }}");
+        let mut plan = ServerPlan {
+            extra,
+            ..ServerPlan::default()
+        };
         let gateway = plan.open_mqtt_gateway();
         let _server = Server::start(&plan).await;
         let subscriber = Subscriber::start(gateway).await;
-        let sink = open(&format!("url = \"{scheme}://localhost:{port}\"\n{client}")).await.unwrap();
+        let sink = open(&format!("url = \"{scheme}://localhost:{port}\"\n{client}"))
+            .await
+            .unwrap();
         let mut batch = messages(0..500);
         batch[7] = large_message(7, 500_000);
         assert_eq!(write_now(&*sink, batch).await, []);
         assert_eq!(sink.probe().await, Ok(()));
-        assert!(subscriber.numbers().await.into_iter().eq(0..500), "{scheme}");
+        assert!(
+            subscriber.numbers().await.into_iter().eq(0..500),
+            "{scheme}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_port_without_websocket_is_named_and_the_query_is_not() {
     let broker = Mosquitto::start(super::OPEN).await;
-    let error =
-        open(&format!("url = \"ws://127.0.0.1:{}/mqtt?token=CANARY\"", broker.port())).await.unwrap_err();
+    let error = open(&format!(
+        "url = \"ws://127.0.0.1:{}/mqtt?token=CANARY\"",
+        broker.port()
+    ))
+    .await
+    .unwrap_err();
     let error = error.to_string();
-    assert!(error.contains("no WebSocket") && !error.contains("CANARY"), "{error}");
+    assert!(
+        error.contains("no WebSocket") && !error.contains("CANARY"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -80,7 +101,9 @@ async fn alpn_selects_the_broker_on_a_shared_port() {
     let (port, target) = (listener.local_addr().unwrap().port(), broker.port());
     let _front = AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let Ok(mut client) = acceptor.accept(listener.accept().await.unwrap().0).await else { continue };
+            let Ok(mut client) = acceptor.accept(listener.accept().await.unwrap().0).await else {
+                continue;
+            };
             if client.get_ref().1.alpn_protocol().is_some() {
                 let mut server = TcpStream::connect(("127.0.0.1", target)).await.unwrap();
                 let _ended = tokio::io::copy_bidirectional(&mut client, &mut server).await;
@@ -89,7 +112,10 @@ async fn alpn_selects_the_broker_on_a_shared_port() {
     }));
     let lines = format!("url = \"mqtts://localhost:{port}\"\nca_file = {ca_file:?}\n");
     assert!(open(&lines).await.is_err());
-    let error = open(&format!("{lines}alpn = \"other\"")).await.unwrap_err().to_string();
+    let error = open(&format!("{lines}alpn = \"other\""))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("sink.mqtt.alpn"), "{error}");
     let sink = open(&format!("{lines}alpn = \"x-mqtt\"")).await.unwrap();
     assert_eq!(write_now(&*sink, messages(0..10)).await, []);

@@ -28,7 +28,8 @@ impl Destination for Networked {
     }
 
     async fn accept_sign_in(&mut self, accepted: bool) {
-        self.server.set_password(if accepted { "right" } else { "changed" });
+        self.server
+            .set_password(if accepted { "right" } else { "changed" });
     }
 
     async fn stored(&mut self) -> Vec<u64> {
@@ -41,7 +42,16 @@ async fn the_clickhouse_sink_survives_its_network() {
     let server = Clickhouse::start().await;
     server.set_password("right");
     let proxy = Proxy::start(server.port()).await;
-    let sink =
-        open(&format!("http://sink:right@127.0.0.1:{}", proxy.port()), "table = \"orders\"").await.unwrap();
-    run(&mut Networked { server, proxy, sink }).await;
+    let sink = open(
+        &format!("http://sink:right@127.0.0.1:{}", proxy.port()),
+        "table = \"orders\"",
+    )
+    .await
+    .unwrap();
+    run(&mut Networked {
+        server,
+        proxy,
+        sink,
+    })
+    .await;
 }

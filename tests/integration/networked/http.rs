@@ -30,7 +30,11 @@ impl Destination for Networked {
     }
 
     async fn accept_sign_in(&mut self, accepted: bool) {
-        let status = if accepted { StatusCode::OK } else { StatusCode::UNAUTHORIZED };
+        let status = if accepted {
+            StatusCode::OK
+        } else {
+            StatusCode::UNAUTHORIZED
+        };
         self.endpoint.answer(move |_| status.into_response());
     }
 
@@ -51,6 +55,11 @@ async fn the_http_sink_survives_its_network() {
         let proxy = Proxy::start(endpoint.port()).await;
         let url = format!("http://127.0.0.1:{}/hook", proxy.port());
         let sink = open(&url, &format!("batch = {batch:?}")).await;
-        run(&mut Networked { endpoint, proxy, sink }).await;
+        run(&mut Networked {
+            endpoint,
+            proxy,
+            sink,
+        })
+        .await;
     }
 }

@@ -71,16 +71,30 @@ pub(crate) async fn run(destination: &mut impl Destination) {
         let began = Instant::now();
         meet(destination, trouble, sequences.clone()).await;
         let mut counts = BTreeMap::new();
-        for sequence in destination.stored().await.into_iter().filter(|sequence| sequences.contains(sequence))
+        for sequence in destination
+            .stored()
+            .await
+            .into_iter()
+            .filter(|sequence| sequences.contains(sequence))
         {
             *counts.entry(sequence).or_insert(0) += 1;
         }
-        assert!(counts.keys().copied().eq(sequences), "{trouble:?}: {} of {COUNT} are stored", counts.len());
+        assert!(
+            counts.keys().copied().eq(sequences),
+            "{trouble:?}: {} of {COUNT} are stored",
+            counts.len()
+        );
         let doubles = counts.values().sum::<i32>() - i32::try_from(COUNT).unwrap();
-        println!("{trouble:?}: all stored, {doubles} twice, {:?}", began.elapsed());
+        println!(
+            "{trouble:?}: all stored, {doubles} twice, {:?}",
+            began.elapsed()
+        );
         let may_repeat = !matches!(trouble, Trouble::CutBefore | Trouble::Slow)
             && destination.sink().guarantee() == Guarantee::AtLeastOnce;
-        assert!(doubles == 0 || may_repeat, "{trouble:?}: {doubles} are stored twice");
+        assert!(
+            doubles == 0 || may_repeat,
+            "{trouble:?}: {doubles} are stored twice"
+        );
     }
 }
 
@@ -93,22 +107,30 @@ async fn meet(destination: &mut impl Destination, trouble: Trouble, mut sequence
             // A sink can need some answers before it stores anything. Each attempt has messages of its own.
             let mut answers = 0;
             let mut attempts = sequences.clone().step_by(5);
-            eventually(PATIENCE, "the server stores records whose answers are lost", async || {
-                let first = attempts.next().expect("an attempt takes two seconds");
-                let own = first + 1..first + 5;
-                destination.proxy().open();
-                write_all(destination.sink(), first..own.start).await;
-                destination.proxy().hold_answers_after(answers);
-                // jetsink gives up a write that waits for answers.
-                let unanswered = write_now(destination.sink(), messages(own.clone()));
-                if timeout(Duration::from_secs(2), unanswered).await.is_ok() {
-                    answers = answers.saturating_sub(1);
-                    return Err("there was an answer".into());
-                }
-                answers += 1;
-                let stored = destination.stored().await;
-                if stored.iter().any(|one| own.contains(one)) { Ok(()) } else { Err("none is stored".into()) }
-            })
+            eventually(
+                PATIENCE,
+                "the server stores records whose answers are lost",
+                async || {
+                    let first = attempts.next().expect("an attempt takes two seconds");
+                    let own = first + 1..first + 5;
+                    destination.proxy().open();
+                    write_all(destination.sink(), first..own.start).await;
+                    destination.proxy().hold_answers_after(answers);
+                    // jetsink gives up a write that waits for answers.
+                    let unanswered = write_now(destination.sink(), messages(own.clone()));
+                    if timeout(Duration::from_secs(2), unanswered).await.is_ok() {
+                        answers = answers.saturating_sub(1);
+                        return Err("there was an answer".into());
+                    }
+                    answers += 1;
+                    let stored = destination.stored().await;
+                    if stored.iter().any(|one| own.contains(one)) {
+                        Ok(())
+                    } else {
+                        Err("none is stored".into())
+                    }
+                },
+            )
             .await;
             destination.proxy().cut();
         }
@@ -145,11 +167,17 @@ async fn write_all(sink: &dyn Sink, sequences: Range<u64>) {
     let mut left: Vec<u64> = sequences.collect();
     eventually(PATIENCE, "every record is stored", async || {
         let failed = write_now(sink, messages(left.iter().copied())).await;
-        let refused =
-            failed.iter().find(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)));
-        assert!(refused.is_none(), "good messages would become dead letters: {refused:?}");
+        let refused = failed
+            .iter()
+            .find(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)));
+        assert!(
+            refused.is_none(),
+            "good messages would become dead letters: {refused:?}"
+        );
         left = failed.iter().map(|(sequence, _)| *sequence).collect();
-        failed.first().map_or(Ok(()), |(_, fault)| Err(format!("{} left: {fault:?}", left.len())))
+        failed.first().map_or(Ok(()), |(_, fault)| {
+            Err(format!("{} left: {fault:?}", left.len()))
+        })
     })
     .await;
 }

@@ -34,7 +34,8 @@ impl Destination for OnMosquitto {
     }
 
     async fn accept_sign_in(&mut self, accepted: bool) {
-        self.broker.configure(&format!("allow_anonymous {accepted}"));
+        self.broker
+            .configure(&format!("allow_anonymous {accepted}"));
         if accepted {
             self.broker.restart().await;
             self.subscriber.resubscribe().await;
@@ -55,7 +56,13 @@ async fn the_mqtt_sink_survives_the_list_with_mosquitto() {
     let proxy = Proxy::start(broker.port()).await;
     let subscriber = Subscriber::start(broker.port()).await;
     let sink = open(proxy.port(), "").await;
-    super::run(&mut OnMosquitto { broker, proxy, subscriber, sink }).await;
+    super::run(&mut OnMosquitto {
+        broker,
+        proxy,
+        subscriber,
+        sink,
+    })
+    .await;
 }
 
 struct OnGateway {
@@ -97,7 +104,8 @@ impl Destination for OnGateway {
 
     async fn accept_sign_in(&mut self, accepted: bool) {
         let password = if accepted { "hunter2" } else { "changed" };
-        self.server.configure(&format!("{}\n{}", self.plan.extra, users(password)));
+        self.server
+            .configure(&format!("{}\n{}", self.plan.extra, users(password)));
         self.server.reload();
         self.proxy.cut();
     }
@@ -105,7 +113,10 @@ impl Destination for OnGateway {
     async fn stored(&mut self) -> Vec<u64> {
         self.everything_is_stored().await;
         let stored = self.client.messages("ORDERS").await;
-        stored.iter().map(|message| message.json()["n"].as_u64().unwrap()).collect()
+        stored
+            .iter()
+            .map(|message| message.json()["n"].as_u64().unwrap())
+            .collect()
     }
 }
 
@@ -113,15 +124,31 @@ impl Destination for OnGateway {
 async fn the_mqtt_sink_survives_the_list_with_the_gateway() {
     let mut plan = ServerPlan::default();
     let port = plan.open_mqtt_gateway();
-    let with_users = ServerPlan { extra: format!("{}\n{}", plan.extra, users("hunter2")), ..plan.clone() };
+    let with_users = ServerPlan {
+        extra: format!("{}\n{}", plan.extra, users("hunter2")),
+        ..plan.clone()
+    };
     let server = Server::start(&with_users).await;
     let login = ConnectOptions::with_user_and_password("tests".into(), "tests".into());
     let client = Client::connect(&server, login).await;
-    client.create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] })).await;
+    client
+        .create_stream(&json!({ "name": "ORDERS", "subjects": ["orders.>"] }))
+        .await;
     let proxy = Proxy::start(port).await;
     let folder = tempfile::tempdir().unwrap();
     let password = folder.path().join("password");
     std::fs::write(&password, "hunter2\n").unwrap();
-    let sink = open(proxy.port(), &format!("user = \"jetsink\"\npassword_file = {password:?}")).await;
-    super::run(&mut OnGateway { server, plan, client, proxy, sink }).await;
+    let sink = open(
+        proxy.port(),
+        &format!("user = \"jetsink\"\npassword_file = {password:?}"),
+    )
+    .await;
+    super::run(&mut OnGateway {
+        server,
+        plan,
+        client,
+        proxy,
+        sink,
+    })
+    .await;
 }

@@ -29,10 +29,16 @@ fn users(password_of_sink: &str) -> String {
 
 impl Target {
     async fn start() -> Self {
-        let server = Server::start(&ServerPlan { extra: users("right"), ..ServerPlan::default() }).await;
+        let server = Server::start(&ServerPlan {
+            extra: users("right"),
+            ..ServerPlan::default()
+        })
+        .await;
         let sign_in = ConnectOptions::with_user_and_password("test".into(), "test".into());
         let client = Client::connect(&server, sign_in).await;
-        client.create_stream(&json!({ "name": "COPIES", "subjects": ["copy.orders.>"] })).await;
+        client
+            .create_stream(&json!({ "name": "COPIES", "subjects": ["copy.orders.>"] }))
+            .await;
         Self { server, client }
     }
 
@@ -58,13 +64,20 @@ impl Target {
         );
         std::fs::write(&path, text).unwrap();
         let loaded = load(&path, &Environment::default()).unwrap();
-        loaded.settings.sink.chosen().open(&SourceNames::shared("ORDERS", "sink")).await.unwrap()
+        loaded
+            .settings
+            .sink
+            .chosen()
+            .open(&SourceNames::shared("ORDERS", "sink"))
+            .await
+            .unwrap()
     }
 
     async fn stored(&self) -> Vec<u64> {
         let stored = self.client.messages("COPIES").await;
-        let sequence =
-            |own: &crate::harness::Stored| own.header("Nats-Msg-Id")?.split('.').nth(4)?.parse().ok();
+        let sequence = |own: &crate::harness::Stored| {
+            own.header("Nats-Msg-Id")?.split('.').nth(4)?.parse().ok()
+        };
         stored.iter().map(|own| sequence(own).unwrap()).collect()
     }
 }
@@ -77,9 +90,14 @@ async fn the_nats_sink_conforms() {
         let runtime = tokio::runtime::Handle::current();
         Rig {
             sink,
-            stored: Box::new(move || tokio::task::block_in_place(|| runtime.block_on(target.stored()))),
+            stored: Box::new(move || {
+                tokio::task::block_in_place(|| runtime.block_on(target.stored()))
+            }),
             ordered: true,
-            refused: Some(Envelope { payload: vec![b' '; 70_000].into(), ..message(3) }),
+            refused: Some(Envelope {
+                payload: vec![b' '; 70_000].into(),
+                ..message(3)
+            }),
             largest: large_message(2, 60_000),
         }
     })
@@ -107,7 +125,9 @@ impl Destination for Networked {
     }
 
     async fn accept_sign_in(&mut self, accepted: bool) {
-        self.target.server.configure(&users(if accepted { "right" } else { "wrong" }));
+        self.target
+            .server
+            .configure(&users(if accepted { "right" } else { "wrong" }));
         self.target.server.reload();
     }
 
@@ -121,25 +141,53 @@ async fn the_nats_sink_survives_its_network() {
     let target = Target::start().await;
     let proxy = Proxy::start(target.server.port()).await;
     let sink = target.open(proxy.port()).await;
-    run(&mut Networked { target, proxy, sink }).await;
+    run(&mut Networked {
+        target,
+        proxy,
+        sink,
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_subject_that_the_stream_does_not_capture_is_refused_and_nobody_else_gets_it() {
     let target = Target::start().await;
     let sink = target.open(target.server.port()).await;
-    let mut anybody = target.client.core().subscribe("copy.invoices.>").await.unwrap();
+    let mut anybody = target
+        .client
+        .core()
+        .subscribe("copy.invoices.>")
+        .await
+        .unwrap();
     let mut batch = messages(1..=5);
     batch[2].subject = "invoices.1".into();
     let failed = write_now(&*sink, batch).await;
-    let [(3, Fault::Refused(refusal))] = &failed[..] else { panic!("{failed:?}") };
-    assert!(refusal.detail.contains("does not capture subject copy.invoices.1"), "{refusal:?}");
+    let [(3, Fault::Refused(refusal))] = &failed[..] else {
+        panic!("{failed:?}")
+    };
+    assert!(
+        refusal
+            .detail
+            .contains("does not capture subject copy.invoices.1"),
+        "{refusal:?}"
+    );
     assert_eq!(target.stored().await, [1, 2, 4, 5]);
-    target.client.core().publish("copy.invoices.last", "".into()).await.unwrap();
-    assert_eq!(anybody.next().await.unwrap().subject.as_str(), "copy.invoices.last");
+    target
+        .client
+        .core()
+        .publish("copy.invoices.last", "".into())
+        .await
+        .unwrap();
+    assert_eq!(
+        anybody.next().await.unwrap().subject.as_str(),
+        "copy.invoices.last"
+    );
     let subjects = json!({ "name": "COPIES", "subjects": ["copy.>"] });
     target.client.update_stream(&subjects).await;
-    let again = Envelope { subject: "invoices.1".into(), ..message(3) };
+    let again = Envelope {
+        subject: "invoices.1".into(),
+        ..message(3)
+    };
     assert_eq!(write_now(&*sink, vec![again]).await, []);
     assert_eq!(target.stored().await, [1, 2, 4, 5, 3]);
 }
@@ -152,7 +200,10 @@ async fn a_full_stream_is_a_sink_that_is_down_until_there_is_room() {
     let sink = target.open(target.server.port()).await;
     let failed = write_now(&*sink, messages(1..=5)).await;
     assert!(
-        matches!(&failed[..], [(4, Fault::PlaceDown { .. }), (5, Fault::PlaceDown { .. })]),
+        matches!(
+            &failed[..],
+            [(4, Fault::PlaceDown { .. }), (5, Fault::PlaceDown { .. })]
+        ),
         "{failed:?}"
     );
     let down = sink.probe().await.unwrap_err();
@@ -168,15 +219,18 @@ async fn a_stream_that_is_changed_to_store_nothing_is_noticed_under_way() {
     let target = Target::start().await;
     let sink = target.open(target.server.port()).await;
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    let changed = json!({ "name": "COPIES", "subjects": ["copy.orders.>"], "retention": "interest" });
+    let changed =
+        json!({ "name": "COPIES", "subjects": ["copy.orders.>"], "retention": "interest" });
     target.client.update_stream(&changed).await;
     let mut sequences = 2..;
-    eventually(SOON, "the sink reports the retention", async || {
-        match &write_now(&*sink, messages(sequences.next())).await[..] {
+    eventually(
+        SOON,
+        "the sink reports the retention",
+        async || match &write_now(&*sink, messages(sequences.next())).await[..] {
             [(_, Fault::SinkDown { detail })] if detail.contains("interest") => Ok(()),
             other => Err(format!("{other:?}")),
-        }
-    })
+        },
+    )
     .await;
 }
 
@@ -185,21 +239,36 @@ async fn a_stream_that_is_changed_to_store_nothing_is_noticed_under_way() {
 async fn a_killed_daemon_copies_each_message_once() {
     let kills = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
     let rig = RigPlan::patient().start().await;
-    rig.client.create_stream(&json!({ "name": "COPIES", "subjects": ["copy.>"] })).await;
+    rig.client
+        .create_stream(&json!({ "name": "COPIES", "subjects": ["copy.>"] }))
+        .await;
     let mut settings = rig.settings_with_usual_limits();
     settings
         .unset("sink")
         .set("sink.type", "nats")
         .set("sink.nats.subject", "copy.{subject}.{stream_sequence}")
         .set("sink.nats.stream", "COPIES");
-    let count = async || rig.client.stream_info("COPIES").await["state"]["messages"].as_u64().unwrap();
+    let count = async || {
+        rig.client.stream_info("COPIES").await["state"]["messages"]
+            .as_u64()
+            .unwrap()
+    };
     for kill in 1..=kills {
-        rig.client.publish_many("src.a", (0..200).map(|number| format!("{number}").into()).collect()).await;
+        rig.client
+            .publish_many(
+                "src.a",
+                (0..200).map(|number| format!("{number}").into()).collect(),
+            )
+            .await;
         let wanted = (kill - 1) * 200 + 1 + kill * 37 % 190;
         let mut daemon = Daemon::start(&settings, &[]);
         eventually(SOON, "some messages of this round are copied", async || {
             let copied = count().await;
-            if copied >= wanted { Ok(()) } else { Err(format!("{copied} of {wanted}\n{}", daemon.log())) }
+            if copied >= wanted {
+                Ok(())
+            } else {
+                Err(format!("{copied} of {wanted}\n{}", daemon.log()))
+            }
         })
         .await;
         daemon.kill();
@@ -209,8 +278,14 @@ async fn a_killed_daemon_copies_each_message_once() {
     rig.drained(SOON).await;
     daemon.stop().await;
     // Each original has a subject of its own in the copy, so the server counts the copies of each.
-    let info = rig.client.api("STREAM.INFO.COPIES", &json!({ "subjects_filter": ">" })).await;
+    let info = rig
+        .client
+        .api("STREAM.INFO.COPIES", &json!({ "subjects_filter": ">" }))
+        .await;
     let copies = info["state"]["subjects"].as_object().unwrap();
     assert_eq!(copies.len() as u64, kills * 200);
-    assert!(copies.values().all(|count| *count == 1), "a message was copied twice");
+    assert!(
+        copies.values().all(|count| *count == 1),
+        "a message was copied twice"
+    );
 }

@@ -29,7 +29,9 @@ impl Destination for Networked {
 
     async fn accept_sign_in(&mut self, accepted: bool) {
         let password = if accepted { "right" } else { "changed" };
-        self.server.sql(&format!("ALTER ROLE sink PASSWORD '{password}'")).await;
+        self.server
+            .sql(&format!("ALTER ROLE sink PASSWORD '{password}'"))
+            .await;
         self.server
             .sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'sink'")
             .await;
@@ -43,9 +45,16 @@ impl Destination for Networked {
 #[tokio::test]
 async fn the_postgres_sink_survives_its_network() {
     let server = Postgres::start().await;
-    server.sql("CREATE ROLE sink LOGIN PASSWORD 'right'; GRANT CREATE ON SCHEMA public TO sink").await;
+    server
+        .sql("CREATE ROLE sink LOGIN PASSWORD 'right'; GRANT CREATE ON SCHEMA public TO sink")
+        .await;
     let proxy = Proxy::start(server.port()).await;
     let url = format!("postgres://sink:right@127.0.0.1:{}/postgres", proxy.port());
     let sink = open(&url, "table = \"orders\"").await.unwrap();
-    run(&mut Networked { server, proxy, sink }).await;
+    run(&mut Networked {
+        server,
+        proxy,
+        sink,
+    })
+    .await;
 }

@@ -51,9 +51,15 @@ impl MockS3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let memory = Arc::default();
-        let routes = Router::new().fallback(serve).with_state(Arc::clone(&memory));
+        let routes = Router::new()
+            .fallback(serve)
+            .with_state(Arc::clone(&memory));
         let server = tokio::spawn(async { axum::serve(listener, routes).await.unwrap() });
-        Self { url, memory, server }
+        Self {
+            url,
+            memory,
+            server,
+        }
     }
 
     /// The settings of a daemon that writes into this bucket. It needs [`KEY`] in its environment.
@@ -72,12 +78,19 @@ impl MockS3 {
     }
 
     /// From now on `interceptor` can respond in place of the bucket.
-    pub(super) fn intercept(&self, interceptor: impl FnMut(&Request) -> Option<Response> + Send + 'static) {
+    pub(super) fn intercept(
+        &self,
+        interceptor: impl FnMut(&Request) -> Option<Response> + Send + 'static,
+    ) {
         self.memory.lock().unwrap().interceptor = Some(Box::new(interceptor));
     }
 
     pub(super) fn put(&self, key: &str) {
-        self.memory.lock().unwrap().objects.insert(key.into(), Bytes::new());
+        self.memory
+            .lock()
+            .unwrap()
+            .objects
+            .insert(key.into(), Bytes::new());
     }
 
     pub(super) fn requests(&self) -> Vec<Request> {
@@ -90,8 +103,9 @@ impl MockS3 {
         let records = objects
             .values()
             .flat_map(|lines| serde_json::Deserializer::from_slice(lines).into_iter::<Value>());
-        let mut sequences: Vec<_> =
-            records.map(|record| record.unwrap()["stream_sequence"].as_u64().unwrap()).collect();
+        let mut sequences: Vec<_> = records
+            .map(|record| record.unwrap()["stream_sequence"].as_u64().unwrap())
+            .collect();
         sequences.sort_unstable();
         sequences
     }
@@ -119,10 +133,19 @@ async fn serve(
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let request = Request { method, uri, headers, body };
+    let request = Request {
+        method,
+        uri,
+        headers,
+        body,
+    };
     let mut memory = memory.lock().unwrap();
     memory.requests.push(request.clone());
-    if let Some(response) = memory.interceptor.as_mut().and_then(|interceptor| interceptor(&request)) {
+    if let Some(response) = memory
+        .interceptor
+        .as_mut()
+        .and_then(|interceptor| interceptor(&request))
+    {
         return response;
     }
     let path = request.uri.path();
@@ -130,14 +153,19 @@ async fn serve(
         return metadata(path).into_response();
     }
     let key = decode(path.trim_start_matches("/events").trim_start_matches('/'));
-    let headers = [("etag", "\"1\""), ("last-modified", "Sun, 20 Dec 2026 10:00:00 GMT")];
+    let headers = [
+        ("etag", "\"1\""),
+        ("last-modified", "Sun, 20 Dec 2026 10:00:00 GMT"),
+    ];
     match (request.method, memory.objects.get(&key)) {
         (Method::PUT, _) => {
             memory.objects.insert(key, request.body);
             headers.into_response()
         }
         (Method::GET, Some(content)) => (headers, content.clone()).into_response(),
-        (Method::GET, None) if key.is_empty() => list(&memory.objects, &request.uri).into_response(),
+        (Method::GET, None) if key.is_empty() => {
+            list(&memory.objects, &request.uri).into_response()
+        }
         (Method::GET, None) => error(404, "NoSuchKey", "The key does not exist"),
         _ => error(403, "AccessDenied", "The key may not delete"),
     }
@@ -156,7 +184,10 @@ fn list(objects: &BTreeMap<String, Bytes>, uri: &Uri) -> String {
     let entries = objects.keys().filter(|key| key.starts_with(&prefix) && **key > after).map(|key| {
         format!("<Contents><Key>{key}</Key><Size>1</Size><LastModified>2026-12-20T10:00:00Z</LastModified></Contents>")
     });
-    format!("<ListBucketResult>{}</ListBucketResult>", entries.collect::<String>())
+    format!(
+        "<ListBucketResult>{}</ListBucketResult>",
+        entries.collect::<String>()
+    )
 }
 
 fn metadata(path: &str) -> String {

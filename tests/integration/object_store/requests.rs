@@ -22,36 +22,64 @@ async fn an_idle_daemon_writes_nothing_and_keeps_its_token_which_no_proxy_sees()
     let (rig, proxy) = start().await;
     let metadata = MockS3::start().await;
     let mut settings = proxy.settings(&rig);
-    settings.unset("sink.object_store.access_key_id").unset("sink.object_store.secret_access_key_env");
+    settings
+        .unset("sink.object_store.access_key_id")
+        .unset("sink.object_store.secret_access_key_env");
     // Only the proxy reaches this endpoint.
     let endpoint = format!("http://127.0.0.1:{}", free_port());
-    settings.set("sink.object_store.endpoint", endpoint).set("sink.object_store.proxy", &*proxy.url);
+    settings
+        .set("sink.object_store.endpoint", endpoint)
+        .set("sink.object_store.proxy", &*proxy.url);
     let mut daemon = Daemon::start(&settings, &[("AWS_METADATA_ENDPOINT", &metadata.url)]);
     daemon.ready().await;
     stores_messages(&rig, &proxy).await;
     let (before, tokens) = (proxy.requests().len(), metadata.requests().len());
     eventually(SOON, "the idle daemon probes the bucket", async || {
-        if proxy.requests().len() > before { Ok(()) } else { Err(daemon.log()) }
+        if proxy.requests().len() > before {
+            Ok(())
+        } else {
+            Err(daemon.log())
+        }
     })
     .await;
     daemon.stop().await;
     let requests = proxy.requests();
-    assert!(requests[before..].iter().all(|request| request.method == Method::GET), "{requests:?}");
-    assert!(requests.iter().all(|request| request.uri.path().starts_with("/events")), "{requests:?}");
+    assert!(
+        requests[before..]
+            .iter()
+            .all(|request| request.method == Method::GET),
+        "{requests:?}"
+    );
+    assert!(
+        requests
+            .iter()
+            .all(|request| request.uri.path().starts_with("/events")),
+        "{requests:?}"
+    );
     assert!(tokens > 0);
     assert_eq!(metadata.requests().len(), tokens);
     // polars cannot read a folder in which a trial object with content has stayed.
     let is_trial = |request: &&Request| request.method == Method::PUT && !request.is_upload();
-    assert!(requests.iter().filter(is_trial).all(|trial| trial.body.is_empty()));
+    assert!(
+        requests
+            .iter()
+            .filter(is_trial)
+            .all(|trial| trial.body.is_empty())
+    );
 }
 
 #[tokio::test]
 async fn a_proxy_that_is_down_is_named() {
     let (rig, bucket) = start().await;
     let mut settings = bucket.settings(&rig);
-    settings.set("sink.object_store.proxy", format!("http://user:CANARY@127.0.0.1:{}", free_port()));
+    settings.set(
+        "sink.object_store.proxy",
+        format!("http://user:CANARY@127.0.0.1:{}", free_port()),
+    );
     let mut daemon = Daemon::start(&settings, &[KEY]);
-    daemon.not_ready_because("through sink.object_store.proxy", SOON).await;
+    daemon
+        .not_ready_because("through sink.object_store.proxy", SOON)
+        .await;
     assert!(!daemon.log().contains("CANARY"));
 }
 
@@ -67,7 +95,12 @@ async fn uploads_have_a_checksum_once_the_store_demands_it() {
     stores_messages(&rig, &bucket).await;
     let requests = bucket.requests();
     assert!(!has_checksum(&requests[0]), "some stores reject the header");
-    assert!(requests.iter().filter(|request| request.is_upload()).all(has_checksum));
+    assert!(
+        requests
+            .iter()
+            .filter(|request| request.is_upload())
+            .all(has_checksum)
+    );
 }
 
 #[tokio::test]
@@ -88,20 +121,43 @@ async fn settings_come_before_the_environment_and_the_documented_variables_apply
     let _daemon = Daemon::start(&bucket.settings(&rig), &environment);
     stores_messages(&rig, &bucket).await;
     assert!(other.requests().is_empty());
-    let upload = bucket.requests().into_iter().find(Request::is_upload).unwrap();
-    let header = |name| upload.headers.get(name).map(|value| value.to_str().unwrap());
-    assert!(header("authorization").unwrap().contains("Credential=made-up/"));
+    let upload = bucket
+        .requests()
+        .into_iter()
+        .find(Request::is_upload)
+        .unwrap();
+    let header = |name| {
+        upload
+            .headers
+            .get(name)
+            .map(|value| value.to_str().unwrap())
+    };
+    assert!(
+        header("authorization")
+            .unwrap()
+            .contains("Credential=made-up/")
+    );
     assert_eq!(header("x-amz-security-token"), None);
     assert_eq!(header("x-amz-server-side-encryption"), Some("aws:kms"));
-    assert_eq!(header("x-amz-server-side-encryption-aws-kms-key-id"), Some("alias/orders"));
+    assert_eq!(
+        header("x-amz-server-side-encryption-aws-kms-key-id"),
+        Some("alias/orders")
+    );
     assert_eq!(header("x-amz-request-payer"), Some("requester"));
-    assert!(upload.uri.path().starts_with("/archive/"), "the host names the bucket");
+    assert!(
+        upload.uri.path().starts_with("/archive/"),
+        "the host names the bucket"
+    );
 }
 
 #[tokio::test]
 async fn foreign_keys_that_are_no_paths_stop_nothing() {
     let (rig, bucket) = start().await;
-    for key in ["archive/export//readme.txt", "archive/export/../x", "archive/line&#10;break"] {
+    for key in [
+        "archive/export//readme.txt",
+        "archive/export/../x",
+        "archive/line&#10;break",
+    ] {
         bucket.put(key);
     }
     let mut settings = bucket.settings(&rig);
@@ -135,7 +191,9 @@ async fn a_busy_store_gets_its_pause_and_no_trial() {
 async fn a_message_whose_upload_fails_while_others_pass_gets_no_dead_letter() {
     let (rig, bucket) = start().await;
     let is_unlucky = |request: &Request| request.body.windows(7).any(|bytes| bytes == b"unlucky");
-    bucket.intercept(move |request| is_unlucky(request).then(|| error(500, "InternalError", "Try again")));
+    bucket.intercept(move |request| {
+        is_unlucky(request).then(|| error(500, "InternalError", "Try again"))
+    });
     let mut settings = bucket.settings(&rig);
     settings
         .set("delivery.batch_size", 1)
@@ -143,11 +201,23 @@ async fn a_message_whose_upload_fails_while_others_pass_gets_no_dead_letter() {
         .set("delivery.retry.max", "20ms");
     let daemon = Daemon::start(&settings, &[KEY]);
     let mut last = rig.client.publish("src.a", "\"unlucky\"").await;
-    eventually(SOON, "the upload fails more often than any dead letter needs", async || {
-        last = rig.client.publish("src.a", "{}").await;
-        let tries = bucket.requests().iter().filter(|request| is_unlucky(request)).count();
-        if tries > 30 { Ok(()) } else { Err(format!("{tries} tries\n{}", daemon.log())) }
-    })
+    eventually(
+        SOON,
+        "the upload fails more often than any dead letter needs",
+        async || {
+            last = rig.client.publish("src.a", "{}").await;
+            let tries = bucket
+                .requests()
+                .iter()
+                .filter(|request| is_unlucky(request))
+                .count();
+            if tries > 30 {
+                Ok(())
+            } else {
+                Err(format!("{tries} tries\n{}", daemon.log()))
+            }
+        },
+    )
     .await;
     bucket.intercept(|_| None);
     rig.drained(SOON).await;
@@ -164,13 +234,23 @@ async fn a_replay_over_archived_objects_names_the_remedy() {
     bucket.intercept(|request| {
         let is_download = request.method == Method::GET && request.uri.path().ends_with(".ndjson");
         is_download.then(|| {
-            error(403, "InvalidObjectState", "The operation is not valid for the object's storage class")
+            error(
+                403,
+                "InvalidObjectState",
+                "The operation is not valid for the object's storage class",
+            )
         })
     });
-    rig.client.api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null).await;
-    rig.client.create_consumer("SRC", &RigPlan::patient().durable).await;
+    rig.client
+        .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
+        .await;
+    rig.client
+        .create_consumer("SRC", &RigPlan::patient().durable)
+        .await;
     let mut daemon = Daemon::start(&bucket.settings(&rig), &[KEY]);
-    daemon.not_ready_because("archive storage class; move it away, or restore it", SOON).await;
+    daemon
+        .not_ready_because("archive storage class; move it away, or restore it", SOON)
+        .await;
 }
 
 #[tokio::test]
@@ -180,8 +260,13 @@ async fn the_url_comes_from_a_variable_and_tls_settings_without_effect_are_named
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     std::fs::write(&authority, made.cert.pem()).unwrap();
     let mut settings = bucket.settings(&rig);
-    settings.unset("sink.object_store.url").set("sink.object_store.url_env", "BUCKET_URL");
-    for key in ["sink.object_store.ca_file", "sink.object_store.certificate_file"] {
+    settings
+        .unset("sink.object_store.url")
+        .set("sink.object_store.url_env", "BUCKET_URL");
+    for key in [
+        "sink.object_store.ca_file",
+        "sink.object_store.certificate_file",
+    ] {
         settings.set(key, authority.to_str().unwrap());
     }
     let daemon = Daemon::start(&settings, &[KEY, ("BUCKET_URL", "s3://events/archive")]);

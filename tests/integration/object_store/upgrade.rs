@@ -6,11 +6,15 @@ use std::path::{Path, PathBuf};
 use async_nats::ConnectOptions;
 
 use super::{WITHOUT_SERVER, settings};
-use crate::harness::{Bucket, Client, Daemon, Rig, RigPlan, SOON, Server, ServerPlan, copy_folder, skipped};
+use crate::harness::{
+    Bucket, Client, Daemon, Rig, RigPlan, SOON, Server, ServerPlan, copy_folder, skipped,
+};
 
 /// A file or folder of the vector.
 pub(crate) fn written(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/0.1.0-created-changed").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/vectors/0.1.0-created-changed")
+        .join(name)
 }
 
 /// A server with the five messages of the vector. The durable is new, so the server delivers each of them again.
@@ -38,8 +42,14 @@ async fn no_message_is_in_the_bucket_twice() {
         ("dates", "ndjson", Some("{timestamp:%Y/%m/%d}")),
         ("tokens", "ndjson.zst", Some("{tokens[1]}")),
     ] {
-        let (rig, bucket) = (server_with_changed_creation_time().await, Bucket::start().await);
-        copy_folder(&written("bucket").join(folder), &bucket.folder().join("archive"));
+        let (rig, bucket) = (
+            server_with_changed_creation_time().await,
+            Bucket::start().await,
+        );
+        copy_folder(
+            &written("bucket").join(folder),
+            &bucket.folder().join("archive"),
+        );
         let mut settings = settings(&rig, &bucket, format);
         if let Some(partition) = partition {
             settings.set("sink.object_store.partition", partition);
@@ -51,7 +61,9 @@ async fn no_message_is_in_the_bucket_twice() {
 
         // A stream that really was created again has new messages.
         daemon.kill();
-        rig.client.api("STREAM.DELETE.SRC", &serde_json::Value::Null).await;
+        rig.client
+            .api("STREAM.DELETE.SRC", &serde_json::Value::Null)
+            .await;
         RigPlan::patient().make(&rig.client).await;
         rig.client.publish("src._a", "{\"n\":1}").await;
         let _daemon = Daemon::start(&settings, &[]);

@@ -25,8 +25,14 @@ fn certificate(folder: &Path, name: &str, change: impl FnOnce(&mut CertificatePa
 
 async fn restart_with(server: &mut Postgres, certificate: &Path) {
     let key = certificate.with_extension("key");
-    for (name, value) in [("ssl", Path::new("on")), ("ssl_cert_file", certificate), ("ssl_key_file", &key)] {
-        server.sql(&format!("ALTER SYSTEM SET {name} = '{}'", value.display())).await;
+    for (name, value) in [
+        ("ssl", Path::new("on")),
+        ("ssl_cert_file", certificate),
+        ("ssl_key_file", &key),
+    ] {
+        server
+            .sql(&format!("ALTER SYSTEM SET {name} = '{}'", value.display()))
+            .await;
     }
     server.restart().await;
 }
@@ -42,12 +48,24 @@ async fn a_ca_file_decides_which_server_is_trusted() {
     let mut server = Postgres::start().await;
     restart_with(&mut server, &own).await;
     // As Notepad saves it.
-    let text = format!("\u{feff}{}", fs::read_to_string(&own).unwrap().replace('\n', "\r\n"));
+    let text = format!(
+        "\u{feff}{}",
+        fs::read_to_string(&own).unwrap().replace('\n', "\r\n")
+    );
     let utf16 = folder.path().join("utf16.pem");
-    fs::write(&utf16, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    fs::write(
+        &utf16,
+        text.encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<_>>(),
+    )
+    .unwrap();
 
     let by_name = server.url().replace("127.0.0.1", "localhost") + "?hostaddr=127.0.0.1";
-    for (sequence, url) in [(1, format!("{}?sslmode=require", server.url())), (2, by_name)] {
+    for (sequence, url) in [
+        (1, format!("{}?sslmode=require", server.url())),
+        (2, by_name),
+    ] {
         let why = refusal(&url, &with(&foreign)).await;
         assert!(why.contains("certificate"), "{why}");
         let sink = open(&url, &with(&utf16)).await.unwrap();
@@ -70,7 +88,10 @@ async fn a_self_signed_ca_can_be_the_servers_certificate_until_it_expires() {
     let url = format!("{}?sslmode=require", server.url());
     restart_with(&mut server, &own).await;
     assert!(refusal(&url, &with(&foreign)).await.contains("certificate"));
-    assert_eq!(write_now(&*open(&url, &with(&own)).await.unwrap(), messages([1])).await, []);
+    assert_eq!(
+        write_now(&*open(&url, &with(&own)).await.unwrap(), messages([1])).await,
+        []
+    );
     restart_with(&mut server, &expired).await;
     assert!(refusal(&url, &with(&expired)).await.contains("expired"));
 }
@@ -80,10 +101,21 @@ async fn the_variables_of_libpq_take_effect_or_get_a_warning() {
     let (rig, server) = (Rig::start().await, Postgres::start().await);
     let mut settings = rig.settings();
     settings.unset("sink").set("sink.type", "postgres");
-    settings.set("sink.postgres.url", server.url()).set("sink.postgres.table", "orders");
-    let mut daemon =
-        Daemon::start(&settings, &[("PGSSLMODE", "verify-full"), ("PGSSLROOTCERT", "/etc/ca.pem")]);
-    daemon.not_ready_because("the server has no TLS", SOON).await;
-    daemon.logs("does not read the variable PGSSLROOTCERT").await;
+    settings
+        .set("sink.postgres.url", server.url())
+        .set("sink.postgres.table", "orders");
+    let mut daemon = Daemon::start(
+        &settings,
+        &[
+            ("PGSSLMODE", "verify-full"),
+            ("PGSSLROOTCERT", "/etc/ca.pem"),
+        ],
+    );
+    daemon
+        .not_ready_because("the server has no TLS", SOON)
+        .await;
+    daemon
+        .logs("does not read the variable PGSSLROOTCERT")
+        .await;
     assert_eq!(server.sql("SELECT to_regclass('orders')").await, ["NULL"]);
 }

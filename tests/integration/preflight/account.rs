@@ -18,11 +18,25 @@ fn accounts(jetstream: &str) -> String {
 #[tokio::test]
 async fn an_account_without_jetstream_is_told_so() {
     on_both(async |kind| {
-        let server = Server::start(&ServerPlan { kind, extra: accounts("") }).await;
+        let server = Server::start(&ServerPlan {
+            kind,
+            extra: accounts(""),
+        })
+        .await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
         let bench = Bench::on(server, client);
-        bench.both_say(&bench.settings("S"), "jetstream_off", "refusal", &["enable JetStream"]).await;
-        bench.check(&bench.settings("S")).await.is_silent_about("not_seen");
+        bench
+            .both_say(
+                &bench.settings("S"),
+                "jetstream_off",
+                "refusal",
+                &["enable JetStream"],
+            )
+            .await;
+        bench
+            .check(&bench.settings("S"))
+            .await
+            .is_silent_about("not_seen");
     })
     .await;
 }
@@ -35,10 +49,16 @@ async fn jetstream_that_nobody_answers_for_is_waited_for() {
         let mut elsewhere = bench.settings("S");
         elsewhere.set("nats.domain", "nowhere");
         let checked = bench.check(&elsewhere).await;
-        checked.says("jetstream_silent", "refusal", &["$JS.nowhere.API", "nats.domain"]);
+        checked.says(
+            "jetstream_silent",
+            "refusal",
+            &["$JS.nowhere.API", "nats.domain"],
+        );
         assert_eq!(checked.code, Some(78));
         let mut daemon = Daemon::start(&elsewhere, &[]);
-        daemon.not_ready_because("consumer_unbound", Duration::from_secs(10)).await;
+        daemon
+            .not_ready_because("consumer_unbound", Duration::from_secs(10))
+            .await;
         let body = daemon.readiness().await.unwrap().body;
         assert!(body.contains("nats.domain"), "{body}");
         daemon.stop().await;
@@ -49,7 +69,11 @@ async fn jetstream_that_nobody_answers_for_is_waited_for() {
 /// An account with room for 100 KB.
 async fn small_account(kind: ServerKind) -> Bench {
     let limits = "jetstream { max_file: 100KB, max_mem: 1MB, max_streams: 10 }";
-    let server = Server::start(&ServerPlan { kind, extra: accounts(limits) }).await;
+    let server = Server::start(&ServerPlan {
+        kind,
+        extra: accounts(limits),
+    })
+    .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let bench = Bench::on(server, client);
     bench.stream("DLQ", json!({ "discard": "new" })).await;
@@ -64,10 +88,21 @@ async fn limits_of_the_account_that_are_nearly_reached() {
         let bench = small_account(kind).await;
         let checked = bench.check(&bench.settings("A")).await;
         checked.is_healthy();
-        checked.says("account_state", "info", &["0 % of max_storage", "20 % of max_streams"]);
-        bench.client.publish_many("a.x", vec![vec![b'x'; 10_000]; 9]).await;
+        checked.says(
+            "account_state",
+            "info",
+            &["0 % of max_storage", "20 % of max_streams"],
+        );
+        bench
+            .client
+            .publish_many("a.x", vec![vec![b'x'; 10_000]; 9])
+            .await;
         let checked = bench.check(&bench.settings("A")).await;
-        checked.says("account_nearly_full", "warning", &["max_storage", "publishes are refused"]);
+        checked.says(
+            "account_nearly_full",
+            "warning",
+            &["max_storage", "publishes are refused"],
+        );
         assert_eq!(checked.code, Some(2));
     })
     .await;
@@ -81,15 +116,29 @@ async fn a_running_daemon_announces_that_the_account_will_be_full() {
         settings.set("delivery.watch_interval", "1s");
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        bench.client.publish_many("a.x", vec![vec![b'x'; 10_000]; 9]).await;
-        eventually(SOON, "metrics and log say how full the account is", async || {
-            let metrics = daemon.metrics().await?;
-            let fill = metrics.sum("jetsink_stream_limit_fill_ratio", &["limit=\"account_bytes\""]);
-            let warns = metrics.sum("jetsink_warning", &["warning=\"limit_fill\""]);
-            let log = daemon.log();
-            let is_said = log.contains("the account is 8") && log.contains("of max_storage");
-            if fill >= 0.8 && warns == 1.0 && is_said { Ok(()) } else { Err(format!("{fill} {warns} {log}")) }
-        })
+        bench
+            .client
+            .publish_many("a.x", vec![vec![b'x'; 10_000]; 9])
+            .await;
+        eventually(
+            SOON,
+            "metrics and log say how full the account is",
+            async || {
+                let metrics = daemon.metrics().await?;
+                let fill = metrics.sum(
+                    "jetsink_stream_limit_fill_ratio",
+                    &["limit=\"account_bytes\""],
+                );
+                let warns = metrics.sum("jetsink_warning", &["warning=\"limit_fill\""]);
+                let log = daemon.log();
+                let is_said = log.contains("the account is 8") && log.contains("of max_storage");
+                if fill >= 0.8 && warns == 1.0 && is_said {
+                    Ok(())
+                } else {
+                    Err(format!("{fill} {warns} {log}"))
+                }
+            },
+        )
         .await;
         daemon.stop().await;
     })
@@ -115,13 +164,20 @@ async fn a_user_who_may_not_ask_about_the_account_misses_only_its_limits() {
             bench.client.publish("a.x", "{}").await;
             eventually(SOON, "the stream is still watched", async || {
                 let seen = daemon.metrics().await?.sum("jetsink_stream_messages", &[]);
-                if seen >= f64::from(count) { Ok(()) } else { Err(format!("{seen}")) }
+                if seen >= f64::from(count) {
+                    Ok(())
+                } else {
+                    Err(format!("{seen}"))
+                }
             })
             .await;
         }
         assert!(daemon.readiness().await.unwrap().ready);
         let log = daemon.log();
-        assert!(!log.contains("WARN") && !log.contains("permission"), "{log}");
+        assert!(
+            !log.contains("WARN") && !log.contains("permission"),
+            "{log}"
+        );
         daemon.stop().await;
     })
     .await;

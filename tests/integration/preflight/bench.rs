@@ -50,26 +50,39 @@ impl Checked {
 
     /// How many findings have this code.
     pub(crate) fn count(&self, code: &str) -> usize {
-        self.findings.iter().filter(|finding| finding["code"] == code).count()
+        self.findings
+            .iter()
+            .filter(|finding| finding["code"] == code)
+            .count()
     }
 
     /// Fails the test if a finding has this code.
     #[track_caller]
     pub(crate) fn is_silent_about(&self, code: &str) {
-        assert!(self.findings.iter().all(|finding| finding["code"] != code), "{code} in {self:#?}");
+        assert!(
+            self.findings.iter().all(|finding| finding["code"] != code),
+            "{code} in {self:#?}"
+        );
     }
 
     /// Fails the test unless all findings have the level `info` and the exit code is 0.
     #[track_caller]
     pub(crate) fn is_healthy(&self) {
-        let facts = self.findings.iter().all(|finding| finding["level"] == "info");
+        let facts = self
+            .findings
+            .iter()
+            .all(|finding| finding["level"] == "info");
         assert!(facts && self.code == Some(0), "{self:#?}");
     }
 }
 
 impl Bench {
     pub(crate) async fn start(kind: ServerKind) -> Self {
-        let server = Server::start(&ServerPlan { kind, ..ServerPlan::default() }).await;
+        let server = Server::start(&ServerPlan {
+            kind,
+            ..ServerPlan::default()
+        })
+        .await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
         let bench = Self::on(server, client);
         let dead_letters =
@@ -80,7 +93,11 @@ impl Bench {
 
     /// A bench on a server that runs already.
     pub(crate) fn on(server: Server, client: Client) -> Self {
-        Self { server, client, directory: tempfile::tempdir().unwrap() }
+        Self {
+            server,
+            client,
+            directory: tempfile::tempdir().unwrap(),
+        }
     }
 
     /// Where the file sink writes.
@@ -97,7 +114,10 @@ impl Bench {
     pub(crate) async fn stream(&self, name: &str, change: Value) {
         let mut config = json!({ "name": name, "subjects": [format!("{}.>", name.to_lowercase())],
                                  "retention": "limits", "storage": "file" });
-        config.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+        config
+            .as_object_mut()
+            .unwrap()
+            .extend(change.as_object().unwrap().clone());
         self.client.create_stream(&config).await;
     }
 
@@ -105,7 +125,10 @@ impl Bench {
     pub(crate) async fn durable(&self, stream: &str, name: &str, change: Value) {
         let mut config = json!({ "durable_name": name, "ack_policy": "explicit", "deliver_policy": "all",
                                  "ack_wait": 10_000_000_000_u64, "max_deliver": -1 });
-        config.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+        config
+            .as_object_mut()
+            .unwrap()
+            .extend(change.as_object().unwrap().clone());
         self.client.create_consumer(stream, &config).await;
     }
 
@@ -127,7 +150,10 @@ impl Bench {
 
     /// Runs `jetsink` with a configuration file.
     pub(crate) async fn run(&self, settings: &Settings, words: &[&str]) -> Ran {
-        let file = tempfile::Builder::new().suffix(".toml").tempfile_in(self.directory.path()).unwrap();
+        let file = tempfile::Builder::new()
+            .suffix(".toml")
+            .tempfile_in(self.directory.path())
+            .unwrap();
         fs::write(file.path(), settings.text()).unwrap();
         let running = Command::new(env!("CARGO_BIN_EXE_jetsink"))
             .args(words)
@@ -136,23 +162,41 @@ impl Bench {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = timeout(ENDS * 3, running).await.expect("the command does not end").unwrap();
+        let output = timeout(ENDS * 3, running)
+            .await
+            .expect("the command does not end")
+            .unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ran { code: output.status.code(), out: output.stdout, err }
+        Ran {
+            code: output.status.code(),
+            out: output.stdout,
+            err,
+        }
     }
 
     /// Runs `jetsink check --connect`, which must end soon.
     pub(crate) async fn check(&self, settings: &Settings) -> Checked {
         let began = Instant::now();
-        let ran = self.run(settings, &["check", "--connect", "--format", "json"]).await;
+        let ran = self
+            .run(settings, &["check", "--connect", "--format", "json"])
+            .await;
         assert!(began.elapsed() < ENDS, "it took {:?}", began.elapsed());
         let answer: Value = serde_json::from_slice(&ran.out).unwrap_or_else(|_| panic!("{ran:?}"));
-        Checked { code: ran.code, findings: answer["findings"].as_array().unwrap().clone() }
+        Checked {
+            code: ran.code,
+            findings: answer["findings"].as_array().unwrap().clone(),
+        }
     }
 
     /// The check and the daemon agree: the check reports this, and the daemon reports the same and exits, or becomes
     /// ready.
-    pub(crate) async fn both_say(&self, settings: &Settings, code: &str, level: &str, words: &[&str]) {
+    pub(crate) async fn both_say(
+        &self,
+        settings: &Settings,
+        code: &str,
+        level: &str,
+        words: &[&str],
+    ) {
         let checked = self.check(settings).await;
         checked.says(code, level, words);
         let is_refused = level == "refusal";
@@ -168,14 +212,22 @@ impl Bench {
             daemon.ready().await;
         }
         let log = daemon.log();
-        assert!(words.iter().all(|word| log.contains(word)), "{words:?} in {log}");
+        assert!(
+            words.iter().all(|word| log.contains(word)),
+            "{words:?} in {log}"
+        );
         if !is_refused {
             daemon.stop().await;
         }
     }
 
     /// Pulls one message after the other until none is left, and answers each with `settlement`. Returns the number of messages.
-    pub(crate) async fn pull(&self, stream: &str, durable: &str, settlement: Option<&'static str>) -> usize {
+    pub(crate) async fn pull(
+        &self,
+        stream: &str,
+        durable: &str,
+        settlement: Option<&'static str>,
+    ) -> usize {
         let core = self.client.core();
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{durable}");
         let inbox = core.new_inbox();
@@ -183,8 +235,13 @@ impl Bench {
         let mut count = 0;
         loop {
             let body = json!({ "batch": 1, "expires": 200_000_000 }).to_string();
-            core.publish_with_reply(subject.clone(), inbox.clone(), body.into()).await.unwrap();
-            let answer = timeout(ENDS, answers.next()).await.expect("a pull is answered").unwrap();
+            core.publish_with_reply(subject.clone(), inbox.clone(), body.into())
+                .await
+                .unwrap();
+            let answer = timeout(ENDS, answers.next())
+                .await
+                .expect("a pull is answered")
+                .unwrap();
             if answer.status.is_some() {
                 return count;
             }

@@ -20,11 +20,15 @@ async fn waits_that_are_replaced_or_too_short() {
         let checked = bench.check(&bench.settings("B")).await;
         checked.says("backoff_replaces_ack_wait", "warning", &["[2s, 5s]"]);
         bench.stream("C", json!({})).await;
-        bench.durable("C", "w", json!({ "ack_wait": 500_000_000 })).await;
+        bench
+            .durable("C", "w", json!({ "ack_wait": 500_000_000 }))
+            .await;
         let checked = bench.check(&bench.settings("C")).await;
         checked.says("ack_wait_too_short", "warning", &["500ms"]);
         let mut without_leases = bench.settings("C");
-        without_leases.set("delivery.in_progress", false).set("delivery.write_timeout", "1s");
+        without_leases
+            .set("delivery.in_progress", false)
+            .set("delivery.write_timeout", "1s");
         let checked = bench.check(&without_leases).await;
         checked.says("ack_wait_too_short", "refusal", &["500ms", "1s"]);
         assert_eq!(checked.code, Some(78));
@@ -78,17 +82,31 @@ async fn shapes_that_surprise() {
         checked.says("durable_differs", "refusal", &["headers_only"]);
         checked.says("inactive_threshold", "warning", &["3600s"]);
         settings.set("consumer.headers_only", "expected");
-        bench.check(&settings).await.says("headers_only", "info", &["bodies"]);
-        settings.set("consumer.durable", "absent").set("consumer.mode", "bind");
-        bench.check(&settings).await.says("durable_missing", "refusal", &["absent"]);
+        bench
+            .check(&settings)
+            .await
+            .says("headers_only", "info", &["bodies"]);
+        settings
+            .set("consumer.durable", "absent")
+            .set("consumer.mode", "bind");
+        bench
+            .check(&settings)
+            .await
+            .says("durable_missing", "refusal", &["absent"]);
         settings.set("consumer.stream", "NONE");
-        bench.check(&settings).await.says("stream_missing", "refusal", &["NONE"]);
+        bench
+            .check(&settings)
+            .await
+            .says("stream_missing", "refusal", &["NONE"]);
         if kind == ServerKind::New {
             bench.stream("Z", json!({})).await;
             bench.durable("Z", "w", json!({})).await;
             let pause = json!({ "pause_until": "2099-01-01T00:00:00Z" });
             bench.client.api("CONSUMER.PAUSE.Z.w", &pause).await;
-            bench.check(&bench.settings("Z")).await.says("durable_paused", "warning", &["paused"]);
+            bench
+                .check(&bench.settings("Z"))
+                .await
+                .says("durable_paused", "warning", &["paused"]);
         }
     })
     .await;
@@ -102,10 +120,16 @@ async fn an_old_server_is_named_where_its_mistakes_concern_the_stream() {
         bench.durable("Q", "w", json!({ "max_deliver": 50 })).await;
         bench.stream("I", json!({ "retention": "interest" })).await;
         bench.durable("I", "w", json!({ "max_deliver": 50 })).await;
-        let (queue, interest) =
-            (bench.check(&bench.settings("Q")).await, bench.check(&bench.settings("I")).await);
+        let (queue, interest) = (
+            bench.check(&bench.settings("Q")).await,
+            bench.check(&bench.settings("I")).await,
+        );
         if kind == ServerKind::Old {
-            queue.says("server_retention_bug", "warning", &["#8102", "2.12.9 and 2.14.1"]);
+            queue.says(
+                "server_retention_bug",
+                "warning",
+                &["#8102", "2.12.9 and 2.14.1"],
+            );
             interest.says("server_retention_bug", "warning", &["#6575", "2.10.26"]);
         } else {
             queue.is_silent_about("server_retention_bug");

@@ -6,8 +6,11 @@ use super::bench::Bench;
 use super::granted::restricted;
 use crate::harness::{Daemon, on_both};
 
-const SUBJECTS: [&str; 3] =
-    ["$JS.API.CONSUMER.CREATE.A.w", "$JS.API.CONSUMER.CREATE.A.w.>", "$JS.API.CONSUMER.DURABLE.CREATE.A.w"];
+const SUBJECTS: [&str; 3] = [
+    "$JS.API.CONSUMER.CREATE.A.w",
+    "$JS.API.CONSUMER.CREATE.A.w.>",
+    "$JS.API.CONSUMER.DURABLE.CREATE.A.w",
+];
 
 #[tokio::test]
 async fn each_subject_alone_passes_the_check_and_creates_and_changes_the_durable() {
@@ -16,21 +19,38 @@ async fn each_subject_alone_passes_the_check_and_creates_and_changes_the_durable
             let mut bench = Bench::start(kind).await;
             bench.stream("A", json!({ "subjects": ["a.>"] })).await;
             let mut settings = bench.settings("A");
-            settings.set("consumer.mode", "create_if_missing").set("consumer.filter_subjects", vec!["a.*.x"]);
-            let denied: Vec<_> = SUBJECTS.iter().filter(|subject| **subject != permitted).collect();
+            settings
+                .set("consumer.mode", "create_if_missing")
+                .set("consumer.filter_subjects", vec!["a.*.x"]);
+            let denied: Vec<_> = SUBJECTS
+                .iter()
+                .filter(|subject| **subject != permitted)
+                .collect();
             restricted(
                 &mut bench,
                 &mut settings,
                 &format!("permissions {{ publish {{ deny: {denied:?} }} }}"),
             )
             .await;
-            bench.check(&settings).await.is_silent_about("permission_missing");
+            bench
+                .check(&settings)
+                .await
+                .is_silent_about("permission_missing");
             let mut daemon = Daemon::start(&settings, &[]);
             daemon.ready().await;
             assert!(!daemon.log().contains("denies"), "{}", daemon.log());
             daemon.kill();
-            bench.run(settings.set("consumer.ack_wait", "90s"), &["consumer", "apply", "--yes"]).await.fine();
-            assert_eq!(bench.client.consumer_info("A", "w").await["config"]["ack_wait"], 90_000_000_000_u64);
+            bench
+                .run(
+                    settings.set("consumer.ack_wait", "90s"),
+                    &["consumer", "apply", "--yes"],
+                )
+                .await
+                .fine();
+            assert_eq!(
+                bench.client.consumer_info("A", "w").await["config"]["ack_wait"],
+                90_000_000_000_u64
+            );
         }
     })
     .await;

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::bench::Bench;
 use super::granted::restricted;
 use crate::harness::{
-    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences, small,
+    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences,
+    small,
 };
 
 fn creating(bench: &Bench, stream: &str) -> Settings {
@@ -17,7 +18,11 @@ fn creating(bench: &Bench, stream: &str) -> Settings {
 }
 
 async fn consumers(bench: &Bench, stream: &str) -> Value {
-    bench.client.api(&format!("CONSUMER.NAMES.{stream}"), &Value::Null).await["consumers"].clone()
+    bench
+        .client
+        .api(&format!("CONSUMER.NAMES.{stream}"), &Value::Null)
+        .await["consumers"]
+        .clone()
 }
 
 #[tokio::test]
@@ -28,10 +33,19 @@ async fn what_the_server_would_refuse_is_refused_before() {
 #[tokio::test]
 async fn ack_policy_all_is_checked_before_the_durable_is_created() {
     let bench = Bench::start(ServerKind::New).await;
-    bench.stream("R", json!({ "allow_rollup_hdrs": true })).await;
+    bench
+        .stream("R", json!({ "allow_rollup_hdrs": true }))
+        .await;
     let mut settings = creating(&bench, "R");
     settings.set("consumer.ack_policy", "all");
-    bench.both_say(&settings, "ack_all_refused", "refusal", &["removes single messages"]).await;
+    bench
+        .both_say(
+            &settings,
+            "ack_all_refused",
+            "refusal",
+            &["removes single messages"],
+        )
+        .await;
     assert_eq!(consumers(&bench, "R").await, json!([]));
 
     bench.stream("P", json!({})).await;
@@ -44,14 +58,25 @@ async fn ack_policy_all_is_checked_before_the_durable_is_created() {
 #[tokio::test]
 async fn ack_policy_all_is_refused_for_a_domain() {
     let store = tempfile::tempdir().unwrap();
-    let extra = format!("max_payload: 65536\njetstream {{ store_dir: {:?}, domain: hub }}", store.path());
-    let server = Server::start(&ServerPlan { kind: ServerKind::New, extra }).await;
+    let extra = format!(
+        "max_payload: 65536\njetstream {{ store_dir: {:?}, domain: hub }}",
+        store.path()
+    );
+    let server = Server::start(&ServerPlan {
+        kind: ServerKind::New,
+        extra,
+    })
+    .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let bench = Bench::on(server, client);
     bench.stream("P", json!({})).await;
     let mut settings = creating(&bench, "P");
-    settings.set("consumer.ack_policy", "all").set("nats.domain", "hub");
-    bench.both_say(&settings, "ack_all_refused", "refusal", &["nats.domain"]).await;
+    settings
+        .set("consumer.ack_policy", "all")
+        .set("nats.domain", "hub");
+    bench
+        .both_say(&settings, "ack_all_refused", "refusal", &["nats.domain"])
+        .await;
     assert_eq!(consumers(&bench, "P").await, json!([]));
 }
 
@@ -60,25 +85,53 @@ async fn refused_before(kind: ServerKind) {
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
     let mut late = creating(&bench, "Q");
     late.set("consumer.deliver_policy", "new");
-    bench.both_say(&late, "durable_refused", "refusal", &["work queue", "deliver_policy new"]).await;
+    bench
+        .both_say(
+            &late,
+            "durable_refused",
+            "refusal",
+            &["work queue", "deliver_policy new"],
+        )
+        .await;
 
     bench.stream("F", json!({ "max_consumers": 1 })).await;
     bench.durable("F", "other", json!({})).await;
     let full = creating(&bench, "F");
-    bench.both_say(&full, "durable_refused", "refusal", &["1 consumer and allows 1", "max_consumers"]).await;
+    bench
+        .both_say(
+            &full,
+            "durable_refused",
+            "refusal",
+            &["1 consumer and allows 1", "max_consumers"],
+        )
+        .await;
 
     bench.stream("R", json!({})).await;
     let mut replicated = creating(&bench, "R");
     replicated.set("consumer.replicas", 3);
-    bench.both_say(&replicated, "durable_refused", "refusal", &["3 replicas"]).await;
+    bench
+        .both_say(&replicated, "durable_refused", "refusal", &["3 replicas"])
+        .await;
 
     let mut beyond = creating(&bench, "R");
-    beyond.set("consumer.deliver_policy", "start_sequence").set("consumer.start_sequence", 1003);
-    bench.both_say(&beyond, "durable_refused", "refusal", &["sequence 1003", "never be delivered"]).await;
+    beyond
+        .set("consumer.deliver_policy", "start_sequence")
+        .set("consumer.start_sequence", 1003);
+    bench
+        .both_say(
+            &beyond,
+            "durable_refused",
+            "refusal",
+            &["sequence 1003", "never be delivered"],
+        )
+        .await;
 
     let mut limited = creating(&bench, "R");
     limited.set("consumer.max_deliver", 3);
-    bench.check(&limited).await.says("max_deliver_too_small", "warning", &["max_deliver is 3"]);
+    bench
+        .check(&limited)
+        .await
+        .says("max_deliver_too_small", "warning", &["max_deliver is 3"]);
 }
 
 /// The user may not read the stream, so jetsink cannot foresee that the server refuses the durable. A retry would not help, so
@@ -108,10 +161,17 @@ async fn nothing_is_created_where_the_daemon_would_not_run() {
         bench.stream("I", json!({ "retention": "interest" })).await;
         let mut nowhere = creating(&bench, "I");
         nowhere.set("dead_letter.subject", "letters.w");
-        bench.check(&nowhere).await.says("dead_letter_stream_missing", "refusal", &["letters.w"]);
+        bench
+            .check(&nowhere)
+            .await
+            .says("dead_letter_stream_missing", "refusal", &["letters.w"]);
         let mut daemon = Daemon::start(&nowhere, &[]);
         assert_eq!(daemon.exit_code(SOON).await, Some(69), "{}", daemon.log());
-        assert!(daemon.log().contains("jetsink dlq init"), "{}", daemon.log());
+        assert!(
+            daemon.log().contains("jetsink dlq init"),
+            "{}",
+            daemon.log()
+        );
         assert_eq!(consumers(&bench, "I").await, json!([]));
     })
     .await;
@@ -120,33 +180,62 @@ async fn nothing_is_created_where_the_daemon_would_not_run() {
 #[tokio::test]
 async fn limits_of_the_stream_on_its_consumers_count_before_the_durable_exists() {
     let bench = Bench::start(ServerKind::New).await;
-    bench.stream("L", json!({ "consumer_limits": { "max_ack_pending": 50 } })).await;
+    bench
+        .stream("L", json!({ "consumer_limits": { "max_ack_pending": 50 } }))
+        .await;
     let mut limited = creating(&bench, "L");
     limited.set("consumer.max_ack_pending", 1000);
     bench
-        .both_say(&limited, "durable_refused", "refusal", &["max_ack_pending of 50", "would have 1000"])
+        .both_say(
+            &limited,
+            "durable_refused",
+            "refusal",
+            &["max_ack_pending of 50", "would have 1000"],
+        )
         .await;
     let mut fitting = creating(&bench, "L");
-    fitting.set("consumer.max_ack_pending", 50).set("delivery.batch_size", 5);
+    fitting
+        .set("consumer.max_ack_pending", 50)
+        .set("delivery.batch_size", 5);
     bench.check(&fitting).await.is_healthy();
 
     // The server gives every new durable of this stream an inactive threshold. No request can prevent this.
     let hour = 3_600_000_000_000_u64;
-    bench.stream("I", json!({ "consumer_limits": { "inactive_threshold": hour } })).await;
+    bench
+        .stream(
+            "I",
+            json!({ "consumer_limits": { "inactive_threshold": hour } }),
+        )
+        .await;
     let settings = creating(&bench, "I");
     let checked = bench.check(&settings).await;
-    checked.says("durable_refused", "refusal", &["inactive threshold of 3600s", "consumer_limits"]);
+    checked.says(
+        "durable_refused",
+        "refusal",
+        &["inactive threshold of 3600s", "consumer_limits"],
+    );
     let applied = bench.run(&settings, &["consumer", "apply", "--yes"]).await;
-    assert!(applied.code == Some(78) && applied.err.contains("consumer_limits"), "{applied:?}");
+    assert!(
+        applied.code == Some(78) && applied.err.contains("consumer_limits"),
+        "{applied:?}"
+    );
     let log = Daemon::start(&settings, &[]).refuses().await;
     assert!(log.contains("inactive threshold"), "{log}");
     assert_eq!(consumers(&bench, "I").await, json!([]));
     // If an operator has created the durable anyway, `consumer apply` can change its other options.
     bench.durable("I", "w", json!({})).await;
     let mut changed = settings.clone();
-    changed.set("consumer.mode", "reconcile").set("consumer.ack_wait", "40s");
-    bench.run(&changed, &["consumer", "apply", "--yes"]).await.fine();
-    bench.check(&changed).await.says("inactive_threshold", "warning", &["3600s"]);
+    changed
+        .set("consumer.mode", "reconcile")
+        .set("consumer.ack_wait", "40s");
+    bench
+        .run(&changed, &["consumer", "apply", "--yes"])
+        .await
+        .fine();
+    bench
+        .check(&changed)
+        .await
+        .says("inactive_threshold", "warning", &["3600s"]);
 }
 
 #[tokio::test]
@@ -155,10 +244,16 @@ async fn an_old_server_gets_no_durable_that_it_would_make_differently() {
     bench.stream("I", json!({ "retention": "interest" })).await;
     let mut several = creating(&bench, "I");
     several.set("consumer.filter_subjects", vec!["i.a", "i.b"]);
-    bench.check(&several).await.says("durable_refused", "refusal", &["several need 2.10"]);
+    bench
+        .check(&several)
+        .await
+        .says("durable_refused", "refusal", &["several need 2.10"]);
     let mut grouped = creating(&bench, "I");
     grouped.set("consumer.priority_group", "g");
-    bench.check(&grouped).await.says("durable_refused", "refusal", &["priority groups", "2.11"]);
+    bench
+        .check(&grouped)
+        .await
+        .says("durable_refused", "refusal", &["priority groups", "2.11"]);
     let log = Daemon::start(&grouped, &[]).refuses().await;
     assert!(log.contains("2.11"), "{log}");
     assert_eq!(
@@ -186,7 +281,11 @@ async fn a_durable_that_vanished_is_replaced_where_that_repeats_nothing() {
             written += bench.client.publish_many("a.x", small(5)).await.len();
             eventually(SOON, "the sink has every message once", async || {
                 let found = sequences(&bench.sink()).len();
-                if found == written { Ok(()) } else { Err(found.to_string()) }
+                if found == written {
+                    Ok(())
+                } else {
+                    Err(found.to_string())
+                }
             })
             .await;
             daemon.stop().await;
@@ -203,10 +302,17 @@ async fn not_replaced(kind: ServerKind) {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     let said = daemon.log();
-    assert!(said.contains("5 of 5 messages that stream A holds will be delivered"), "{said}");
+    assert!(
+        said.contains("5 of 5 messages that stream A holds will be delivered"),
+        "{said}"
+    );
     eventually(SOON, "all are settled", async || {
         let info = bench.client.consumer_info("A", "w").await;
-        if info["ack_floor"]["stream_seq"] == 5 { Ok(()) } else { Err(info.to_string()) }
+        if info["ack_floor"]["stream_seq"] == 5 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
     daemon.stop().await;
@@ -217,11 +323,17 @@ async fn not_replaced(kind: ServerKind) {
         &["was deleted", "jetsink consumer apply"],
     );
     let log = Daemon::start(&settings, &[]).refuses().await;
-    assert!(log.contains("was deleted") && log.contains("jetsink consumer apply"), "{log}");
+    assert!(
+        log.contains("was deleted") && log.contains("jetsink consumer apply"),
+        "{log}"
+    );
     assert_eq!(consumers(&bench, "A").await, json!([]));
     // With `consumer apply` an operator can let the durable begin again. On a new stream with this name the daemon creates it
     // itself.
-    bench.run(&settings, &["consumer", "apply", "--yes"]).await.fine();
+    bench
+        .run(&settings, &["consumer", "apply", "--yes"])
+        .await
+        .fine();
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     daemon.stop().await;

@@ -12,7 +12,10 @@ async fn a_stream_that_forgets_repeats_or_is_not_there() {
         bench.stream("A", json!({})).await;
         bench.durable("A", "w", json!({})).await;
         bench
-            .stream("D", json!({ "duplicate_window": 5_000_000_000_u64, "discard": "old", "max_msgs": 100 }))
+            .stream(
+                "D",
+                json!({ "duplicate_window": 5_000_000_000_u64, "discard": "old", "max_msgs": 100 }),
+            )
             .await;
         let mut settings = bench.settings("A");
         settings.set("dead_letter.subject", "d.letters");
@@ -21,11 +24,18 @@ async fn a_stream_that_forgets_repeats_or_is_not_there() {
         checked.says("dead_letter_discarded", "warning", &["max_msgs 100"]);
         settings.set("dead_letter.subject", "nowhere.letters");
         let checked = bench.check(&settings).await;
-        checked.says("dead_letter_stream_missing", "refusal", &["nowhere.letters"]);
+        checked.says(
+            "dead_letter_stream_missing",
+            "refusal",
+            &["nowhere.letters"],
+        );
         assert_eq!(checked.code, Some(78));
         bench.stream("I", json!({ "retention": "interest" })).await;
         settings.set("dead_letter.subject", "i.letters");
-        bench.check(&settings).await.says("dead_letter_stream_refused", "refusal", &["interest"]);
+        bench
+            .check(&settings)
+            .await
+            .says("dead_letter_stream_refused", "refusal", &["interest"]);
     })
     .await;
 }
@@ -34,7 +44,9 @@ async fn a_stream_that_forgets_repeats_or_is_not_there() {
 async fn a_server_that_is_not_there() {
     let mut bench = Bench::start(ServerKind::New).await;
     bench.server.stop().await;
-    let ran = bench.run(&bench.settings("A"), &["check", "--connect"]).await;
+    let ran = bench
+        .run(&bench.settings("A"), &["check", "--connect"])
+        .await;
     assert_eq!((ran.code, ran.text().as_str()), (Some(69), ""), "{ran:?}");
 }
 
@@ -91,15 +103,28 @@ async fn what_dead_letters_leave_out_is_lost_on_a_work_queue() {
     bench.stream("A", json!({ "retention": "workqueue" })).await;
     bench.durable("A", "w", json!({})).await;
     let mut settings = bench.settings("A");
-    bench.check(&settings).await.is_silent_about("dead_letter_only_copy");
+    bench
+        .check(&settings)
+        .await
+        .is_silent_about("dead_letter_only_copy");
     settings.set("dead_letter.include_headers", false);
-    bench.check(&settings).await.says("dead_letter_only_copy", "warning", &["include_headers"]);
+    bench
+        .check(&settings)
+        .await
+        .says("dead_letter_only_copy", "warning", &["include_headers"]);
     settings.set("dead_letter.include_payload", false);
     let refused = bench.check(&settings).await;
-    refused.says("dead_letter_only_copy", "refusal", &["include_payload", "stream A deletes"]);
+    refused.says(
+        "dead_letter_only_copy",
+        "refusal",
+        &["include_payload", "stream A deletes"],
+    );
     assert_eq!(refused.code, Some(78));
     bench.stream("B", json!({})).await;
     bench.durable("B", "w", json!({})).await;
     settings.set("consumer.stream", "B");
-    bench.check(&settings).await.is_silent_about("dead_letter_only_copy");
+    bench
+        .check(&settings)
+        .await
+        .is_silent_about("dead_letter_only_copy");
 }

@@ -5,12 +5,17 @@ use serde_json::{Value, json};
 
 use super::bench::Bench;
 use crate::harness::{
-    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences, small,
+    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences,
+    small,
 };
 
 /// A server with these lines in its configuration, and stream `A` with these fields changed.
 async fn limited(kind: ServerKind, lines: &str, stream: Value) -> Bench {
-    let server = Server::start(&ServerPlan { kind, extra: lines.into() }).await;
+    let server = Server::start(&ServerPlan {
+        kind,
+        extra: lines.into(),
+    })
+    .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let bench = Bench::on(server, client);
     bench.stream("DLQ", json!({ "discard": "new" })).await;
@@ -26,7 +31,10 @@ fn account_limit(max_ack_pending: u32) -> String {
 }
 
 fn server_limits(store: &tempfile::TempDir, limits: &str) -> String {
-    format!("jetstream {{ store_dir: {:?}, limits {{ {limits} }} }}\n", store.path())
+    format!(
+        "jetstream {{ store_dir: {:?}, limits {{ {limits} }} }}\n",
+        store.path()
+    )
 }
 
 fn with_defaults(bench: &Bench) -> Settings {
@@ -45,7 +53,11 @@ async fn stores(bench: &Bench, settings: &Settings, expected: &[u64]) {
     daemon.ready().await;
     eventually(SOON, "the sink has the messages", async || {
         let found = sequences(&bench.sink());
-        if found == expected { Ok(()) } else { Err(format!("{found:?}\n{}", daemon.log())) }
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("{found:?}\n{}", daemon.log()))
+        }
     })
     .await;
     daemon.stop().await;
@@ -57,12 +69,22 @@ async fn is_created_with(bench: &Bench, max_ack_pending: u32) {
     let published = bench.client.publish_many("a.x", small(20)).await;
     let checked = bench.check(&settings).await;
     checked.is_healthy();
-    checked.says("max_ack_pending_too_small", "info", &[&format!("is {max_ack_pending},")]);
+    checked.says(
+        "max_ack_pending_too_small",
+        "info",
+        &[&format!("is {max_ack_pending},")],
+    );
     let plan = bench.run(&settings, &["consumer", "plan"]).await.text();
-    assert!(plan.contains(&format!("max_ack_pending: {max_ack_pending}\n")), "{plan}");
+    assert!(
+        plan.contains(&format!("max_ack_pending: {max_ack_pending}\n")),
+        "{plan}"
+    );
     assert_eq!(durables(bench).await, 0, "a dry run creates nothing");
     stores(bench, &settings, &published).await;
-    assert_eq!(bench.client.consumer_info("A", "w").await["config"]["max_ack_pending"], max_ack_pending);
+    assert_eq!(
+        bench.client.consumer_info("A", "w").await["config"]["max_ack_pending"],
+        max_ack_pending
+    );
     bench.check(&settings).await.is_healthy();
 }
 
@@ -78,8 +100,10 @@ async fn the_default_max_ack_pending_gives_way_to_the_server() {
 
 #[tokio::test]
 async fn the_default_max_ack_pending_gives_way_to_the_account() {
-    on_both(async |kind| is_created_with(&limited(kind, &account_limit(500), json!({})).await, 500).await)
-        .await;
+    on_both(async |kind| {
+        is_created_with(&limited(kind, &account_limit(500), json!({})).await, 500).await
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -94,10 +118,18 @@ async fn the_default_max_ack_pending_gives_way_to_the_lowest_of_three_limits() {
 async fn the_advisory_durable_gives_way_to_the_account() {
     let bench = limited(ServerKind::New, &account_limit(500), json!({})).await;
     let mut settings = with_defaults(&bench);
-    settings.set("dead_letter.stream", "LETTERS").set("dead_letter.subject", "letters.w");
+    settings
+        .set("dead_letter.stream", "LETTERS")
+        .set("dead_letter.subject", "letters.w");
     settings.set("dead_letter.advisory_stream", "ADVISORIES");
-    bench.run(&settings, &["dlq", "init", "--max-bytes", "10MiB"]).await.fine();
-    let durable = bench.client.consumer_info("ADVISORIES", "jetsink-A-w").await;
+    bench
+        .run(&settings, &["dlq", "init", "--max-bytes", "10MiB"])
+        .await
+        .fine();
+    let durable = bench
+        .client
+        .consumer_info("ADVISORIES", "jetsink-A-w")
+        .await;
     assert_eq!(durable["config"]["max_ack_pending"], 500);
 }
 
@@ -105,22 +137,37 @@ async fn the_advisory_durable_gives_way_to_the_account() {
 async fn a_written_max_ack_pending_that_the_server_refuses_is_named() {
     on_both(async |kind| {
         let store = tempfile::tempdir().unwrap();
-        for lines in [account_limit(500), server_limits(&store, "max_ack_pending: 500")] {
+        for lines in [
+            account_limit(500),
+            server_limits(&store, "max_ack_pending: 500"),
+        ] {
             let bench = limited(kind, &lines, json!({})).await;
             let mut settings = with_defaults(&bench);
             settings.set("consumer.max_ack_pending", 501);
             let words = ["consumer.max_ack_pending", "limit of 500"];
-            bench.both_say(&settings, "durable_refused", "refusal", &words).await;
+            bench
+                .both_say(&settings, "durable_refused", "refusal", &words)
+                .await;
             let plan = bench.run(&settings, &["consumer", "plan"]).await;
-            assert!(plan.code == Some(78) && plan.text().contains(words[0]), "{plan:?}");
+            assert!(
+                plan.code == Some(78) && plan.text().contains(words[0]),
+                "{plan:?}"
+            );
             let applied = bench.run(&settings, &["consumer", "apply", "--yes"]).await;
-            assert!(applied.code == Some(1) && applied.err.contains(words[0]), "{applied:?}");
+            assert!(
+                applied.code == Some(1) && applied.err.contains(words[0]),
+                "{applied:?}"
+            );
             assert_eq!(durables(&bench).await, 0);
 
             bench.durable("A", "w", json!({})).await;
             let before = bench.client.consumer_info("A", "w").await["config"].clone();
-            settings.set("consumer.mode", "reconcile").set("consumer.apply", true);
-            bench.both_say(&settings, "durable_refused", "refusal", &words).await;
+            settings
+                .set("consumer.mode", "reconcile")
+                .set("consumer.apply", true);
+            bench
+                .both_say(&settings, "durable_refused", "refusal", &words)
+                .await;
             settings.set("consumer.max_ack_pending", 499);
             bench.check(&settings).await.is_healthy();
             assert_eq!(
@@ -139,25 +186,40 @@ async fn a_backoff_that_an_old_server_refuses_is_named() {
     let mut settings = with_defaults(&bench);
     settings.set("consumer.backoff", vec!["10s", "20s"]);
     bench
-        .both_say(&settings, "durable_refused", "refusal", &["consumer.backoff and consumer.max_deliver"])
+        .both_say(
+            &settings,
+            "durable_refused",
+            "refusal",
+            &["consumer.backoff and consumer.max_deliver"],
+        )
         .await;
 }
 
 #[tokio::test]
 async fn limits_of_an_existing_durable_are_warnings_only_for_written_values() {
     let bench = limited(ServerKind::New, "", json!({})).await;
-    let limits = json!({ "max_ack_pending": 2667, "max_batch": 1500, "max_expires": 2_000_000_000_u64 });
+    let limits =
+        json!({ "max_ack_pending": 2667, "max_batch": 1500, "max_expires": 2_000_000_000_u64 });
     bench.durable("A", "w", limits).await;
     let mut settings = with_defaults(&bench);
     settings.unset("consumer.expires");
     let checked = bench.check(&settings).await;
     checked.is_healthy();
-    assert_eq!((checked.count("max_ack_pending_too_small"), checked.count("pull_limit")), (1, 2));
+    assert_eq!(
+        (
+            checked.count("max_ack_pending_too_small"),
+            checked.count("pull_limit")
+        ),
+        (1, 2)
+    );
     // The default number of batches gives way.
     settings.set("delivery.batch_size", 700);
     bench.check(&settings).await.is_healthy();
     settings.set("delivery.max_in_flight_batches", 4);
-    bench.check(&settings).await.says("max_ack_pending_too_small", "warning", &["is 2667"]);
+    bench
+        .check(&settings)
+        .await
+        .says("max_ack_pending_too_small", "warning", &["is 2667"]);
 }
 
 #[tokio::test]
@@ -166,7 +228,10 @@ async fn a_new_durable_has_room_for_a_written_max_parked() {
     let mut settings = with_defaults(&bench);
     settings.set("delivery.max_parked", 4000);
     stores(&bench, &settings, &[]).await;
-    assert_eq!(bench.client.consumer_info("A", "w").await["config"]["max_ack_pending"], 9000);
+    assert_eq!(
+        bench.client.consumer_info("A", "w").await["config"]["max_ack_pending"],
+        9000
+    );
 }
 
 #[tokio::test]
@@ -177,11 +242,21 @@ async fn the_default_batch_bytes_give_way_to_the_largest_message_of_the_server()
         published.push(bench.client.publish("a.x", vec![b'x'; 8 << 20]).await);
         published.extend(bench.client.publish_many("a.x", small(3)).await);
         let mut settings = with_defaults(&bench);
-        assert_eq!(bench.check(&settings).await.count("batch_bytes_too_small"), 0);
+        assert_eq!(
+            bench.check(&settings).await.count("batch_bytes_too_small"),
+            0
+        );
         stores(&bench, &settings, &published).await;
         assert!(bench.client.messages("DLQ").await.is_empty());
         settings.set("delivery.batch_bytes", "8 MiB");
-        bench.both_say(&settings, "batch_bytes_too_small", "refusal", &["delivery.batch_bytes"]).await;
+        bench
+            .both_say(
+                &settings,
+                "batch_bytes_too_small",
+                "refusal",
+                &["delivery.batch_bytes"],
+            )
+            .await;
     })
     .await;
 }
@@ -189,20 +264,47 @@ async fn the_default_batch_bytes_give_way_to_the_largest_message_of_the_server()
 #[tokio::test]
 async fn without_a_mode_no_durable_is_created_on_a_work_queue_that_holds_messages() {
     on_both(async |kind| {
-        let bench = limited(kind, "", json!({ "retention": "workqueue", "discard": "new" })).await;
+        let bench = limited(
+            kind,
+            "",
+            json!({ "retention": "workqueue", "discard": "new" }),
+        )
+        .await;
         let mut settings = with_defaults(&bench);
-        bench.check(&settings).await.says("durable_to_be_created", "info", &[]);
+        bench
+            .check(&settings)
+            .await
+            .says("durable_to_be_created", "info", &[]);
         let published = bench.client.publish_many("a.x", small(20)).await;
         let words = ["work queue A holds 20 messages", "create_if_missing"];
-        for settings in [settings.clone(), settings.clone().set("consumer.deliver_policy", "all").clone()] {
-            bench.check(&settings).await.says("durable_missing", "refusal", &words);
-            for command in [&["consumer", "plan"][..], &["consumer", "apply", "--yes"], &["run"]] {
+        for settings in [
+            settings.clone(),
+            settings
+                .clone()
+                .set("consumer.deliver_policy", "all")
+                .clone(),
+        ] {
+            bench
+                .check(&settings)
+                .await
+                .says("durable_missing", "refusal", &words);
+            for command in [
+                &["consumer", "plan"][..],
+                &["consumer", "apply", "--yes"],
+                &["run"],
+            ] {
                 let ran = bench.run(&settings, command).await;
-                assert!(ran.code == Some(69) && words.iter().all(|word| ran.err.contains(word)), "{ran:?}");
+                assert!(
+                    ran.code == Some(69) && words.iter().all(|word| ran.err.contains(word)),
+                    "{ran:?}"
+                );
             }
         }
         let state = bench.client.stream_info("A").await["state"].clone();
-        assert_eq!((&state["consumer_count"], &state["messages"]), (&json!(0), &json!(20)));
+        assert_eq!(
+            (&state["consumer_count"], &state["messages"]),
+            (&json!(0), &json!(20))
+        );
         settings.set("consumer.mode", "create_if_missing");
         stores(&bench, &settings, &published).await;
     })
@@ -211,7 +313,12 @@ async fn without_a_mode_no_durable_is_created_on_a_work_queue_that_holds_message
 
 #[tokio::test]
 async fn without_a_mode_a_durable_is_created_on_an_empty_work_queue() {
-    let bench = limited(ServerKind::New, "", json!({ "retention": "workqueue", "discard": "new" })).await;
+    let bench = limited(
+        ServerKind::New,
+        "",
+        json!({ "retention": "workqueue", "discard": "new" }),
+    )
+    .await;
     stores(&bench, &with_defaults(&bench), &[]).await;
     assert_eq!(durables(&bench).await, 1);
 }

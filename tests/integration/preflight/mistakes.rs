@@ -13,13 +13,30 @@ async fn every_mistake_is_told_with_its_place_and_its_remedy() {
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("A", json!({})).await;
     bench.durable("A", "w", json!({})).await;
-    bench.durable("A", "push", json!({ "deliver_subject": "somewhere" })).await;
+    bench
+        .durable("A", "push", json!({ "deliver_subject": "somewhere" }))
+        .await;
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     let cases: [(&str, Value, i32, &[&str]); 8] = [
-        ("consumer.stream", "B".into(), 69, &["stream B does not exist", "correct consumer.stream"]),
-        ("consumer.durable", "push".into(), 78, &["push consumer", "jetsink consumer plan"]),
-        ("consumer.filter_subjects", vec!["b.>"].into(), 78, &["filter_subjects", "b.>", "correct the file"]),
+        (
+            "consumer.stream",
+            "B".into(),
+            69,
+            &["stream B does not exist", "correct consumer.stream"],
+        ),
+        (
+            "consumer.durable",
+            "push".into(),
+            78,
+            &["push consumer", "jetsink consumer plan"],
+        ),
+        (
+            "consumer.filter_subjects",
+            vec!["b.>"].into(),
+            78,
+            &["filter_subjects", "b.>", "correct the file"],
+        ),
         (
             "dead_letter.subject",
             "letters.w".into(),
@@ -32,21 +49,34 @@ async fn every_mistake_is_told_with_its_place_and_its_remedy() {
             78,
             &["dead_letter.stream is DQL", "captured by DLQ", "name the"],
         ),
-        ("nats.tls.ca_file", "/nowhere/ca.pem".into(), 78, &["nats.tls.ca_file", "/nowhere/ca.pem"]),
+        (
+            "nats.tls.ca_file",
+            "/nowhere/ca.pem".into(),
+            78,
+            &["nats.tls.ca_file", "/nowhere/ca.pem"],
+        ),
         (
             "nats.credentials_file",
             "/nowhere/a.creds".into(),
             78,
             &["nats.credentials_file", "/nowhere/a.creds"],
         ),
-        ("admin.listen", taken.into(), 78, &["in use", "set admin.listen"]),
+        (
+            "admin.listen",
+            taken.into(),
+            78,
+            &["in use", "set admin.listen"],
+        ),
     ];
     for (key, value, code, words) in cases {
         let mut settings = bench.settings("A");
         settings.set(key, value);
         let ran = bench.run(&settings, &["run"]).await;
         let told = |line: &str| words.iter().all(|word| line.contains(word));
-        assert!(ran.code == Some(code) && ran.err.lines().any(told), "{key}: {words:?} in {ran:?}");
+        assert!(
+            ran.code == Some(code) && ran.err.lines().any(told),
+            "{key}: {words:?} in {ran:?}"
+        );
     }
 }
 
@@ -57,11 +87,20 @@ async fn a_new_durable_must_be_asked_for_where_the_sink_remembers_nothing() {
     bench.stream("A", json!({})).await;
     bench.client.publish_many("a.x", small(3)).await;
     let mut settings = bench.settings("A");
-    settings.unset("sink").set("sink.type", "stdout").set("consumer.durable", "mistyped");
-    bench.check(&settings).await.says("durable_missing", "refusal", &["mistyped", "consumer.mode"]);
+    settings
+        .unset("sink")
+        .set("sink.type", "stdout")
+        .set("consumer.durable", "mistyped");
+    bench
+        .check(&settings)
+        .await
+        .says("durable_missing", "refusal", &["mistyped", "consumer.mode"]);
     let mut daemon = Daemon::start(&settings, &[]);
     assert_eq!(daemon.exit_code(SOON).await, Some(69), "{}", daemon.log());
-    for (key, value) in [("consumer.mode", "create_if_missing"), ("consumer.deliver_policy", "all")] {
+    for (key, value) in [
+        ("consumer.mode", "create_if_missing"),
+        ("consumer.deliver_policy", "all"),
+    ] {
         let mut asked = settings.clone();
         asked.set(key, value).set("consumer.durable", value);
         let mut daemon = Daemon::start(&asked, &[]);
@@ -85,8 +124,12 @@ async fn a_filter_that_matches_nothing_is_said_until_something_was_delivered() {
         let mut settings = bench.settings("A");
         settings.set("consumer.filter_subjects", vec!["a.oders.>"]);
         let words = ["a.oders.>", "none of the 20 messages"];
-        bench.both_say(&settings, "filter_unmatched", "warning", &words).await;
-        settings.set("consumer.filter_subjects", vec!["a.orders.>"]).set("consumer.durable", "right");
+        bench
+            .both_say(&settings, "filter_unmatched", "warning", &words)
+            .await;
+        settings
+            .set("consumer.filter_subjects", vec!["a.orders.>"])
+            .set("consumer.durable", "right");
         bench.check(&settings).await.is_healthy();
     })
     .await;
@@ -110,7 +153,11 @@ async fn the_check_names_every_key_and_schema_that_is_not_there() {
         checked.says("cannot_start", "refusal", &["/nowhere/", key]);
     }
     assert_eq!(checked.code, Some(78));
-    assert_eq!(bench.run(&settings, &["check"]).await.code, Some(0), "`check` needs no secrets");
+    assert_eq!(
+        bench.run(&settings, &["check"]).await.code,
+        Some(0),
+        "`check` needs no secrets"
+    );
     settings.merge(&Settings::parse(
         r#"
         [pre_sink_policy]
@@ -140,13 +187,25 @@ async fn a_mistyped_stream_costs_nothing_once_it_is_corrected() {
     let daemon = Daemon::start(&bench.settings("A"), &[]);
     eventually(SOON, "everything is written", async || {
         let found = sequences(&bench.sink());
-        if found == expected { Ok(()) } else { Err(format!("{found:?} {}", daemon.log())) }
+        if found == expected {
+            Ok(())
+        } else {
+            Err(format!("{found:?} {}", daemon.log()))
+        }
     })
     .await;
     daemon.stop().await;
     // From now on the directory belongs to this durable.
     let mut mistyped = bench.settings("A");
     mistyped.set("consumer.durable", "v");
-    bench.check(&mistyped).await.says("cannot_start", "refusal", &["belongs to", "of its own"]);
-    assert!(Daemon::start(&mistyped, &[]).refuses().await.contains("belongs to"));
+    bench
+        .check(&mistyped)
+        .await
+        .says("cannot_start", "refusal", &["belongs to", "of its own"]);
+    assert!(
+        Daemon::start(&mistyped, &[])
+            .refuses()
+            .await
+            .contains("belongs to")
+    );
 }

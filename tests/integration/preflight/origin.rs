@@ -22,15 +22,29 @@ async fn mirrors_sources_and_transforms_are_named() {
             bench.durable(stream, "w", json!({})).await;
         }
         let mirror = bench.check(&bench.settings("M")).await;
-        mirror.says("stream_is_mirror", "info", &["mirror of A", "idempotency key"]);
+        mirror.says(
+            "stream_is_mirror",
+            "info",
+            &["mirror of A", "idempotency key"],
+        );
         let sourced = bench.check(&bench.settings("S")).await;
-        sourced.says("stream_has_sources", "info", &["from A", "two idempotency keys"]);
+        sourced.says(
+            "stream_has_sources",
+            "info",
+            &["from A", "two idempotency keys"],
+        );
         if kind == ServerKind::New {
             let transform = json!({ "src": "t.>", "dest": "u.>" });
-            bench.stream("T", json!({ "subject_transform": transform })).await;
+            bench
+                .stream("T", json!({ "subject_transform": transform }))
+                .await;
             bench.durable("T", "w", json!({})).await;
             let rewritten = bench.check(&bench.settings("T")).await;
-            rewritten.says("subject_transform", "info", &["rewrites subjects", "idempotency key"]);
+            rewritten.says(
+                "subject_transform",
+                "info",
+                &["rewrites subjects", "idempotency key"],
+            );
             rewritten.is_healthy();
         }
     })
@@ -49,9 +63,18 @@ async fn the_mqtt_gateways_own_streams_are_refused_by_check_and_daemon() {
         }
         let gateway = json!({ "name": "$MQTT_msgs", "subjects": ["$MQTT.msgs.>"] });
         bench.client.create_stream(&gateway).await;
-        bench.stream("F", json!({ "sources": [{ "name": "$MQTT_msgs" }] })).await;
+        bench
+            .stream("F", json!({ "sources": [{ "name": "$MQTT_msgs" }] }))
+            .await;
         bench.durable("F", "w", json!({})).await;
-        bench.both_say(&bench.settings("F"), "mqtt_stream", "refusal", &["$MQTT_msgs", "MQTT gateway"]).await;
+        bench
+            .both_say(
+                &bench.settings("F"),
+                "mqtt_stream",
+                "refusal",
+                &["$MQTT_msgs", "MQTT gateway"],
+            )
+            .await;
     })
     .await;
 }

@@ -23,19 +23,32 @@ async fn each_denied_subject_is_a_finding_that_names_it() {
             ("$JS.API.CONSUMER.LIST.A", "warning"),
             ("$JS.API.STREAM.INFO.DLQ", "warning"),
         ];
-        let list: Vec<_> = denied.iter().map(|(subject, _)| format!("\"{subject}\"")).collect();
-        let block = format!("permissions {{ publish {{ deny: [{}] }} }}", list.join(", "));
+        let list: Vec<_> = denied
+            .iter()
+            .map(|(subject, _)| format!("\"{subject}\""))
+            .collect();
+        let block = format!(
+            "permissions {{ publish {{ deny: [{}] }} }}",
+            list.join(", ")
+        );
         restricted(&mut bench, &mut settings, &block).await;
         let checked = bench.check(&settings).await;
         for (subject, level) in denied {
             checked.says("permission_missing", level, &[subject]);
         }
         assert_eq!(checked.code, Some(78));
-        assert_eq!(checked.count("permission_missing"), denied.len(), "{checked:#?}");
+        assert_eq!(
+            checked.count("permission_missing"),
+            denied.len(),
+            "{checked:#?}"
+        );
         // The command has still checked what is permitted.
         checked.says("stream_state", "info", &["stream A"]);
         checked.says("durable_state", "info", &["durable w"]);
-        assert_eq!(bench.client.stream_info("DLQ").await["state"]["messages"], 0);
+        assert_eq!(
+            bench.client.stream_info("DLQ").await["state"]["messages"],
+            0
+        );
     })
     .await;
 }
@@ -59,7 +72,11 @@ async fn a_user_who_may_do_nothing_hears_everything_at_once() {
         ] {
             checked.says(
                 "permission_missing",
-                if subject.contains("STREAM") { "warning" } else { "refusal" },
+                if subject.contains("STREAM") {
+                    "warning"
+                } else {
+                    "refusal"
+                },
                 &[subject],
             );
         }
@@ -95,6 +112,9 @@ async fn what_may_not_be_looked_at_is_said_to_be_unseen() {
         settings.set("dead_letter.stream", "DLQ");
         let block = format!("permissions {{ publish {{ deny: [\"$JS.API.{subject}\"] }} }}");
         restricted(&mut bench, &mut settings, &block).await;
-        bench.check(&settings).await.says("not_seen", "warning", &[what, "cannot be read"]);
+        bench
+            .check(&settings)
+            .await
+            .says("not_seen", "warning", &[what, "cannot be read"]);
     }
 }

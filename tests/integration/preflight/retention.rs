@@ -21,17 +21,36 @@ async fn a_healthy_set_up_prints_facts_only() {
         checked.says(
             "stream_state",
             "info",
-            &["limits retention", "2 % of max_msgs", "20 messages", "from sequence 1 to 20"],
+            &[
+                "limits retention",
+                "2 % of max_msgs",
+                "20 messages",
+                "from sequence 1 to 20",
+            ],
         );
         checked.says("dead_letter_stream", "info", &["DLQ", "0 stored"]);
         let after = bench.client.consumer_info("A", "w").await;
-        for field in ["delivered", "ack_floor", "num_ack_pending", "num_pending", "config"] {
+        for field in [
+            "delivered",
+            "ack_floor",
+            "num_ack_pending",
+            "num_pending",
+            "config",
+        ] {
             assert_eq!(before[field], after[field], "the check changes nothing");
         }
-        assert_eq!(bench.client.stream_info("DLQ").await["state"]["messages"], 0);
-        let text = bench.run(&bench.settings("A"), &["check", "--connect"]).await.fine().text();
+        assert_eq!(
+            bench.client.stream_info("DLQ").await["state"]["messages"],
+            0
+        );
+        let text = bench
+            .run(&bench.settings("A"), &["check", "--connect"])
+            .await
+            .fine()
+            .text();
         assert!(
-            text.contains("info stream_state: stream A") && text.ends_with("0 refusals, 0 warnings\n"),
+            text.contains("info stream_state: stream A")
+                && text.ends_with("0 refusals, 0 warnings\n"),
             "{text}"
         );
     })
@@ -54,10 +73,16 @@ async fn interest_that_nobody_else_has_and_a_durable_of_today() {
         );
         checked.says("durable_to_be_created", "info", &["w"]);
         assert_eq!(checked.code, Some(2));
-        bench.durable("I", "w", json!({ "filter_subject": "i.a" })).await;
+        bench
+            .durable("I", "w", json!({ "filter_subject": "i.a" }))
+            .await;
         let checked = bench.check(&settings).await;
         checked.says("interest_sole_consumer", "info", &["not stored"]);
-        checked.says("interest_new_durable", "warning", &["before it is gone", "sequence 3"]);
+        checked.says(
+            "interest_new_durable",
+            "warning",
+            &["before it is gone", "sequence 3"],
+        );
         checked.says("interest_subject_unwanted", "warning", &["i.>", "i.a"]);
     })
     .await;
@@ -73,7 +98,11 @@ async fn a_stalled_consumer_that_keeps_an_interest_stream_full() {
         bench.client.publish_many("i.x", small(7)).await;
         assert_eq!(bench.pull("I", "w", Some("+ACK")).await, 7);
         let checked = bench.check(&bench.settings("I")).await;
-        checked.says("stalled_consumer", "warning", &["lazy", "ack floor is 0", "7 pending", "nobody pulls"]);
+        checked.says(
+            "stalled_consumer",
+            "warning",
+            &["lazy", "ack floor is 0", "7 pending", "nobody pulls"],
+        );
     })
     .await;
 }
@@ -83,19 +112,41 @@ async fn messages_of_a_work_queue_that_have_exhausted_max_deliver() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         bench.stream("Q", json!({ "retention": "workqueue" })).await;
-        bench.durable("Q", "w", json!({ "max_deliver": 1, "ack_wait": 300_000_000 })).await;
+        bench
+            .durable(
+                "Q",
+                "w",
+                json!({ "max_deliver": 1, "ack_wait": 300_000_000 }),
+            )
+            .await;
         bench.client.publish_many("q.x", small(4)).await;
         assert_eq!(bench.pull("Q", "w", None).await, 4);
-        eventually(Duration::from_secs(10), "the server gives up on them", async || {
-            // An old server gives up on messages only when a client pulls.
-            bench.pull("Q", "w", None).await;
-            let info = bench.client.consumer_info("Q", "w").await;
-            if info["num_ack_pending"] == 0 { Ok(()) } else { Err(info.to_string()) }
-        })
+        eventually(
+            Duration::from_secs(10),
+            "the server gives up on them",
+            async || {
+                // An old server gives up on messages only when a client pulls.
+                bench.pull("Q", "w", None).await;
+                let info = bench.client.consumer_info("Q", "w").await;
+                if info["num_ack_pending"] == 0 {
+                    Ok(())
+                } else {
+                    Err(info.to_string())
+                }
+            },
+        )
         .await;
         let checked = bench.check(&bench.settings("Q")).await;
-        checked.says("work_queue_max_deliver", "warning", &["max_deliver = 1", "stays on the stream"]);
-        checked.says("work_queue_exhausted", "warning", &["4 messages of stream Q", "sequences 1, 2, 3, 4"]);
+        checked.says(
+            "work_queue_max_deliver",
+            "warning",
+            &["max_deliver = 1", "stays on the stream"],
+        );
+        checked.says(
+            "work_queue_exhausted",
+            "warning",
+            &["4 messages of stream Q", "sequences 1, 2, 3, 4"],
+        );
         assert_eq!(bench.client.stream_info("Q").await["state"]["messages"], 4);
     })
     .await;
@@ -106,12 +157,24 @@ async fn filters_of_a_work_queue_that_overlap_or_leave_something_out() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         bench.stream("Q", json!({ "retention": "workqueue" })).await;
-        bench.durable("Q", "other", json!({ "filter_subject": "q.a.*" })).await;
+        bench
+            .durable("Q", "other", json!({ "filter_subject": "q.a.*" }))
+            .await;
         let mut settings = bench.settings("Q");
-        settings.set("consumer.mode", "create_if_missing").set("consumer.filter_subjects", vec!["q.a.>"]);
+        settings
+            .set("consumer.mode", "create_if_missing")
+            .set("consumer.filter_subjects", vec!["q.a.>"]);
         let checked = bench.check(&settings).await;
-        checked.says("work_queue_overlap", "refusal", &["q.a.>", "q.a.*", "other"]);
-        checked.says("work_queue_subject_unwanted", "warning", &["q.>", "never deleted"]);
+        checked.says(
+            "work_queue_overlap",
+            "refusal",
+            &["q.a.>", "q.a.*", "other"],
+        );
+        checked.says(
+            "work_queue_subject_unwanted",
+            "warning",
+            &["q.>", "never deleted"],
+        );
         assert_eq!(checked.code, Some(78));
     })
     .await;

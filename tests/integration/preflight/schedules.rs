@@ -11,7 +11,10 @@ async fn schedule(bench: &Bench, subject: &str, target: &str) -> u64 {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Schedule", "@every 1s");
     headers.insert("Nats-Schedule-Target", target);
-    bench.client.publish_with(subject, headers, "remind them").await
+    bench
+        .client
+        .publish_with(subject, headers, "remind them")
+        .await
 }
 
 async fn is_stored(bench: &Bench, stream: &str, sequence: u64) -> bool {
@@ -22,39 +25,68 @@ async fn is_stored(bench: &Bench, stream: &str, sequence: u64) -> bool {
 async fn a_durable_that_would_acknowledge_schedules_is_refused_before_anything_is_pulled() {
     let bench = Bench::start(ServerKind::New).await;
     for (stream, retention) in [("Q", "workqueue"), ("I", "interest")] {
-        bench.stream(stream, json!({ "retention": retention, "allow_msg_schedules": true })).await;
+        bench
+            .stream(
+                stream,
+                json!({ "retention": retention, "allow_msg_schedules": true }),
+            )
+            .await;
         let mut settings = bench.settings(stream);
         let words = ["every subject", "never fires", "consumer.filter_subjects"];
-        bench.both_say(&settings, "schedule_removed", "refusal", &words).await;
+        bench
+            .both_say(&settings, "schedule_removed", "refusal", &words)
+            .await;
         // If the filter leaves out some subjects, the check assumes that schedules have these subjects, until it finds one that
         // the filter matches.
         let later = format!("{}.later", stream.to_lowercase());
-        bench.durable(stream, "w", json!({ "filter_subject": later })).await;
+        bench
+            .durable(stream, "w", json!({ "filter_subject": later }))
+            .await;
         settings.set("consumer.filter_subjects", vec![later.clone()]);
-        bench.check(&settings).await.is_silent_about("schedule_removed");
+        bench
+            .check(&settings)
+            .await
+            .is_silent_about("schedule_removed");
         let sequence = schedule(&bench, &later, &format!("{}.now", stream.to_lowercase())).await;
         let words = [later.as_str(), "is a schedule", "never fires"];
-        bench.both_say(&settings, "schedule_removed", "refusal", &words).await;
+        bench
+            .both_say(&settings, "schedule_removed", "refusal", &words)
+            .await;
         assert!(is_stored(&bench, stream, sequence).await);
     }
-    bench.stream("L", json!({ "allow_msg_schedules": true })).await;
+    bench
+        .stream("L", json!({ "allow_msg_schedules": true }))
+        .await;
     bench.check(&bench.settings("L")).await.is_healthy();
 }
 
 #[tokio::test]
 async fn schedules_beside_the_filter_fire_and_one_that_comes_in_later_is_left_alone() {
     let bench = Bench::start(ServerKind::New).await;
-    bench.stream("Q", json!({ "retention": "workqueue", "allow_msg_schedules": true })).await;
-    bench.durable("Q", "w", json!({ "filter_subject": "q.now" })).await;
+    bench
+        .stream(
+            "Q",
+            json!({ "retention": "workqueue", "allow_msg_schedules": true }),
+        )
+        .await;
+    bench
+        .durable("Q", "w", json!({ "filter_subject": "q.now" }))
+        .await;
     let beside = schedule(&bench, "q.later", "q.now").await;
     let mut settings = bench.settings("Q");
-    settings.set("consumer.filter_subjects", vec!["q.now"]).set("consumer.expires", "1s");
+    settings
+        .set("consumer.filter_subjects", vec!["q.now"])
+        .set("consumer.expires", "1s");
     bench.check(&settings).await.is_healthy();
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     eventually(SOON, "the schedule has fired twice", async || {
         let found = sequences(&bench.sink());
-        if found.len() > 1 { Ok(()) } else { Err(daemon.log()) }
+        if found.len() > 1 {
+            Ok(())
+        } else {
+            Err(daemon.log())
+        }
     })
     .await;
     assert!(is_stored(&bench, "Q", beside).await);

@@ -11,27 +11,38 @@ async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_n
         let bench = Bench::start(kind).await;
         bench.stream("I", json!({ "retention": "interest" })).await;
         bench.durable("I", "w", json!({})).await;
-        bench.durable("I", "busy", json!({ "ack_wait": 60_000_000_000_u64 })).await;
+        bench
+            .durable("I", "busy", json!({ "ack_wait": 60_000_000_000_u64 }))
+            .await;
         bench.client.publish_many("i.x", small(5)).await;
         bench.pull("I", "w", Some("+ACK")).await;
         // Consumer `busy` has all messages in memory, and no pull waits at the server.
         bench.pull("I", "busy", None).await;
-        bench.check(&bench.settings("I")).await.is_silent_about("stalled_consumer");
+        bench
+            .check(&bench.settings("I"))
+            .await
+            .is_silent_about("stalled_consumer");
 
         bench.stream("N", json!({ "retention": "interest" })).await;
         bench.durable("N", "w", json!({})).await;
-        bench.durable("N", "deaf", json!({ "ack_wait": 1_000_000_000 })).await;
+        bench
+            .durable("N", "deaf", json!({ "ack_wait": 1_000_000_000 }))
+            .await;
         bench.client.publish_many("n.x", small(5)).await;
         bench.pull("N", "w", Some("+ACK")).await;
-        eventually(SOON, "the server delivers the same messages again and again", async || {
-            bench.pull("N", "deaf", None).await;
-            let info = bench.client.consumer_info("N", "deaf").await;
-            if info["delivered"]["consumer_seq"].as_u64() >= Some(20) {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        })
+        eventually(
+            SOON,
+            "the server delivers the same messages again and again",
+            async || {
+                bench.pull("N", "deaf", None).await;
+                let info = bench.client.consumer_info("N", "deaf").await;
+                if info["delivered"]["consumer_seq"].as_u64() >= Some(20) {
+                    Ok(())
+                } else {
+                    Err(info.to_string())
+                }
+            },
+        )
         .await;
         let checked = bench.check(&bench.settings("N")).await;
         let costs = "its position and the 5 messages";
@@ -49,7 +60,11 @@ async fn exhaust(bench: &Bench, stream: &str, kept: u64) {
     eventually(SOON, "the server gives up on them", async || {
         bench.pull(stream, "w", None).await;
         let info = bench.client.consumer_info(stream, "w").await;
-        if info["num_ack_pending"] == kept { Ok(()) } else { Err(info.to_string()) }
+        if info["num_ack_pending"] == kept {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
 }
@@ -66,43 +81,80 @@ async fn exhausted_messages_are_found_among_others() {
     bench.client.publish_many("i.x", small(3)).await;
     bench.pull("I", "w", None).await;
     exhaust(&bench, "I", 0).await;
-    bench.check(&bench.settings("I")).await.is_silent_about("interest_exhausted");
+    bench
+        .check(&bench.settings("I"))
+        .await
+        .is_silent_about("interest_exhausted");
     bench.pull("I", "other", Some("+ACK")).await;
     let checked = bench.check(&bench.settings("I")).await;
-    checked.says("interest_exhausted", "warning", &["3 messages of stream I", "sequences 1, 2, 3"]);
+    checked.says(
+        "interest_exhausted",
+        "warning",
+        &["3 messages of stream I", "sequences 1, 2, 3"],
+    );
     // On a work queue with two filters, after many messages of another consumer.
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
     let mut filtered = limited;
     filtered["filter_subjects"] = json!(["q.a", "q.b"]);
     bench.durable("Q", "w", filtered).await;
-    bench.durable("Q", "other", json!({ "filter_subject": "q.c" })).await;
+    bench
+        .durable("Q", "other", json!({ "filter_subject": "q.c" }))
+        .await;
     bench.client.publish_many("q.c", small(60)).await;
     bench.client.publish_many("q.a", small(1)).await;
     bench.client.publish_many("q.b", small(1)).await;
     bench.pull("Q", "w", None).await;
     exhaust(&bench, "Q", 0).await;
     let checked = bench.check(&bench.settings("Q")).await;
-    checked.says("work_queue_exhausted", "warning", &["2 messages of stream Q", "sequences 61, 62"]);
+    checked.says(
+        "work_queue_exhausted",
+        "warning",
+        &["2 messages of stream Q", "sequences 61, 62"],
+    );
 }
 
 #[tokio::test]
 async fn a_slow_delivery_does_not_hide_what_is_exhausted() {
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
-    bench.durable("Q", "w", json!({ "max_deliver": 1, "ack_wait": 2_000_000_000_u64 })).await;
+    bench
+        .durable(
+            "Q",
+            "w",
+            json!({ "max_deliver": 1, "ack_wait": 2_000_000_000_u64 }),
+        )
+        .await;
     bench.client.publish_many("q.x", small(4)).await;
     bench.pull("Q", "w", None).await;
     // A client still works on the first message, and sends in-progress for it.
     let first = "$JS.ACK.Q.w.1.1.1.1.0";
     eventually(SOON, "the server gives up on the others", async || {
-        bench.client.core().request(first, "+WPI".into()).await.unwrap();
+        bench
+            .client
+            .core()
+            .request(first, "+WPI".into())
+            .await
+            .unwrap();
         let info = bench.client.consumer_info("Q", "w").await;
-        if info["num_ack_pending"] == 1 { Ok(()) } else { Err(info.to_string()) }
+        if info["num_ack_pending"] == 1 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
-    bench.client.core().request(first, "+WPI".into()).await.unwrap();
+    bench
+        .client
+        .core()
+        .request(first, "+WPI".into())
+        .await
+        .unwrap();
     let checked = bench.check(&bench.settings("Q")).await;
-    checked.says("work_queue_exhausted", "warning", &["3 messages of stream Q", "1 of those stored"]);
+    checked.says(
+        "work_queue_exhausted",
+        "warning",
+        &["3 messages of stream Q", "1 of those stored"],
+    );
 }
 
 #[tokio::test]
@@ -111,14 +163,32 @@ async fn a_stream_that_is_shared_out_as_advised_is_healthy() {
         let bench = Bench::start(kind).await;
         for (stream, retention) in [("Q", "workqueue"), ("I", "interest")] {
             let name = stream.to_lowercase();
-            bench.stream(stream, json!({ "retention": retention })).await;
-            bench.durable(stream, "w", json!({ "filter_subject": format!("{name}.eu.>") })).await;
-            bench.durable(stream, "us", json!({ "filter_subject": format!("{name}.us.>") })).await;
+            bench
+                .stream(stream, json!({ "retention": retention }))
+                .await;
+            bench
+                .durable(
+                    stream,
+                    "w",
+                    json!({ "filter_subject": format!("{name}.eu.>") }),
+                )
+                .await;
+            bench
+                .durable(
+                    stream,
+                    "us",
+                    json!({ "filter_subject": format!("{name}.us.>") }),
+                )
+                .await;
             bench.check(&bench.settings(stream)).await.is_healthy();
         }
         bench.client.publish_many("q.asia.x", small(2)).await;
         let checked = bench.check(&bench.settings("Q")).await;
-        checked.says("work_queue_subject_unwanted", "warning", &["q.asia.x", "oldest message 1"]);
+        checked.says(
+            "work_queue_subject_unwanted",
+            "warning",
+            &["q.asia.x", "oldest message 1"],
+        );
     })
     .await;
 }
@@ -133,9 +203,15 @@ async fn what_was_published_before_is_gone_only_if_anything_was() {
         bench.client.publish_many("i.x", small(5)).await;
         bench.check(&bench.settings("I")).await.is_healthy();
         let mut later = bench.settings("I");
-        later.set("consumer.durable", "later").set("consumer.mode", "create_if_missing");
+        later
+            .set("consumer.durable", "later")
+            .set("consumer.mode", "create_if_missing");
         let checked = bench.check(&later).await;
-        checked.says("interest_new_durable", "warning", &["later is still to be created", "sequence 5"]);
+        checked.says(
+            "interest_new_durable",
+            "warning",
+            &["later is still to be created", "sequence 5"],
+        );
         checked.is_silent_about("not_seen");
     })
     .await;

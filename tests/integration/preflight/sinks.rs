@@ -13,9 +13,14 @@ async fn the_nats_sink_works_with_the_printed_permissions_and_the_check_stores_n
     on_both(async |kind| {
         let mut bench = Bench::start(kind).await;
         bench.stream("A", json!({})).await;
-        bench.stream("COPIES", json!({ "duplicate_window": 5_000_000_000_u64 })).await;
+        bench
+            .stream("COPIES", json!({ "duplicate_window": 5_000_000_000_u64 }))
+            .await;
         let mut settings = bench.settings("A");
-        settings.unset("sink").set("sink.type", "nats").set("sink.nats.stream", "COPIES");
+        settings
+            .unset("sink")
+            .set("sink.type", "nats")
+            .set("sink.nats.stream", "COPIES");
         settings.set("sink.nats.subject", "copies.{subject}");
         let block = bench.run(&settings, &["permissions"]).await.fine().text();
         restricted(&mut bench, &mut settings, &block).await;
@@ -24,15 +29,26 @@ async fn the_nats_sink_works_with_the_printed_permissions_and_the_check_stores_n
             let checked = bench.check(&settings).await;
             checked.is_silent_about("permission_missing");
             checked.says("sink_forgets_soon", "warning", &["5s", "duplicate window"]);
-            assert_eq!(bench.client.stream_info("COPIES").await["state"]["last_seq"], 0);
+            assert_eq!(
+                bench.client.stream_info("COPIES").await["state"]["last_seq"],
+                0
+            );
         }
         bench.client.publish_many("a.b", small(3)).await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        eventually(Duration::from_secs(20), "the messages are copied", async || {
-            let copied = bench.client.stream_info("COPIES").await["state"]["messages"].clone();
-            if copied == 3 { Ok(()) } else { Err(copied.to_string()) }
-        })
+        eventually(
+            Duration::from_secs(20),
+            "the messages are copied",
+            async || {
+                let copied = bench.client.stream_info("COPIES").await["state"]["messages"].clone();
+                if copied == 3 {
+                    Ok(())
+                } else {
+                    Err(copied.to_string())
+                }
+            },
+        )
         .await;
         daemon.stop().await;
     })

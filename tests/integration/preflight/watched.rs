@@ -18,7 +18,11 @@ async fn shows(daemon: &Daemon, metric: &str, label: &str, at_least: f64, line: 
     eventually(SOON, metric, async || {
         let seen = daemon.metrics().await?.sum(metric, &[label]);
         let log = daemon.log();
-        if seen >= at_least && log.contains(line) { Ok(()) } else { Err(format!("{metric} {seen}\n{log}")) }
+        if seen >= at_least && log.contains(line) {
+            Ok(())
+        } else {
+            Err(format!("{metric} {seen}\n{log}"))
+        }
     })
     .await;
 }
@@ -28,15 +32,30 @@ async fn publishes_that_vanish_are_counted_and_said_once() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         bench.stream("I", json!({ "retention": "interest" })).await;
-        bench.durable("I", "w", json!({ "filter_subject": "i.wanted" })).await;
+        bench
+            .durable("I", "w", json!({ "filter_subject": "i.wanted" }))
+            .await;
         let mut daemon = Daemon::start(&settings(&bench, "I"), &[]);
         daemon.ready().await;
         shows(&daemon, "jetsink_stream_consumers", "", 1.0, "").await;
         bench.client.publish_many("i.other", small(5)).await;
-        shows(&daemon, "jetsink_stream_vanished_messages_total", "", 5.0, "no other consumer wants them")
-            .await;
+        shows(
+            &daemon,
+            "jetsink_stream_vanished_messages_total",
+            "",
+            5.0,
+            "no other consumer wants them",
+        )
+        .await;
         bench.client.publish_many("i.other", small(3)).await;
-        shows(&daemon, "jetsink_stream_vanished_messages_total", "", 8.0, "").await;
+        shows(
+            &daemon,
+            "jetsink_stream_vanished_messages_total",
+            "",
+            8.0,
+            "",
+        )
+        .await;
         // The same while messages arrive that the durable does take.
         for _ in 0..20 {
             bench.client.publish_many("i.wanted", small(1)).await;
@@ -44,8 +63,19 @@ async fn publishes_that_vanish_are_counted_and_said_once() {
         }
         // jetsink reads the stream and the durable one after the other, and leaves out messages that were delivered in between.
         // So the figure may be a little too low.
-        shows(&daemon, "jetsink_stream_vanished_messages_total", "", 180.0, "").await;
-        assert!(daemon.log().matches("publishes_vanish").count() <= 4, "{}", daemon.log());
+        shows(
+            &daemon,
+            "jetsink_stream_vanished_messages_total",
+            "",
+            180.0,
+            "",
+        )
+        .await;
+        assert!(
+            daemon.log().matches("publishes_vanish").count() <= 4,
+            "{}",
+            daemon.log()
+        );
         daemon.stop().await;
     })
     .await;
@@ -55,15 +85,31 @@ async fn publishes_that_vanish_are_counted_and_said_once() {
 async fn limits_that_fill_are_said_at_each_step() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
-        bench.stream("F", json!({ "max_msgs": 100, "discard": "new" })).await;
+        bench
+            .stream("F", json!({ "max_msgs": 100, "discard": "new" }))
+            .await;
         bench.durable("F", "w", json!({})).await;
         let mut daemon = Daemon::start(&settings(&bench, "F"), &[]);
         daemon.ready().await;
         bench.client.publish_many("f.x", small(85)).await;
         let fill = "jetsink_stream_limit_fill_ratio";
-        shows(&daemon, fill, "limit=\"messages\"", 0.85, "stream F is 85 % full: 85 of max_msgs 100").await;
+        shows(
+            &daemon,
+            fill,
+            "limit=\"messages\"",
+            0.85,
+            "stream F is 85 % full: 85 of max_msgs 100",
+        )
+        .await;
         bench.client.publish_many("f.x", small(10)).await;
-        shows(&daemon, fill, "limit=\"messages\"", 0.95, "stream F is 95 % full").await;
+        shows(
+            &daemon,
+            fill,
+            "limit=\"messages\"",
+            0.95,
+            "stream F is 95 % full",
+        )
+        .await;
         shows(&daemon, "jetsink_stream_last_sequence", "", 95.0, "").await;
         daemon.stop().await;
     })
@@ -75,7 +121,9 @@ async fn messages_deleted_while_they_are_in_flight_are_named() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         bench.stream("D", json!({})).await;
-        bench.durable("D", "w", json!({ "ack_wait": 60_000_000_000_u64 })).await;
+        bench
+            .durable("D", "w", json!({ "ack_wait": 60_000_000_000_u64 }))
+            .await;
         bench.client.publish_many("d.x", small(6)).await;
         // Another client of the durable has these messages in memory.
         assert_eq!(bench.pull("D", "w", None).await, 6);
@@ -84,8 +132,22 @@ async fn messages_deleted_while_they_are_in_flight_are_named() {
         shows(&daemon, "jetsink_stream_messages", "", 6.0, "").await;
         bench.client.delete_many("D", &[3, 4]).await;
         let metric = "jetsink_stream_deleted_in_flight_messages_total";
-        shows(&daemon, metric, "", 2.0, "were deleted after their delivery").await;
-        shows(&daemon, "jetsink_consumer_ack_floor_age_seconds", "", 2.0, "").await;
+        shows(
+            &daemon,
+            metric,
+            "",
+            2.0,
+            "were deleted after their delivery",
+        )
+        .await;
+        shows(
+            &daemon,
+            "jetsink_consumer_ack_floor_age_seconds",
+            "",
+            2.0,
+            "",
+        )
+        .await;
         daemon.stop().await;
     })
     .await;
@@ -95,19 +157,43 @@ async fn messages_deleted_while_they_are_in_flight_are_named() {
 async fn a_work_queue_that_somebody_clogs_is_said() {
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("Q", json!({ "retention": "workqueue" })).await;
-    bench.durable("Q", "w", json!({ "max_deliver": 1, "ack_wait": 300_000_000, "max_ack_pending": 4 })).await;
+    bench
+        .durable(
+            "Q",
+            "w",
+            json!({ "max_deliver": 1, "ack_wait": 300_000_000, "max_ack_pending": 4 }),
+        )
+        .await;
     bench.client.publish_many("q.x", small(4)).await;
     assert_eq!(bench.pull("Q", "w", None).await, 4);
     eventually(SOON, "the server gives up on them", async || {
         let info = bench.client.consumer_info("Q", "w").await;
-        if info["num_ack_pending"] == 0 { Ok(()) } else { Err(info.to_string()) }
+        if info["num_ack_pending"] == 0 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
     })
     .await;
     let mut daemon = Daemon::start(&settings(&bench, "Q"), &[]);
     daemon.ready().await;
     // The check at the start reports it at once. The watch reports it for as long as it lasts.
-    shows(&daemon, "jetsink_stream_messages", "", 4.0, "work_queue_exhausted").await;
-    shows(&daemon, "jetsink_stream_first_sequence", "", 1.0, "sequences 1, 2, 3, 4").await;
+    shows(
+        &daemon,
+        "jetsink_stream_messages",
+        "",
+        4.0,
+        "work_queue_exhausted",
+    )
+    .await;
+    shows(
+        &daemon,
+        "jetsink_stream_first_sequence",
+        "",
+        1.0,
+        "sequences 1, 2, 3, 4",
+    )
+    .await;
     daemon.stop().await;
 }
 
@@ -124,11 +210,21 @@ async fn a_watch_that_may_not_look_disturbs_nothing() {
     let sequences = bench.client.publish_many("a.x", small(20)).await;
     eventually(SOON, "everything is in the sink", async || {
         let found = crate::harness::sequences(&bench.sink());
-        if found == sequences { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == sequences {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
     })
     .await;
     daemon.ready().await;
-    assert!(daemon.log().contains("cannot read the state of stream and durable"), "{}", daemon.log());
+    assert!(
+        daemon
+            .log()
+            .contains("cannot read the state of stream and durable"),
+        "{}",
+        daemon.log()
+    );
     daemon.stop().await;
 }
 
@@ -136,13 +232,19 @@ async fn a_watch_that_may_not_look_disturbs_nothing() {
 async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
-        bench.stream("R", json!({ "max_msgs": 50, "discard": "old" })).await;
+        bench
+            .stream("R", json!({ "max_msgs": 50, "discard": "old" }))
+            .await;
         bench.durable("R", "w", json!({})).await;
         let mut daemon = Daemon::start(&settings(&bench, "R"), &[]);
         bench.client.publish_many("r.x", small(10)).await;
         eventually(SOON, "all is in the sink", async || {
             let found = crate::harness::sequences(&bench.sink()).len();
-            if found == 10 { Ok(()) } else { Err(format!("{found}")) }
+            if found == 10 {
+                Ok(())
+            } else {
+                Err(format!("{found}"))
+            }
         })
         .await;
         daemon.ready().await;
@@ -151,8 +253,14 @@ async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
         let mut daemon = Daemon::start(&settings(&bench, "R"), &[]);
         daemon.ready().await;
         let metric = "jetsink_stream_removed_unread_messages_total";
-        shows(&daemon, metric, "", 50.0, "50 messages of stream R were removed before they were delivered")
-            .await;
+        shows(
+            &daemon,
+            metric,
+            "",
+            50.0,
+            "50 messages of stream R were removed before they were delivered",
+        )
+        .await;
         daemon.stop().await;
     })
     .await;
@@ -165,15 +273,35 @@ async fn a_paused_durable_is_shown_and_is_no_trouble() {
     bench.durable("P", "w", json!({})).await;
     let mut daemon = Daemon::start(&settings(&bench, "P"), &[]);
     daemon.ready().await;
-    bench.client.api("CONSUMER.PAUSE.P.w", &json!({ "pause_until": "2100-01-01T00:00:00Z" })).await;
+    bench
+        .client
+        .api(
+            "CONSUMER.PAUSE.P.w",
+            &json!({ "pause_until": "2100-01-01T00:00:00Z" }),
+        )
+        .await;
     bench.client.publish_many("p.x", small(5)).await;
-    shows(&daemon, "jetsink_consumer_paused", "", 1.0, "durable w is paused").await;
+    shows(
+        &daemon,
+        "jetsink_consumer_paused",
+        "",
+        1.0,
+        "durable w is paused",
+    )
+    .await;
     shows(&daemon, "jetsink_consumer_pending_messages", "", 5.0, "").await;
-    assert!(daemon.readiness().await.unwrap().ready, "a daemon with a paused durable is ready");
+    assert!(
+        daemon.readiness().await.unwrap().ready,
+        "a daemon with a paused durable is ready"
+    );
     bench.client.api("CONSUMER.PAUSE.P.w", &json!({})).await;
     eventually(SOON, "the daemon writes the five messages", async || {
         let found = crate::harness::sequences(&bench.sink()).len();
-        if found == 5 { Ok(()) } else { Err(format!("{found}")) }
+        if found == 5 {
+            Ok(())
+        } else {
+            Err(format!("{found}"))
+        }
     })
     .await;
     daemon.stop().await;
@@ -184,19 +312,34 @@ async fn a_durable_that_replays_at_its_pace_is_neither_stuck_nor_loses_anything(
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("O", json!({})).await;
     bench.client.publish_many("o.x", small(1)).await;
-    stays(Duration::from_secs(15), "nothing is published", async || Ok(())).await;
+    stays(
+        Duration::from_secs(15),
+        "nothing is published",
+        async || Ok(()),
+    )
+    .await;
     bench.client.publish_many("o.x", small(2)).await;
-    bench.durable("O", "w", json!({ "replay_policy": "original" })).await;
+    bench
+        .durable("O", "w", json!({ "replay_policy": "original" }))
+        .await;
     let mut daemon = Daemon::start(&settings(&bench, "O"), &[]);
     daemon.ready().await;
-    stays(Duration::from_secs(14), "the daemon is ready while it waits", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Ok(()) } else { Err(seen.body) }
-    })
+    stays(
+        Duration::from_secs(14),
+        "the daemon is ready while it waits",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready { Ok(()) } else { Err(seen.body) }
+        },
+    )
     .await;
     eventually(SOON, "all is in the sink", async || {
         let found = crate::harness::sequences(&bench.sink()).len();
-        if found == 3 { Ok(()) } else { Err(format!("{found}")) }
+        if found == 3 {
+            Ok(())
+        } else {
+            Err(format!("{found}"))
+        }
     })
     .await;
     assert!(!daemon.log().contains("removed_unread"), "{}", daemon.log());

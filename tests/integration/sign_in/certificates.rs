@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 
 /// A CA.
@@ -26,7 +26,10 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         Self { issuer }
     }
@@ -39,7 +42,12 @@ impl Authority {
 
     /// A server's certificate for these names and addresses, as `name.pem` and `name-key.pem`.
     pub(super) fn server(&self, folder: &Path, name: &str, hosts: &[&str]) -> Pair {
-        self.sign(folder, name, params(hosts), ExtendedKeyUsagePurpose::ServerAuth)
+        self.sign(
+            folder,
+            name,
+            params(hosts),
+            ExtendedKeyUsagePurpose::ServerAuth,
+        )
     }
 
     /// The same, but expired.
@@ -52,7 +60,12 @@ impl Authority {
 
     /// A client's certificate for this e-mail address.
     pub(super) fn client(&self, folder: &Path, name: &str, address: &str) -> Pair {
-        self.sign(folder, name, params(&[address]), ExtendedKeyUsagePurpose::ClientAuth)
+        self.sign(
+            folder,
+            name,
+            params(&[address]),
+            ExtendedKeyUsagePurpose::ClientAuth,
+        )
     }
 
     fn sign(
@@ -77,7 +90,10 @@ impl Authority {
 }
 
 fn params(names: &[&str]) -> CertificateParams {
-    let names = names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+    let names = names
+        .iter()
+        .map(|name| (*name).to_owned())
+        .collect::<Vec<_>>();
     CertificateParams::new(names).unwrap()
 }
 
@@ -93,6 +109,11 @@ impl Pair {
 
     /// A line of the private key, which jetsink must never show.
     pub(super) fn secret(&self) -> String {
-        fs::read_to_string(&self.key).unwrap().lines().nth(1).unwrap().to_owned()
+        fs::read_to_string(&self.key)
+            .unwrap()
+            .lines()
+            .nth(1)
+            .unwrap()
+            .to_owned()
     }
 }

@@ -38,7 +38,12 @@ impl Change {
         self.way.says(&mut daemon, self.words).await;
         fs::remove_file(&self.file).unwrap();
         let name = self.file.to_str().unwrap();
-        self.way.says(&mut daemon, &[name, "No such file", "_file); it is read again"]).await;
+        self.way
+            .says(
+                &mut daemon,
+                &[name, "No such file", "_file); it is read again"],
+            )
+            .await;
         fs::write(&self.file, &self.new_secret).unwrap();
         daemon.ready().await;
         carried(&self.rig).await;
@@ -55,11 +60,19 @@ async fn a_new_password() {
              {{ user: sink, password: \"{password}\" }} ] }}"
         )
     };
-    let rig = RigPlan { login: Some(("test", "test")), ..RigPlan::patient() };
-    let rig = rig.server(&configuration("CANARY-OLD").replace("max_payload: 65536", "")).start().await;
+    let rig = RigPlan {
+        login: Some(("test", "test")),
+        ..RigPlan::patient()
+    };
+    let rig = rig
+        .server(&configuration("CANARY-OLD").replace("max_payload: 65536", ""))
+        .start()
+        .await;
     let file = rig.folder().join("password");
     fs::write(&file, "CANARY-OLD").unwrap();
-    let way = Way::default().set("nats.user", "sink").path("nats.password_file", &file);
+    let way = Way::default()
+        .set("nats.user", "sink")
+        .path("nats.password_file", &file);
     let change = Change {
         rig,
         way: way.secret("CANARY-OLD").secret("CANARY-NEW"),
@@ -67,7 +80,11 @@ async fn a_new_password() {
         configuration: configuration("CANARY-NEW"),
         options: ConnectOptions::with_user_and_password("test".into(), "test".into()),
         new_secret: "CANARY-NEW".into(),
-        words: &["\"sink\"", "nats.password_file", "does not accept it any more"],
+        words: &[
+            "\"sink\"",
+            "nats.password_file",
+            "does not accept it any more",
+        ],
     };
     change.run().await;
 }
@@ -76,12 +93,18 @@ async fn a_new_password() {
 async fn a_new_token() {
     let configuration = |token: &str| format!("authorization {{ token: \"{token}\" }}");
     let options = ConnectOptions::with_token("CANARY-OLD".into());
-    let rig = RigPlan::patient().server(&configuration("CANARY-OLD")).start_as(options).await;
+    let rig = RigPlan::patient()
+        .server(&configuration("CANARY-OLD"))
+        .start_as(options)
+        .await;
     let file = rig.folder().join("token");
     fs::write(&file, "CANARY-OLD").unwrap();
     let change = Change {
         rig,
-        way: Way::default().path("nats.token_file", &file).secret("CANARY-OLD").secret("CANARY-NEW"),
+        way: Way::default()
+            .path("nats.token_file", &file)
+            .secret("CANARY-OLD")
+            .secret("CANARY-NEW"),
         file,
         configuration: configuration("CANARY-NEW"),
         options: ConnectOptions::with_token("CANARY-NEW".into()),
@@ -95,15 +118,25 @@ async fn a_new_token() {
 async fn a_new_nkey() {
     let (old, new) = (KeyPair::new_user(), KeyPair::new_user());
     let (old_seed, new_seed) = (old.seed().unwrap(), new.seed().unwrap());
-    let configuration =
-        |keys: &KeyPair| format!("authorization {{ users: [ {{ nkey: {} }} ] }}", keys.public_key());
+    let configuration = |keys: &KeyPair| {
+        format!(
+            "authorization {{ users: [ {{ nkey: {} }} ] }}",
+            keys.public_key()
+        )
+    };
     let options = ConnectOptions::with_nkey(old_seed.clone());
-    let rig = RigPlan::patient().server(&configuration(&old)).start_as(options).await;
+    let rig = RigPlan::patient()
+        .server(&configuration(&old))
+        .start_as(options)
+        .await;
     let file = rig.folder().join("seed");
     fs::write(&file, &old_seed).unwrap();
     let change = Change {
         rig,
-        way: Way::default().path("nats.nkey_seed_file", &file).secret(&old_seed).secret(&new_seed),
+        way: Way::default()
+            .path("nats.nkey_seed_file", &file)
+            .secret(&old_seed)
+            .secret(&new_seed),
         file,
         configuration: configuration(&new),
         options: ConnectOptions::with_nkey(new_seed.clone()),
@@ -116,9 +149,14 @@ async fn a_new_nkey() {
 #[tokio::test]
 async fn new_credentials() {
     let (operator, mut account) = (Operator::new(), Account::new("A"));
-    let configuration = operator.configuration(&[&account]).replace("max_payload: 65536", "");
+    let configuration = operator
+        .configuration(&[&account])
+        .replace("max_payload: 65536", "");
     let options = account.user("test", None).options();
-    let rig = RigPlan::patient().server(&configuration).start_as(options).await;
+    let rig = RigPlan::patient()
+        .server(&configuration)
+        .start_as(options)
+        .await;
     let (old, new) = (account.user("sink", None), account.user("sink", None));
     let file = old.write(&rig.folder().join("sink.creds"));
     account.revoke(&old);
@@ -144,18 +182,28 @@ async fn a_server_that_only_reads_its_file_anew() {
              {{ user: sink, password: \"{password}\" }} ] }}"
         )
     };
-    let rig = RigPlan { login: Some(("test", "test")), ..RigPlan::patient() };
-    let rig = rig.server(&configuration("CANARY-OLD").replace("max_payload: 65536", "")).start().await;
+    let rig = RigPlan {
+        login: Some(("test", "test")),
+        ..RigPlan::patient()
+    };
+    let rig = rig
+        .server(&configuration("CANARY-OLD").replace("max_payload: 65536", ""))
+        .start()
+        .await;
     let file = rig.folder().join("password");
     fs::write(&file, "CANARY-OLD").unwrap();
-    let way = Way::default().set("nats.user", "sink").path("nats.password_file", &file).secret("CANARY-OLD");
+    let way = Way::default()
+        .set("nats.user", "sink")
+        .path("nats.password_file", &file)
+        .secret("CANARY-OLD");
     let mut daemon = way.start(&rig);
     daemon.ready().await;
     carried(&rig).await;
     rig.server.configure(&configuration("CANARY-NEW"));
     rig.server.reload();
     daemon.not_ready_because("disconnected", TOLD).await;
-    way.says(&mut daemon, &["\"sink\"", "nats.password_file"]).await;
+    way.says(&mut daemon, &["\"sink\"", "nats.password_file"])
+        .await;
     fs::write(&file, "CANARY-NEW").unwrap();
     daemon.ready().await;
     carried(&rig).await;

@@ -16,7 +16,9 @@ use crate::preflight::bench::Bench;
 /// The `jetstream` block of a server with a domain. It replaces the one that every test server has.
 fn domain(name: &str, store: &TempDir) -> String {
     let folder = store.path().display();
-    format!("max_payload: 65536\njetstream {{ store_dir: \"{folder}\", max_file: 1GB, domain: {name} }}")
+    format!(
+        "max_payload: 65536\njetstream {{ store_dir: \"{folder}\", max_file: 1GB, domain: {name} }}"
+    )
 }
 
 /// A hub and a leaf, each with JetStream in a domain of its own.
@@ -35,13 +37,30 @@ impl Site {
     async fn start_with(both: &str, of_leaf: &str) -> Self {
         let stores = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let port = free_port();
-        let extra =
-            format!("{}\nleafnodes {{ listen: \"127.0.0.1:{port}\" }}\n{both}", domain("hub", &stores[0]));
-        let hub = Server::start(&ServerPlan { extra, ..ServerPlan::default() }).await;
+        let extra = format!(
+            "{}\nleafnodes {{ listen: \"127.0.0.1:{port}\" }}\n{both}",
+            domain("hub", &stores[0])
+        );
+        let hub = Server::start(&ServerPlan {
+            extra,
+            ..ServerPlan::default()
+        })
+        .await;
         let remote = format!("leafnodes {{ remotes: [ {{ url: \"nats://127.0.0.1:{port}\" }} ] }}");
-        let extra = format!("{}\n{remote}\n{both}\n{of_leaf}", domain("leaf", &stores[1]));
-        let leaf = Server::start(&ServerPlan { extra, ..ServerPlan::default() }).await;
-        let site = Self { hub, leaf, _stores: stores };
+        let extra = format!(
+            "{}\n{remote}\n{both}\n{of_leaf}",
+            domain("leaf", &stores[1])
+        );
+        let leaf = Server::start(&ServerPlan {
+            extra,
+            ..ServerPlan::default()
+        })
+        .await;
+        let site = Self {
+            hub,
+            leaf,
+            _stores: stores,
+        };
         let options = ConnectOptions::with_user_and_password("test".into(), "test".into());
         let client = Client::connect(&site.leaf, options).await;
         eventually(SOON, "the leaf sees the hub", async || {
@@ -56,7 +75,9 @@ impl Site {
     async fn rig(home: Server, away: &Server, name: &str) -> (Rig, Way) {
         let client = Client::connect(&home, ConnectOptions::new()).await;
         RigPlan::patient().make(&client).await;
-        let way = Way::default().set("nats.servers", vec![away.url()]).set("nats.domain", name);
+        let way = Way::default()
+            .set("nats.servers", vec![away.url()])
+            .set("nats.domain", name);
         (Rig::on(home, client), way)
     }
 }
@@ -83,15 +104,23 @@ async fn a_domain_that_nobody_has_is_named() {
     daemon.not_ready_because("consumer_unbound", TOLD).await;
     let body = daemon.readiness().await.unwrap().body;
     for word in ["$JS.nowhere.API", "nats.domain"] {
-        assert!(body.contains(word) && daemon.log().contains(word), "{body}\n{}", daemon.log());
+        assert!(
+            body.contains(word) && daemon.log().contains(word),
+            "{body}\n{}",
+            daemon.log()
+        );
     }
 }
 
 /// Creates a stream and a durable with the same names on the leaf. Another client has three messages of this durable in memory.
 async fn namesake(leaf: &Server) -> Client {
     let client = Client::connect(leaf, ConnectOptions::new()).await;
-    client.create_stream(&json!({ "name": "SRC", "subjects": ["leaf.>"], "storage": "file" })).await;
-    let durable = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64).durable;
+    client
+        .create_stream(&json!({ "name": "SRC", "subjects": ["leaf.>"], "storage": "file" }))
+        .await;
+    let durable = RigPlan::patient()
+        .durable("ack_wait", 60_000_000_000_u64)
+        .durable;
     client.create_consumer("SRC", &durable).await;
     client.publish_many("leaf.a", small(3)).await;
     let replies = pulled(&client, "$JS.API", 3).await;
@@ -105,22 +134,32 @@ async fn pulled(client: &Client, prefix: &str, count: usize) -> Vec<String> {
     let mut messages = client.core().subscribe(inbox.clone()).await.unwrap();
     let pull = json!({ "batch": count, "expires": 20_000_000_000_u64 }).to_string();
     let subject = format!("{prefix}.CONSUMER.MSG.NEXT.SRC.w");
-    client.core().publish_with_reply(subject, inbox, pull.into()).await.unwrap();
+    client
+        .core()
+        .publish_with_reply(subject, inbox, pull.into())
+        .await
+        .unwrap();
     let mut replies = Vec::new();
     for _ in 0..count {
-        let message = timeout(SOON, messages.next()).await.expect("a message in time").unwrap();
+        let message = timeout(SOON, messages.next())
+            .await
+            .expect("a message in time")
+            .unwrap();
         replies.push(message.reply.unwrap().to_string());
     }
     replies
 }
 
 async fn in_hand(client: &Client) -> u64 {
-    client.consumer_info("SRC", "w").await["num_ack_pending"].as_u64().unwrap()
+    client.consumer_info("SRC", "w").await["num_ack_pending"]
+        .as_u64()
+        .unwrap()
 }
 
 /// The reason why jetsink refuses the same names: a server also applies an acknowledgement for another domain to its own durable.
 #[tokio::test]
-async fn acknowledgements_of_the_usual_form_reach_every_domain_and_those_of_the_new_one_their_own() {
+async fn acknowledgements_of_the_usual_form_reach_every_domain_and_those_of_the_new_one_their_own()
+{
     for (flags, reached) in [("", true), ("feature_flags { js_ack_fc_v2: true }", false)] {
         let Site { hub, leaf, _stores } = Site::start_with(flags, "").await;
         let other = namesake(&leaf).await;
@@ -131,7 +170,11 @@ async fn acknowledgements_of_the_usual_form_reach_every_domain_and_those_of_the_
             let _answer = other.core().request(reply, "+ACK".into()).await.unwrap();
         }
         rig.drained(SOON).await;
-        assert_eq!(in_hand(&other).await, if reached { 0 } else { 3 }, "{flags}");
+        assert_eq!(
+            in_hand(&other).await,
+            if reached { 0 } else { 3 },
+            "{flags}"
+        );
     }
 }
 
@@ -141,20 +184,41 @@ async fn the_same_names_on_both_sides_are_refused() {
     let other = namesake(&leaf).await;
     let (rig, way) = Site::rig(hub, &leaf, "hub").await;
     rig.client.publish_many("src.a", small(3)).await;
-    way.does_not_start("", &["durable w", "outside nats.domain", "another name"]).await;
+    way.does_not_start("", &["durable w", "outside nats.domain", "another name"])
+        .await;
     assert_eq!(in_hand(&other).await, 3, "nothing was acknowledged");
     let bench = Bench::on(leaf, other);
     let mut settings = rig.settings_for_small();
-    settings.set("nats.servers", vec![bench.server.url()]).set("nats.domain", "hub");
-    bench.check(&settings).await.says("durable_namesake", "refusal", &["durable w", "another name"]);
+    settings
+        .set("nats.servers", vec![bench.server.url()])
+        .set("nats.domain", "hub");
+    bench.check(&settings).await.says(
+        "durable_namesake",
+        "refusal",
+        &["durable w", "another name"],
+    );
 
     // `nats.domain` may also name the domain of the connected server. Then there is only one durable.
     settings.set("nats.domain", "leaf");
-    bench.check(&settings).await.is_silent_about("durable_namesake");
-    let (rig, way) = (Rig::on(bench.server, bench.client), Way::default().set("nats.domain", "leaf"));
+    bench
+        .check(&settings)
+        .await
+        .is_silent_about("durable_namesake");
+    let (rig, way) = (
+        Rig::on(bench.server, bench.client),
+        Way::default().set("nats.domain", "leaf"),
+    );
     let mut daemon = way.start(&rig);
-    assert_eq!(daemon.exit_code(TOLD).await, Some(69), "there is no dead-letter stream");
-    assert!(daemon.log().contains("no stream captures"), "{}", daemon.log());
+    assert_eq!(
+        daemon.exit_code(TOLD).await,
+        Some(69),
+        "there is no dead-letter stream"
+    );
+    assert!(
+        daemon.log().contains("no stream captures"),
+        "{}",
+        daemon.log()
+    );
 }
 
 /// A user who has permissions for this domain only can run the daemon.
@@ -164,8 +228,13 @@ async fn a_user_of_the_domain_alone_is_enough() {
                      permissions: { publish: [ \"$JS.hub.API.>\", \"$JS.ACK.>\", \"dlq.>\" ] } } ] }";
     let Site { hub, leaf, _stores } = Site::start_with("", permitted).await;
     let (rig, way) = Site::rig(hub, &leaf, "hub").await;
-    let way = way.set("nats.user", "sink").set("nats.password_env", "TEST_PASSWORD");
-    way.environment("TEST_PASSWORD", "CANARY-PASSWORD").secret("CANARY-PASSWORD").carries(&rig).await;
+    let way = way
+        .set("nats.user", "sink")
+        .set("nats.password_env", "TEST_PASSWORD");
+    way.environment("TEST_PASSWORD", "CANARY-PASSWORD")
+        .secret("CANARY-PASSWORD")
+        .carries(&rig)
+        .await;
 }
 
 /// Only the stream in the configured domain may confirm a dead letter. Here both domains store every letter, and either of them
@@ -181,9 +250,15 @@ async fn dead_letters_are_confirmed_by_their_own_domain() {
     let reason = "stream DLQ of domain leaf confirmed, where one of domain hub should";
     daemon.not_ready_because(reason, SOON).await;
 
-    other.api("STREAM.DELETE.DLQ", &serde_json::Value::Null).await;
+    other
+        .api("STREAM.DELETE.DLQ", &serde_json::Value::Null)
+        .await;
     rig.drained(SOON).await;
     daemon.ready().await;
-    assert_eq!(rig.dead_letters().await, sequences, "each letter once, also if it was published again");
+    assert_eq!(
+        rig.dead_letters().await,
+        sequences,
+        "each letter once, also if it was published again"
+    );
     daemon.stop().await;
 }

@@ -23,9 +23,16 @@ fn way() -> Way {
 
 #[tokio::test]
 async fn the_inbox_prefix_is_all_that_is_subscribed_to() {
-    let plan = RigPlan { login: Some(("test", "test")), ..RigPlan::patient() };
+    let plan = RigPlan {
+        login: Some(("test", "test")),
+        ..RigPlan::patient()
+    };
     let rig = plan.server(&authorization()).start().await;
-    way().secret("CANARY-PASSWORD").set("nats.inbox_prefix", "_INBOX_sink").carries(&rig).await;
+    way()
+        .secret("CANARY-PASSWORD")
+        .set("nats.inbox_prefix", "_INBOX_sink")
+        .carries(&rig)
+        .await;
 
     // Without the prefix, or with another one, the daemon reports the missing permission.
     for other in [None, Some("_INBOX_other")] {
@@ -34,9 +41,15 @@ async fn the_inbox_prefix_is_all_that_is_subscribed_to() {
             way = way.set("nats.inbox_prefix", prefix);
         }
         let mut daemon = way.start(&rig);
-        daemon.not_ready_because("permission_denied", super::way::TOLD).await;
+        daemon
+            .not_ready_because("permission_denied", super::way::TOLD)
+            .await;
         let body = daemon.readiness().await.unwrap().body;
         assert!(body.contains("nats.inbox_prefix"), "{body}");
-        assert!(daemon.log().contains("nats.inbox_prefix"), "{}", daemon.log());
+        assert!(
+            daemon.log().contains("nats.inbox_prefix"),
+            "{}",
+            daemon.log()
+        );
     }
 }

@@ -45,7 +45,11 @@ fn jwt(issuer: &KeyPair, subject: &str, name: &str, expires: Option<u64>, facts:
         claims["exp"] = expires.into();
     }
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-    let text = format!("{}.{}", part(&json!({ "typ": "JWT", "alg": "ed25519-nkey" })), part(&claims));
+    let text = format!(
+        "{}.{}",
+        part(&json!({ "typ": "JWT", "alg": "ed25519-nkey" })),
+        part(&claims)
+    );
     let signature = URL_SAFE_NO_PAD.encode(issuer.sign(text.as_bytes()).unwrap());
     format!("{text}.{signature}")
 }
@@ -55,14 +59,18 @@ impl Operator {
         let keys = KeyPair::new_operator();
         let facts = json!({ "type": "operator", "version": 2 });
         let jwt = jwt(&keys, &keys.public_key(), "O", None, &facts);
-        Self { keys, jwt, system: Account::new("SYS") }
+        Self {
+            keys,
+            jwt,
+            system: Account::new("SYS"),
+        }
     }
 
     /// The server's configuration for these accounts.
     pub(super) fn configuration(&self, accounts: &[&Account]) -> String {
         let all = accounts.iter().copied().chain([&self.system]);
-        let preload =
-            all.map(|account| format!("{}: \"{}\"\n", account.keys.public_key(), account.jwt(self)));
+        let preload = all
+            .map(|account| format!("{}: \"{}\"\n", account.keys.public_key(), account.jwt(self)));
         let preload = preload.collect::<String>();
         let system = self.system.keys.public_key();
         format!(
@@ -75,7 +83,11 @@ impl Operator {
 
 impl Account {
     pub(super) fn new(name: &'static str) -> Self {
-        Self { keys: KeyPair::new_account(), name, revoked: Vec::new() }
+        Self {
+            keys: KeyPair::new_account(),
+            name,
+            revoked: Vec::new(),
+        }
     }
 
     fn jwt(&self, operator: &Operator) -> String {
@@ -93,7 +105,13 @@ impl Account {
             "limits": limits,
             "revocations": revocations.collect::<serde_json::Map<_, _>>(),
         });
-        jwt(&operator.keys, &self.keys.public_key(), self.name, None, &facts)
+        jwt(
+            &operator.keys,
+            &self.keys.public_key(),
+            self.name,
+            None,
+            &facts,
+        )
     }
 
     /// Revokes all JWTs of this user. The server must get the new JWT of the account.
@@ -114,7 +132,11 @@ impl Account {
              NKEY Seed printed below can be used to sign and prove identity.\n\n\
              -----BEGIN USER NKEY SEED-----\n{seed}\n------END USER NKEY SEED------\n"
         );
-        User { public_key: keys.public_key(), credentials, secrets: [seed, signature] }
+        User {
+            public_key: keys.public_key(),
+            credentials,
+            secrets: [seed, signature],
+        }
     }
 }
 

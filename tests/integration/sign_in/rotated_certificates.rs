@@ -27,11 +27,16 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
     site.authority = Authority::new("CA");
     site.authority.write(&site.servers_ca);
     let folder = site.folder.path().to_owned();
-    site.server = site.authority.server(&folder, "server", &["localhost", "127.0.0.1"]);
-    let old = [&site.ca, &site.client.certificate, &site.client.key].map(|file| fs::read(file).unwrap());
+    site.server = site
+        .authority
+        .server(&folder, "server", &["localhost", "127.0.0.1"]);
+    let old =
+        [&site.ca, &site.client.certificate, &site.client.key].map(|file| fs::read(file).unwrap());
     let new_folder = tempfile::tempdir().unwrap();
     let new_ca = site.authority.write(&new_folder.path().join("ca.pem"));
-    let new_client = site.authority.client(new_folder.path(), "client", "sink@test");
+    let new_client = site
+        .authority
+        .client(new_folder.path(), "client", "sink@test");
     fs::copy(&new_ca, &site.ca).unwrap();
     fs::copy(&new_client.certificate, &site.client.certificate).unwrap();
     fs::copy(&new_client.key, &site.client.key).unwrap();
@@ -44,14 +49,22 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
 
     // The daemon's files have the old certificates again. The daemon must report them, and connect without a restart when they
     // are right.
-    for (file, content) in [&site.ca, &site.client.certificate, &site.client.key].into_iter().zip(old) {
+    for (file, content) in [&site.ca, &site.client.certificate, &site.client.key]
+        .into_iter()
+        .zip(old)
+    {
         fs::write(file, content).unwrap();
     }
     rig.server.stop().await;
     rig.server.restart().await;
-    way.says(&mut daemon, &["no CA of nats.tls.ca_file", "ca.pem"]).await;
+    way.says(&mut daemon, &["no CA of nats.tls.ca_file", "ca.pem"])
+        .await;
     fs::copy(&new_ca, &site.ca).unwrap();
-    way.says(&mut daemon, &["does it accept nats.tls.certificate_file", "client.pem"]).await;
+    way.says(
+        &mut daemon,
+        &["does it accept nats.tls.certificate_file", "client.pem"],
+    )
+    .await;
     fs::copy(&new_client.certificate, &site.client.certificate).unwrap();
     fs::copy(&new_client.key, &site.client.key).unwrap();
     daemon.ready().await;

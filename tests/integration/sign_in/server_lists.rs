@@ -16,10 +16,14 @@ const NOWHERE: &str = "nats://nowhere.invalid:4222";
 async fn servers_that_are_down_or_have_no_address_are_passed_over() {
     let rig = RigPlan::patient().start().await;
     let down = format!("nats://127.0.0.1:{}", free_port());
-    let list = |first: &str| Way::default().set("nats.servers", vec![first.to_owned(), rig.server.url()]);
+    let list =
+        |first: &str| Way::default().set("nats.servers", vec![first.to_owned(), rig.server.url()]);
     list(&down).carries(&rig).await;
     list(NOWHERE).carries(&rig).await;
-    let all = Way::default().set("nats.servers", vec![down.clone(), NOWHERE.to_owned(), rig.server.url()]);
+    let all = Way::default().set(
+        "nats.servers",
+        vec![down.clone(), NOWHERE.to_owned(), rig.server.url()],
+    );
     let mut daemon = all.start(&rig);
     daemon.ready().await;
     carried(&rig).await;
@@ -27,7 +31,11 @@ async fn servers_that_are_down_or_have_no_address_are_passed_over() {
     // The only server of the list that runs is stopped, and started again.
     let mut rig = rig;
     rig.server.stop().await;
-    all.says(&mut daemon, &[&down, "no server listens there", "nats.servers"]).await;
+    all.says(
+        &mut daemon,
+        &[&down, "no server listens there", "nats.servers"],
+    )
+    .await;
     rig.server.restart().await;
     daemon.ready().await;
     carried(&rig).await;
@@ -37,7 +45,9 @@ async fn servers_that_are_down_or_have_no_address_are_passed_over() {
 #[tokio::test]
 async fn a_list_without_a_server_that_answers_is_named_whole() {
     let down = format!("nats://127.0.0.1:{}", free_port());
-    Way::default().is_refused(NOWHERE, &[NOWHERE, "cannot be resolved", "nats.servers"]).await;
+    Way::default()
+        .is_refused(NOWHERE, &[NOWHERE, "cannot be resolved", "nats.servers"])
+        .await;
     let both = Way::default().set("nats.servers", vec![down.clone(), NOWHERE.to_owned()]);
     both.is_refused("", &[NOWHERE, &down, "nats.servers"]).await;
 }
@@ -54,7 +64,11 @@ impl Two {
         let site = Site::new();
         let rig = RigPlan::patient().start().await;
         let extra = format!("max_payload: 65536\n{}", site.server.block(""));
-        let secured = Server::start(&ServerPlan { extra, ..ServerPlan::default() }).await;
+        let secured = Server::start(&ServerPlan {
+            extra,
+            ..ServerPlan::default()
+        })
+        .await;
         let client = Client::connect(&secured, site.options()).await;
         RigPlan::patient().make(&client).await;
         Self { site, rig, secured }
@@ -63,9 +77,15 @@ impl Two {
 
 #[tokio::test]
 async fn a_list_may_mix_servers_with_and_without_tls() {
-    let Two { site, mut rig, mut secured } = Two::start().await;
+    let Two {
+        site,
+        mut rig,
+        mut secured,
+    } = Two::start().await;
     let with_tls = secured.url().replace("nats://", "tls://");
-    let way = site.way().set("nats.servers", vec![with_tls, rig.server.url()]);
+    let way = site
+        .way()
+        .set("nats.servers", vec![with_tls, rig.server.url()]);
     secured.kill();
     let mut daemon = way.start(&rig);
     daemon.ready().await;
@@ -77,11 +97,15 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
     let client = Client::connect(&secured, site.options()).await;
     client.publish("src.a", "{}").await;
     let deadline = Duration::from_secs(30);
-    eventually(deadline, "the other server's durable is drained", async || {
-        let info = client.consumer_info("SRC", "w").await;
-        let done = info["ack_floor"]["stream_seq"] == 1 && info["num_ack_pending"] == 0;
-        if done { Ok(()) } else { Err(info.to_string()) }
-    })
+    eventually(
+        deadline,
+        "the other server's durable is drained",
+        async || {
+            let info = client.consumer_info("SRC", "w").await;
+            let done = info["ack_floor"]["stream_seq"] == 1 && info["num_ack_pending"] == 0;
+            if done { Ok(()) } else { Err(info.to_string()) }
+        },
+    )
     .await;
     rig.server.restart().await;
     secured.stop().await;
@@ -93,18 +117,33 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
 
 #[tokio::test]
 async fn required_tls_counts_for_every_server_of_the_list() {
-    let Two { site, rig, mut secured } = Two::start().await;
+    let Two {
+        site,
+        rig,
+        mut secured,
+    } = Two::start().await;
     let servers = vec![secured.url(), rig.server.url()];
     secured.kill();
-    let way = site.way().set("nats.servers", servers).set("nats.tls.required", true);
+    let way = site
+        .way()
+        .set("nats.servers", servers)
+        .set("nats.tls.required", true);
     let mut daemon = way.start(&rig);
-    way.says(&mut daemon, &[&rig.server.url(), "nats.servers"]).await;
-    assert_eq!(rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"], 0);
+    way.says(&mut daemon, &[&rig.server.url(), "nats.servers"])
+        .await;
+    assert_eq!(
+        rig.client.consumer_info("SRC", "w").await["delivered"]["consumer_seq"],
+        0
+    );
     secured.restart().await;
-    eventually(TOLD, "the daemon is ready with the server that has TLS", async || {
-        let seen = daemon.readiness().await?;
-        if seen.ready { Ok(()) } else { Err(seen.body) }
-    })
+    eventually(
+        TOLD,
+        "the daemon is ready with the server that has TLS",
+        async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready { Ok(()) } else { Err(seen.body) }
+        },
+    )
     .await;
     daemon.stop().await;
 }
@@ -121,8 +160,15 @@ async fn cluster(site: &Site, is_second_secured: bool) -> [Server; 2] {
         )
     };
     let secured = |number: usize| format!("{}\n{}", extra(number), site.server.block(""));
-    let second = if is_second_secured { secured(1) } else { extra(1) };
-    let [first, second] = [secured(0), second].map(|extra| ServerPlan { extra, ..ServerPlan::default() });
+    let second = if is_second_secured {
+        secured(1)
+    } else {
+        extra(1)
+    };
+    let [first, second] = [secured(0), second].map(|extra| ServerPlan {
+        extra,
+        ..ServerPlan::default()
+    });
     [Server::start(&first).await, Server::start(&second).await]
 }
 
@@ -139,7 +185,15 @@ async fn what_a_cluster_tells_of_does_not_undo_tls() {
     daemon.ready().await;
     carried(&rig).await;
     rig.server.kill();
-    way.says(&mut daemon, &[&plain.url(), "the server speaks no TLS", "nats.tls.required"]).await;
+    way.says(
+        &mut daemon,
+        &[
+            &plain.url(),
+            "the server speaks no TLS",
+            "nats.tls.required",
+        ],
+    )
+    .await;
     daemon.kill();
 }
 
@@ -156,13 +210,25 @@ async fn with_tls_the_other_servers_of_a_cluster_are_used_only_below_a_host_name
         let mut daemon = site.way().set("nats.servers", servers).start(&rig);
         daemon.ready().await;
         rig.server.kill();
-        eventually(TOLD, "the daemon uses the second server, or says why not", async || {
-            let connects = daemon.metrics().await?.sum("jetsink_connects_total", &[]);
-            let log = daemon.log();
-            let is_skipped = log.contains("no name to verify its certificate against");
-            let expected = if host == "localhost" { (2.0, false) } else { (1.0, true) };
-            if (connects, is_skipped) == expected { Ok(()) } else { Err(log) }
-        })
+        eventually(
+            TOLD,
+            "the daemon uses the second server, or says why not",
+            async || {
+                let connects = daemon.metrics().await?.sum("jetsink_connects_total", &[]);
+                let log = daemon.log();
+                let is_skipped = log.contains("no name to verify its certificate against");
+                let expected = if host == "localhost" {
+                    (2.0, false)
+                } else {
+                    (1.0, true)
+                };
+                if (connects, is_skipped) == expected {
+                    Ok(())
+                } else {
+                    Err(log)
+                }
+            },
+        )
         .await;
         daemon.kill();
         drop(second);

@@ -69,7 +69,10 @@ impl Way {
         for (key, value) in &self.settings {
             settings.set(key, value.clone());
         }
-        let environment = self.environment.iter().map(|(name, value)| (*name, value.as_str()));
+        let environment = self
+            .environment
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()));
         Daemon::start(&settings, &environment.collect::<Vec<_>>())
     }
 
@@ -80,7 +83,10 @@ impl Way {
         carried(rig).await;
         self.hides(&mut daemon).await;
         for letter in rig.client.messages("DLQ").await {
-            self.hidden("dead letter", &format!("{}{}", letter.headers, letter.json()));
+            self.hidden(
+                "dead letter",
+                &format!("{}{}", letter.headers, letter.json()),
+            );
         }
         daemon.stop().await;
     }
@@ -99,9 +105,17 @@ impl Way {
             let seen = daemon.readiness().await?;
             let log = unquoted(&daemon.log());
             // One line must contain all the words.
-            let told = |text: &str| text.lines().any(|line| words.iter().all(|word| line.contains(word)));
-            let fine = !seen.ready && seen.body.contains("disconnected") && told(&seen.body) && told(&log);
-            if fine { Ok(()) } else { Err(format!("{}\n{}", seen.body, daemon.log())) }
+            let told = |text: &str| {
+                text.lines()
+                    .any(|line| words.iter().all(|word| line.contains(word)))
+            };
+            let fine =
+                !seen.ready && seen.body.contains("disconnected") && told(&seen.body) && told(&log);
+            if fine {
+                Ok(())
+            } else {
+                Err(format!("{}\n{}", seen.body, daemon.log()))
+            }
         })
         .await;
         self.hides(daemon).await;
@@ -114,7 +128,9 @@ impl Way {
         let code = daemon.exit_code(TOLD).await;
         let log = unquoted(&daemon.log());
         assert_eq!(code, Some(78), "{log}");
-        let told = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        let told = log
+            .lines()
+            .any(|line| words.iter().all(|word| line.contains(word)));
         assert!(told, "{words:?} in one line of\n{log}");
         self.hidden("log", &log);
     }
@@ -127,7 +143,10 @@ impl Way {
 
     pub(super) fn hidden(&self, place: &str, text: &str) {
         for secret in &self.secrets {
-            assert!(!text.contains(secret.as_str()), "{place} shows {secret}:\n{text}");
+            assert!(
+                !text.contains(secret.as_str()),
+                "{place} shows {secret}:\n{text}"
+            );
         }
     }
 }
@@ -143,7 +162,10 @@ pub(super) async fn carried(rig: &Rig) {
     let bad = rig.client.publish_many("src.a", oversized(1)).await;
     rig.drained(SOON).await;
     let written = sequences(&rig.sink());
-    assert!(good.iter().all(|sequence| written.contains(sequence)), "{good:?} in {written:?}");
+    assert!(
+        good.iter().all(|sequence| written.contains(sequence)),
+        "{good:?} in {written:?}"
+    );
     let letters = rig.dead_letters().await;
     assert!(letters.contains(&bad[0]), "{bad:?} in {letters:?}");
 }

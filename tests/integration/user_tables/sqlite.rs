@@ -9,7 +9,10 @@ use jetsink::testing::conformance::write_now;
 use super::{finding, findings, order};
 
 fn settings(path: &Path) -> SqliteSettings {
-    toml::from_str(&format!("path = {path:?}\ntable = 't'\ncolumns.id = 'payload.id'")).unwrap()
+    toml::from_str(&format!(
+        "path = {path:?}\ntable = 't'\ncolumns.id = 'payload.id'"
+    ))
+    .unwrap()
 }
 
 #[tokio::test]
@@ -18,7 +21,9 @@ async fn a_body_that_is_not_json_is_refused_and_makes_no_row_of_nulls() {
     let settings = settings(&folder.path().join("shop.db"));
     let create = finding(&settings, "does not exist").await.remedy;
     let database = rusqlite::Connection::open(&settings.path).unwrap();
-    database.execute_batch(create.split_once(": ").unwrap().1).unwrap();
+    database
+        .execute_batch(create.split_once(": ").unwrap().1)
+        .unwrap();
     assert_eq!(findings(&settings).await, []);
 
     let mut deletion = order(8, b"");
@@ -33,16 +38,33 @@ async fn a_body_that_is_not_json_is_refused_and_makes_no_row_of_nulls() {
         order(7, b"{}"),
         deletion,
     ];
-    let sink = settings.open(&SourceNames::shared("ORDERS", "sink")).await.unwrap();
+    let sink = settings
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
+        .unwrap();
     let failed = write_now(&*sink, batch).await;
-    assert_eq!(failed.iter().map(|(sequence, _)| *sequence).collect::<Vec<_>>(), [2, 3, 4, 5, 6]);
+    assert_eq!(
+        failed
+            .iter()
+            .map(|(sequence, _)| *sequence)
+            .collect::<Vec<_>>(),
+        [2, 3, 4, 5, 6]
+    );
     for (_, fault) in failed {
-        let names_cause =
-            fault.detail().starts_with("column id reads from the body") && !fault.detail().contains("CANARY");
-        assert!(matches!(fault, Fault::Refused(_)) && names_cause, "{fault:?}");
+        let names_cause = fault.detail().starts_with("column id reads from the body")
+            && !fault.detail().contains("CANARY");
+        assert!(
+            matches!(fault, Fault::Refused(_)) && names_cause,
+            "{fault:?}"
+        );
     }
     let sql = "SELECT group_concat(stream_sequence || '=' || coalesce(id, 'NULL'), ' ') FROM t";
-    assert_eq!(database.query_row(sql, [], |row| row.get::<_, String>(0)).unwrap(), "1=1 7=NULL 8=NULL");
+    assert_eq!(
+        database
+            .query_row(sql, [], |row| row.get::<_, String>(0))
+            .unwrap(),
+        "1=1 7=NULL 8=NULL"
+    );
 }
 
 #[tokio::test]
@@ -50,6 +72,13 @@ async fn a_nullable_column_in_the_unique_index_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let settings = settings(&folder.path().join("shop.db"));
     let create = "CREATE TABLE t (id, stream, stream_sequence int, timestamp, UNIQUE (stream, stream_sequence, timestamp, id))";
-    rusqlite::Connection::open(&settings.path).unwrap().execute_batch(create).unwrap();
-    finding(&settings, "column id of table t is in the unique index and can be NULL").await;
+    rusqlite::Connection::open(&settings.path)
+        .unwrap()
+        .execute_batch(create)
+        .unwrap();
+    finding(
+        &settings,
+        "column id of table t is in the unique index and can be NULL",
+    )
+    .await;
 }

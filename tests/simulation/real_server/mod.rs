@@ -83,8 +83,13 @@ impl Schedule {
                         0..2 => Move::Publish,
                         2..6 => Move::Pull(1 + below(rng, 4)),
                         _ => {
-                            let verb = [Verb::Ack, Verb::Nak, Verb::NakLater, Verb::Term, Verb::InProgress]
-                                [below(rng, 5)];
+                            let verb = [
+                                Verb::Ack,
+                                Verb::Nak,
+                                Verb::NakLater,
+                                Verb::Term,
+                                Verb::InProgress,
+                            ][below(rng, 5)];
                             Move::Say(below(rng, 8), verb)
                         }
                     })
@@ -110,7 +115,14 @@ fn by_hand() -> Schedule {
         max_ack_pending: 4,
         work_queue: false,
         turns: vec![
-            vec![Move::Publish, Move::Publish, Move::Publish, Move::Publish, Move::Publish, Move::Pull(5)],
+            vec![
+                Move::Publish,
+                Move::Publish,
+                Move::Publish,
+                Move::Publish,
+                Move::Publish,
+                Move::Pull(5),
+            ],
             vec![
                 Move::Say(0, Verb::Ack),
                 Move::Say(0, Verb::NakLater),
@@ -137,7 +149,9 @@ fn by_hand() -> Schedule {
 
 #[test]
 fn the_model_does_what_the_real_server_does() {
-    let schedules: Vec<_> = std::iter::once(by_hand()).chain((1..=20).map(Schedule::seeded)).collect();
+    let schedules: Vec<_> = std::iter::once(by_hand())
+        .chain((1..=20).map(Schedule::seeded))
+        .collect();
     let expected = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -150,6 +164,9 @@ fn the_model_does_what_the_real_server_does() {
             .build()
             .expect("a runtime")
             .block_on(on_model::play(schedule));
-        assert_eq!(seen, expected, "left the model, right the server: {schedule:#?}");
+        assert_eq!(
+            seen, expected,
+            "left the model, right the server: {schedule:#?}"
+        );
     }
 }

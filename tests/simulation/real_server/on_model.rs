@@ -8,10 +8,13 @@ use std::time::Duration;
 
 use jetsink::clock::Timestamp;
 use jetsink::delivery::{
-    Acker, BatchOrder, Budget, Committed, Confirm, Guarantee, Received, Settlement, Source, Turn, write,
+    Acker, BatchOrder, Budget, Committed, Confirm, Guarantee, Received, Settlement, Source, Turn,
+    write,
 };
 use jetsink::envelope::Headers;
-use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, Retention, StreamConfig};
+use jetsink::testing::model_stream::{
+    DurableConfig, ModelConnection, ModelServer, Retention, StreamConfig,
+};
 use jetsink::testing::{Journal, Warehouse, builders};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -26,9 +29,16 @@ struct Player {
 }
 
 pub(super) async fn play(schedule: &Schedule) -> Seen {
-    let retention = if schedule.work_queue { Retention::WorkQueue } else { Retention::Limits };
+    let retention = if schedule.work_queue {
+        Retention::WorkQueue
+    } else {
+        Retention::Limits
+    };
     let server = ModelServer::new(
-        StreamConfig { retention, ..StreamConfig::default() },
+        StreamConfig {
+            retention,
+            ..StreamConfig::default()
+        },
         DurableConfig {
             ack_wait: ACK_WAIT,
             max_deliver: schedule.max_deliver,
@@ -59,21 +69,34 @@ pub(super) async fn play(schedule: &Schedule) -> Seen {
     }
     sleep_until(start + TURN * u32::try_from(schedule.turns.len()).expect("a small number")).await;
     let facts = player.server.facts().expect("the durable is there");
-    seen.facts = (facts.ack_pending as u64, facts.pending, schedule.floor(facts.ack_floor), facts.delivered);
+    seen.facts = (
+        facts.ack_pending as u64,
+        facts.pending,
+        schedule.floor(facts.ack_floor),
+        facts.delivered,
+    );
     seen.kept = player.server.kept().len() as u64;
     seen
 }
 
 impl Player {
     async fn pull(&mut self, batch: usize) -> Vec<(u64, u64)> {
-        let budget = Budget { messages: batch, bytes: 1 << 20 };
+        let budget = Budget {
+            messages: batch,
+            bytes: 1 << 20,
+        };
         let mut received = Vec::new();
         // The first call sends the pull. The later calls have an empty budget and send none.
         if let Ok(first) = timeout(Duration::from_micros(1), self.source.pull(budget)).await {
             received.extend(first.expect("the source works"));
         }
         while self.source.open_pulls() > 0 {
-            received.extend(self.source.pull(Budget::default()).await.expect("the source works"));
+            received.extend(
+                self.source
+                    .pull(Budget::default())
+                    .await
+                    .expect("the source works"),
+            );
         }
         let mut seen = Vec::new();
         for delivery in received {
@@ -86,9 +109,13 @@ impl Player {
     }
 
     async fn say(&mut self, index: usize, verb: Verb) {
-        let Some(&sequence) = self.in_hand.keys().nth(index % self.in_hand.len().max(1)) else { return };
+        let Some(&sequence) = self.in_hand.keys().nth(index % self.in_hand.len().max(1)) else {
+            return;
+        };
         if matches!(verb, Verb::InProgress) {
-            self.acker.extend(vec![self.in_hand[&sequence].lease()], Confirm::Last).await;
+            self.acker
+                .extend(vec![self.in_hand[&sequence].lease()], Confirm::Last)
+                .await;
         } else {
             let delivery = self.in_hand.remove(&sequence).expect("it is in memory");
             let settlement = match verb {
@@ -105,15 +132,33 @@ impl Player {
     async fn term(&self, delivery: Received) -> Settlement {
         let rejected = delivery.reject_unread(builders::too_large());
         let publisher = self.connection.publisher();
-        rejected.dead_letter(&*publisher, Timestamp(0)).await.expect("it is stored").terminate()
+        rejected
+            .dead_letter(&*publisher, Timestamp(0))
+            .await
+            .expect("it is stored")
+            .terminate()
     }
 }
 
 async fn ack(delivery: Received) -> Settlement {
-    let admitted = delivery.admit(&builders::OpenGate).expect("the gate is open");
+    let admitted = delivery
+        .admit(&builders::OpenGate)
+        .expect("the gate is open");
     let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
     warehouse.set_latency(Duration::ZERO);
     let sink = warehouse.open();
-    let outcome = write(vec![admitted], &*sink, Turn::now(), Duration::from_secs(1), BatchOrder::Kept).await;
-    outcome.committed.into_iter().map(Committed::acknowledge).next().expect("it is stored")
+    let outcome = write(
+        vec![admitted],
+        &*sink,
+        Turn::now(),
+        Duration::from_secs(1),
+        BatchOrder::Kept,
+    )
+    .await;
+    outcome
+        .committed
+        .into_iter()
+        .map(Committed::acknowledge)
+        .next()
+        .expect("it is stored")
 }

@@ -24,7 +24,9 @@ const LATEST: Duration = Duration::from_millis(100);
 /// Plays every schedule, a few at once, each on a stream of its own.
 pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<Seen> {
     let server = Server::start(&ServerPlan::default()).await;
-    let client = async_nats::connect(server.url()).await.expect("it connects");
+    let client = async_nats::connect(server.url())
+        .await
+        .expect("it connects");
     let mut seen = Vec::with_capacity(schedules.len());
     for group in schedules.chunks(21) {
         seen.extend(join_all(group.iter().map(|schedule| play_in_time(&client, schedule))).await);
@@ -38,7 +40,10 @@ async fn play_in_time(client: &Client, schedule: &Schedule) -> Seen {
             return seen;
         }
     }
-    panic!("this machine is too busy: a turn of {} took more than {LATEST:?}", schedule.name)
+    panic!(
+        "this machine is too busy: a turn of {} took more than {LATEST:?}",
+        schedule.name
+    )
 }
 
 struct Player<'a> {
@@ -51,24 +56,40 @@ struct Player<'a> {
 /// `None` when a turn took too long.
 async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> {
     let jetstream = async_nats::jetstream::new(client.clone());
-    let retention = if schedule.work_queue { RetentionPolicy::WorkQueue } else { RetentionPolicy::Limits };
+    let retention = if schedule.work_queue {
+        RetentionPolicy::WorkQueue
+    } else {
+        RetentionPolicy::Limits
+    };
     let config = stream::Config {
         name: name.into(),
         subjects: vec![format!("{name}.>")],
         retention,
         ..stream::Config::default()
     };
-    let mut stream = jetstream.create_stream(config).await.expect("the stream is created");
+    let mut stream = jetstream
+        .create_stream(config)
+        .await
+        .expect("the stream is created");
     let config = pull::Config {
         durable_name: Some("w".into()),
         ack_policy: AckPolicy::Explicit,
         ack_wait: ACK_WAIT,
-        max_deliver: schedule.max_deliver.map_or(-1, |most| i64::try_from(most).expect("a small number")),
+        max_deliver: schedule
+            .max_deliver
+            .map_or(-1, |most| i64::try_from(most).expect("a small number")),
         max_ack_pending: i64::try_from(schedule.max_ack_pending).expect("a small number"),
         ..pull::Config::default()
     };
-    let mut consumer = stream.create_consumer(config).await.expect("the durable is created");
-    let mut player = Player { client, name, in_hand: BTreeMap::new() };
+    let mut consumer = stream
+        .create_consumer(config)
+        .await
+        .expect("the durable is created");
+    let mut player = Player {
+        client,
+        name,
+        in_hand: BTreeMap::new(),
+    };
     let start = Instant::now();
     let mut seen = Seen::default();
     for (turn, moves) in (0u32..).zip(&schedule.turns) {
@@ -76,8 +97,10 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> 
         for one in moves {
             match one {
                 Move::Publish => {
-                    let stored =
-                        jetstream.publish(format!("{name}.a"), "{}".into()).await.expect("it is sent");
+                    let stored = jetstream
+                        .publish(format!("{name}.a"), "{}".into())
+                        .await
+                        .expect("it is sent");
                     stored.await.expect("it is stored");
                 }
                 Move::Pull(batch) => seen.pulls.push(player.pull(*batch).await),
@@ -97,23 +120,44 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> 
         schedule.floor(facts.ack_floor.stream_sequence),
         facts.delivered.stream_sequence,
     );
-    seen.kept = stream.info().await.expect("the stream is there").state.messages;
+    seen.kept = stream
+        .info()
+        .await
+        .expect("the stream is there")
+        .state
+        .messages;
     Some(seen)
 }
 
 impl Player<'_> {
     async fn pull(&mut self, batch: usize) -> Vec<(u64, u64)> {
         let inbox = self.client.new_inbox();
-        let mut arrivals = self.client.subscribe(inbox.clone()).await.expect("it subscribes");
+        let mut arrivals = self
+            .client
+            .subscribe(inbox.clone())
+            .await
+            .expect("it subscribes");
         let request = format!("{{\"batch\":{batch},\"expires\":{}}}", EXPIRES.as_nanos());
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{}.w", self.name);
-        self.client.publish_with_reply(subject, inbox, request.into()).await.expect("it is sent");
+        self.client
+            .publish_with_reply(subject, inbox, request.into())
+            .await
+            .expect("it is sent");
         let mut seen = Vec::new();
         while seen.len() < batch {
             let arrival = timeout(Duration::from_secs(5), arrivals.next()).await;
-            let message = arrival.expect("the pull ends in time").expect("the connection lives");
-            let Some(reply) = message.reply.filter(|_| message.status.is_none()) else { break };
-            let number = |index: usize| reply.split('.').nth(index).and_then(|text| text.parse().ok());
+            let message = arrival
+                .expect("the pull ends in time")
+                .expect("the connection lives");
+            let Some(reply) = message.reply.filter(|_| message.status.is_none()) else {
+                break;
+            };
+            let number = |index: usize| {
+                reply
+                    .split('.')
+                    .nth(index)
+                    .and_then(|text| text.parse().ok())
+            };
             let (count, sequence) = (number(4).expect("a count"), number(5).expect("a sequence"));
             seen.push((sequence, count));
             self.in_hand.insert(sequence, reply);
@@ -123,7 +167,9 @@ impl Player<'_> {
     }
 
     async fn say(&mut self, index: usize, verb: Verb) {
-        let Some(&sequence) = self.in_hand.keys().nth(index % self.in_hand.len().max(1)) else { return };
+        let Some(&sequence) = self.in_hand.keys().nth(index % self.in_hand.len().max(1)) else {
+            return;
+        };
         let text: Bytes = match verb {
             Verb::Ack => "+ACK".into(),
             Verb::Nak => "-NAK".into(),
@@ -136,7 +182,11 @@ impl Player<'_> {
             self.in_hand.remove(&sequence);
         }
         // A request: its answer means that the server has handled it.
-        let answer = self.client.request(reply, text).await.expect("the server answers");
+        let answer = self
+            .client
+            .request(reply, text)
+            .await
+            .expect("the server answers");
         assert_eq!(answer.status, None);
     }
 }

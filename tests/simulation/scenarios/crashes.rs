@@ -17,7 +17,11 @@ const ACK_WAIT: Duration = Duration::from_secs(10);
 
 fn setup() -> Setup {
     Setup {
-        durable: DurableConfig { ack_wait: ACK_WAIT, max_ack_pending: 10_000, ..DurableConfig::default() },
+        durable: DurableConfig {
+            ack_wait: ACK_WAIT,
+            max_ack_pending: 10_000,
+            ..DurableConfig::default()
+        },
         ..Setup::default()
     }
 }
@@ -33,18 +37,39 @@ async fn three_crashes_with_two_thousand_in_hand_are_no_livelock() {
             pending == 2_000 && world.in_hand() >= if crash == 2 { 1 } else { 1_000 }
         };
         if crash == 0 {
-            until(&mut world, Duration::from_secs(600), "2,000 in memory", |world| world.in_hand() >= 2_000)
-                .await;
+            until(
+                &mut world,
+                Duration::from_secs(600),
+                "2,000 in memory",
+                |world| world.in_hand() >= 2_000,
+            )
+            .await;
         } else {
-            until(&mut world, Duration::from_secs(600), "many messages are in memory again", loaded).await;
+            until(
+                &mut world,
+                Duration::from_secs(600),
+                "many messages are in memory again",
+                loaded,
+            )
+            .await;
         }
         world.crash(0, Duration::from_secs(1));
         world.pass(Duration::from_secs(1)).await;
     }
     world.warehouses[0].set_latency(Duration::from_millis(1));
     let began = Instant::now();
-    settle_and_check(&mut world, Duration::from_secs(300), HashSet::new(), HashSet::new()).await;
-    assert!(began.elapsed() < ACK_WAIT * 2 + Duration::from_secs(60), "{:?}", began.elapsed());
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(300),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
+    assert!(
+        began.elapsed() < ACK_WAIT * 2 + Duration::from_secs(60),
+        "{:?}",
+        began.elapsed()
+    );
     assert_eq!(dead_letter_sequences(&world), Vec::<u64>::new());
     assert_eq!(world.warehouses[0].len(), 2_000);
 }
@@ -55,7 +80,10 @@ async fn messages_that_come_one_at_a_time_after_crashes_wait_for_no_others() {
     setup.delivery.linger = Duration::from_secs(10);
     let mut world = world_with(setup, 200);
     for _ in 0..2 {
-        until(&mut world, ACK_WAIT * 3, "many are in memory", |world| world.in_hand() >= 100).await;
+        until(&mut world, ACK_WAIT * 3, "many are in memory", |world| {
+            world.in_hand() >= 100
+        })
+        .await;
         world.crash(0, Duration::from_secs(1));
         world.pass(Duration::from_secs(1)).await;
     }
@@ -70,12 +98,25 @@ async fn poison(neighbours: usize, position: usize) {
     let poison = messages[position];
     world.poison.insert(poison.sequence);
     world.start_all();
-    settle_and_check(&mut world, Duration::from_secs(3_600), HashSet::new(), HashSet::from([poison])).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(3_600),
+        HashSet::new(),
+        HashSet::from([poison]),
+    )
+    .await;
     assert_eq!(dead_letter_sequences(&world), [poison.sequence]);
-    assert_eq!(world.server.dead_letters()[0].reason, ReasonCode::SuspectedCrash);
+    assert_eq!(
+        world.server.dead_letters()[0].reason,
+        ReasonCode::SuspectedCrash
+    );
     assert_eq!(world.warehouses[0].len(), neighbours);
     let limit = usize::try_from(world.setup.delivery.crash_limit).expect("a small number");
-    assert_eq!(world.crashes, limit - 1, "the delivery that reaches the limit is not read any more");
+    assert_eq!(
+        world.crashes,
+        limit - 1,
+        "the delivery that reaches the limit is not read any more"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,8 +149,18 @@ async fn neighbours_of_poison_pay_nothing_while_other_messages_keep_coming() {
             publish(&world, 1);
             world.pass(Duration::from_millis(200)).await;
         }
-        settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([poison])).await;
-        assert_eq!(dead_letter_sequences(&world), [poison.sequence], "crash limit {crash_limit}");
+        settle_and_check(
+            &mut world,
+            Duration::from_secs(600),
+            HashSet::new(),
+            HashSet::from([poison]),
+        )
+        .await;
+        assert_eq!(
+            dead_letter_sequences(&world),
+            [poison.sequence],
+            "crash limit {crash_limit}"
+        );
     }
 }
 
@@ -129,16 +180,35 @@ async fn acks_never_arrive(guarantee: Guarantee) -> World {
     setup.guarantee = guarantee;
     setup.delivery.crash_limit = 4;
     let mut world = world_with(setup, 20);
-    world.server.set_network(Network { lost_settlements: 1.0, ..Network::default() });
+    world.server.set_network(Network {
+        lost_settlements: 1.0,
+        ..Network::default()
+    });
     for _ in 0..4 {
         world.pass(ACK_WAIT / 2).await;
         world.crash(0, ACK_WAIT);
         world.pass(ACK_WAIT + Duration::from_secs(1)).await;
     }
     world.server.set_network(Network::default());
-    let arrivals = |world: &World| count(world, |step| matches!(step, Step::Delivered { count: 4.., .. }));
-    until(&mut world, ACK_WAIT * 3, "the crash limit is reached", |world| arrivals(world) > 0).await;
-    settle_and_check(&mut world, Duration::from_secs(300), HashSet::new(), HashSet::new()).await;
+    let arrivals = |world: &World| {
+        count(world, |step| {
+            matches!(step, Step::Delivered { count: 4.., .. })
+        })
+    };
+    until(
+        &mut world,
+        ACK_WAIT * 3,
+        "the crash limit is reached",
+        |world| arrivals(world) > 0,
+    )
+    .await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(300),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     world
 }
 
@@ -153,8 +223,15 @@ async fn what_the_sink_remembers_is_no_suspected_crash() {
 async fn what_the_sink_forgets_is_stored_or_dead_lettered() {
     let world = acks_never_arrive(Guarantee::AtLeastOnce).await;
     let suspected = world.server.dead_letters();
-    assert!(!suspected.is_empty(), "a sink without a memory cannot say that it has the messages");
-    assert!(suspected.iter().all(|letter| letter.reason == ReasonCode::SuspectedCrash));
+    assert!(
+        !suspected.is_empty(),
+        "a sink without a memory cannot say that it has the messages"
+    );
+    assert!(
+        suspected
+            .iter()
+            .all(|letter| letter.reason == ReasonCode::SuspectedCrash)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -163,11 +240,22 @@ async fn what_a_killed_server_forgets_is_not_stored_twice_by_a_sink_with_a_memor
     setup.durable.forgetful = true;
     setup.guarantee = Guarantee::EffectivelyOnce;
     let mut world = world_with(setup, 500);
-    until(&mut world, Duration::from_secs(60), "some are stored", |world| world.warehouses[0].len() >= 100)
-        .await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "some are stored",
+        |world| world.warehouses[0].len() >= 100,
+    )
+    .await;
     world.server.kill_server();
     world.pass(Duration::from_secs(1)).await;
     world.server.reconnect_all();
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(world.warehouses[0].len(), 500);
 }

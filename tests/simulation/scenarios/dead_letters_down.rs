@@ -21,7 +21,10 @@ fn setup() -> Setup {
             max_parked: Some(MAX_PARKED),
             ..DeliverySettings::default()
         },
-        durable: DurableConfig { ack_wait: Duration::from_secs(10), ..DurableConfig::default() },
+        durable: DurableConfig {
+            ack_wait: Duration::from_secs(10),
+            ..DurableConfig::default()
+        },
         ..Setup::default()
     }
 }
@@ -37,28 +40,54 @@ async fn good_ones_flow_until_the_parking_is_full(conduct: DeadLetterConduct) {
     world.start_all();
     let good = MAX_PARKED * 20;
     let flows = |world: &World| world.warehouses[0].len() == good;
-    until(&mut world, Duration::from_secs(120), "good messages flow past parked ones", flows).await;
+    until(
+        &mut world,
+        Duration::from_secs(120),
+        "good messages flow past parked ones",
+        flows,
+    )
+    .await;
     let says_so = |world: &World| {
         let daemon = world.daemons[0].as_ref().expect("it runs");
-        daemon.health.reasons().iter().any(|(reason, _)| *reason == NotReady::DeadLetterUnavailable)
+        daemon
+            .health
+            .reasons()
+            .iter()
+            .any(|(reason, _)| *reason == NotReady::DeadLetterUnavailable)
     };
-    until(&mut world, Duration::from_secs(10), "readiness names the dead-letter stream", says_so).await;
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "readiness names the dead-letter stream",
+        says_so,
+    )
+    .await;
 
     for _ in 0..50 {
         bad.insert(world.publish("src.a", true));
     }
     publish(&world, 200);
     world.pass(Duration::from_secs(120)).await;
-    assert_eq!(world.warehouses[0].len(), good, "the daemon takes no message while max_parked messages wait");
-    let settled =
-        count(&world, |step| matches!(step, Step::Settled { identity, .. } if bad.contains(identity)));
+    assert_eq!(
+        world.warehouses[0].len(),
+        good,
+        "the daemon takes no message while max_parked messages wait"
+    );
+    let settled = count(
+        &world,
+        |step| matches!(step, Step::Settled { identity, .. } if bad.contains(identity)),
+    );
     assert_eq!(settled, 0, "no ack, no term, no nak without a dead letter");
 
     world.server.set_dead_letters(DeadLetterConduct::Works);
     let expected: HashSet<_> = bad.iter().map(|identity| identity.sequence).collect();
     settle_and_check(&mut world, Duration::from_secs(120), bad, HashSet::new()).await;
     let letters = dead_letter_sequences(&world);
-    assert_eq!(letters.len(), expected.len(), "each rejected message has one dead letter");
+    assert_eq!(
+        letters.len(),
+        expected.len(),
+        "each rejected message has one dead letter"
+    );
     assert_eq!(letters.into_iter().collect::<HashSet<_>>(), expected);
     assert_eq!(world.warehouses[0].len(), good + 200);
     assert!(is_ready(&world, 0));
@@ -95,36 +124,74 @@ async fn a_dead_letter_whose_confirmation_is_lost_is_stored_once() {
 
 fn waits_for_a_dead_letter(world: &World) -> bool {
     let daemon = world.daemons[0].as_ref().expect("it runs");
-    daemon.health.reasons().iter().any(|(reason, _)| *reason == NotReady::DeadLetterUnavailable)
+    daemon
+        .health
+        .reasons()
+        .iter()
+        .any(|(reason, _)| *reason == NotReady::DeadLetterUnavailable)
 }
 
 /// A dead-letter stream with room for small letters only.
 #[tokio::test(start_paused = true)]
 async fn a_letter_that_is_refused_is_tried_at_its_own_pace_and_holds_up_no_other() {
     let mut world = World::new(setup());
-    world.server.set_dead_letters(DeadLetterConduct::FullAbove(1000));
+    world
+        .server
+        .set_dead_letters(DeadLetterConduct::FullAbove(1000));
     let mut bad = HashSet::from([world.publish_body("src.a", true, vec![b'x'; 5000])]);
     world.start_all();
-    until(&mut world, Duration::from_secs(10), "a letter waits", waits_for_a_dead_letter).await;
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "a letter waits",
+        waits_for_a_dead_letter,
+    )
+    .await;
     let rest = |world: &World, small: usize| {
         world.server.dead_letter_tries() - u64::try_from(small).expect("a small number")
     };
     for small in 1..=600 {
         bad.insert(world.publish("src.a", true));
         let confirmed = |world: &World| world.server.dead_letters().len() == small;
-        until(&mut world, Duration::from_secs(1), "a small letter is confirmed at once", confirmed).await;
-        assert!(waits_for_a_dead_letter(&world), "the daemon is not ready while a letter waits");
+        until(
+            &mut world,
+            Duration::from_secs(1),
+            "a small letter is confirmed at once",
+            confirmed,
+        )
+        .await;
+        assert!(
+            waits_for_a_dead_letter(&world),
+            "the daemon is not ready while a letter waits"
+        );
         world.pass(Duration::from_millis(100)).await;
-        assert!(waits_for_a_dead_letter(&world), "the daemon is not ready while a letter waits");
+        assert!(
+            waits_for_a_dead_letter(&world),
+            "the daemon is not ready while a letter waits"
+        );
     }
-    assert!(rest(&world, 600) < 12, "a minute: {} tries", rest(&world, 600));
+    assert!(
+        rest(&world, 600) < 12,
+        "a minute: {} tries",
+        rest(&world, 600)
+    );
     // For ten minutes only the large dead letter waits. The next small letter must not wait for the next try of the large
     // one.
     world.pass(Duration::from_secs(600)).await;
-    assert!(rest(&world, 600) < 60, "ten minutes more: {} tries", rest(&world, 600));
+    assert!(
+        rest(&world, 600) < 60,
+        "ten minutes more: {} tries",
+        rest(&world, 600)
+    );
     bad.insert(world.publish("src.a", true));
     let confirmed = |world: &World| world.server.dead_letters().len() == 601;
-    until(&mut world, Duration::from_secs(1), "a small letter is confirmed at once", confirmed).await;
+    until(
+        &mut world,
+        Duration::from_secs(1),
+        "a small letter is confirmed at once",
+        confirmed,
+    )
+    .await;
 
     world.server.set_dead_letters(DeadLetterConduct::Works);
     settle_and_check(&mut world, Duration::from_secs(60), bad, HashSet::new()).await;
@@ -136,16 +203,32 @@ async fn a_letter_that_is_refused_is_tried_at_its_own_pace_and_holds_up_no_other
 #[tokio::test(start_paused = true)]
 async fn a_hiccup_of_the_dead_letter_stream_costs_no_half_minute() {
     let mut world = World::new(Setup {
-        durable: DurableConfig { max_ack_pending: 10_000, ..DurableConfig::default() },
+        durable: DurableConfig {
+            max_ack_pending: 10_000,
+            ..DurableConfig::default()
+        },
         ..Setup::default()
     });
-    let slow = Network { settlement_latency: Duration::from_millis(500), ..Network::default() };
+    let slow = Network {
+        settlement_latency: Duration::from_millis(500),
+        ..Network::default()
+    };
     world.server.set_network(slow);
     let bad: HashSet<_> = (0..2_000).map(|_| world.publish("src.a", true)).collect();
     world.start_all();
     let are_under_way = |world: &World| world.server.dead_letters().len() >= 700;
-    until(&mut world, Duration::from_secs(10), "700 letters are stored", are_under_way).await;
-    let connection = world.daemons[0].as_ref().expect("it runs").connection.clone();
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "700 letters are stored",
+        are_under_way,
+    )
+    .await;
+    let connection = world.daemons[0]
+        .as_ref()
+        .expect("it runs")
+        .connection
+        .clone();
     connection.disconnect();
     world.pass(Duration::from_secs(1)).await;
     connection.reconnect();
@@ -158,7 +241,10 @@ async fn a_hiccup_of_the_dead_letter_stream_costs_no_half_minute() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_letter_stream_that_is_gone_is_not_stormed() {
     let mut world = World::new(Setup {
-        durable: DurableConfig { max_ack_pending: 10_000, ..DurableConfig::default() },
+        durable: DurableConfig {
+            max_ack_pending: 10_000,
+            ..DurableConfig::default()
+        },
         ..Setup::default()
     });
     world.server.set_dead_letters(DeadLetterConduct::Missing);
@@ -169,8 +255,14 @@ async fn a_dead_letter_stream_that_is_gone_is_not_stormed() {
     assert!(tries < 400, "{tries} tries in ten minutes");
     // Longer than `in_progress_cap`, which does not apply to messages that wait for their dead letter.
     world.pass(Duration::from_secs(5_000)).await;
-    let again = count(&world, |step| matches!(step, Step::Delivered { count, .. } if *count > 1));
-    assert_eq!(again, 0, "the daemon keeps the messages that wait, and none is delivered again");
+    let again = count(
+        &world,
+        |step| matches!(step, Step::Delivered { count, .. } if *count > 1),
+    );
+    assert_eq!(
+        again, 0,
+        "the daemon keeps the messages that wait, and none is delivered again"
+    );
     world.server.set_dead_letters(DeadLetterConduct::Works);
     settle_and_check(&mut world, Duration::from_secs(60), bad, HashSet::new()).await;
 }

@@ -20,10 +20,21 @@ fn setup(daemons: usize, temporary_failure_action: TemporaryFailureAction) -> Se
     } else {
         Order::Any
     };
-    let retry = Backoff { max: Duration::from_secs(3), ..Backoff::default() };
+    let retry = Backoff {
+        max: Duration::from_secs(3),
+        ..Backoff::default()
+    };
     Setup {
-        durable: DurableConfig { ack_wait: Duration::from_secs(10), ..DurableConfig::default() },
-        delivery: DeliverySettings { temporary_failure_action, order, retry, ..DeliverySettings::default() },
+        durable: DurableConfig {
+            ack_wait: Duration::from_secs(10),
+            ..DurableConfig::default()
+        },
+        delivery: DeliverySettings {
+            temporary_failure_action,
+            order,
+            retry,
+            ..DeliverySettings::default()
+        },
         daemons,
         ..Setup::default()
     }
@@ -39,19 +50,39 @@ async fn flapping(daemons: usize, action: TemporaryFailureAction) {
     let end = Instant::now() + Duration::from_secs(4 * 3_600);
     while Instant::now() < end {
         world.warehouses[0].set_conduct(Conduct::DownToWrites);
-        world.pass(Duration::from_millis(1_000 + rng.below(3_000))).await;
-        let down = if rng.below(2) == 0 { Conduct::Down } else { Conduct::Transient { probe_passes: false } };
+        world
+            .pass(Duration::from_millis(1_000 + rng.below(3_000)))
+            .await;
+        let down = if rng.below(2) == 0 {
+            Conduct::Down
+        } else {
+            Conduct::Transient {
+                probe_passes: false,
+            }
+        };
         world.warehouses[0].set_conduct(down);
         world.pass(Duration::from_secs(5 + rng.below(30))).await;
     }
     assert_eq!(world.server.dead_letters(), []);
     world.warehouses[0].set_conduct(Conduct::Works);
     world.warehouses[0].set_latency(Duration::from_millis(1));
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(world.server.dead_letters(), []);
     // One daemon can store everything while the other still waits for its next probe.
     let all_are_ready = |world: &World| (0..daemons).all(|slot| is_ready(world, slot));
-    until(&mut world, Duration::from_secs(5), "all daemons are ready", all_are_ready).await;
+    until(
+        &mut world,
+        Duration::from_secs(5),
+        "all daemons are ready",
+        all_are_ready,
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,6 +119,12 @@ async fn restarts_during_an_outage_cost_nothing() {
     }
     world.warehouses[0].set_conduct(Conduct::Works);
     world.start_all();
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(world.server.dead_letters(), []);
 }

@@ -30,11 +30,18 @@ fn world_with(setup: Setup, messages: usize) -> World {
 }
 
 fn publish(world: &World, messages: usize) -> Vec<Identity> {
-    (0..messages).map(|number| world.publish(&format!("src.{}", number % 5), false)).collect()
+    (0..messages)
+        .map(|number| world.publish(&format!("src.{}", number % 5), false))
+        .collect()
 }
 
 /// Lets the world run until `reached` is true, for `patience` at most.
-async fn until(world: &mut World, patience: Duration, what: &str, reached: impl Fn(&World) -> bool) {
+async fn until(
+    world: &mut World,
+    patience: Duration,
+    what: &str,
+    reached: impl Fn(&World) -> bool,
+) {
     let give_up = Instant::now() + patience;
     while !reached(world) {
         assert!(Instant::now() < give_up, "not within {patience:?}: {what}");
@@ -52,7 +59,10 @@ async fn trickle_until_dead_letters(world: &mut World, letters: usize) -> usize 
         publish(world, 1);
         world.pass(Duration::from_secs(1)).await;
     }
-    panic!("{letters} dead letters are missing: {:?}", world.server.unsettled());
+    panic!(
+        "{letters} dead letters are missing: {:?}",
+        world.server.unsettled()
+    );
 }
 
 /// Lets everything settle and checks every invariant; `bad` and `doomed` are the messages that may be dead-lettered.
@@ -63,8 +73,14 @@ async fn settle_and_check(
     doomed: HashSet<Identity>,
 ) {
     let began = Instant::now();
-    assert!(world.settle_down(patience).await, "not settled within {patience:?}: {:?}", world.server.facts());
-    world.journal().note(format!("settled after {:?}", began.elapsed()));
+    assert!(
+        world.settle_down(patience).await,
+        "not settled within {patience:?}: {:?}",
+        world.server.facts()
+    );
+    world
+        .journal()
+        .note(format!("settled after {:?}", began.elapsed()));
     assert_eq!(world.failures, Vec::<String>::new());
     let expectations = Expectations {
         bad,
@@ -80,21 +96,33 @@ async fn settle_and_check(
 }
 
 fn dead_letter_sequences(world: &World) -> Vec<u64> {
-    let mut sequences: Vec<_> =
-        world.server.dead_letters().iter().map(|letter: &DeadLetter| letter.identity.sequence).collect();
+    let mut sequences: Vec<_> = world
+        .server
+        .dead_letters()
+        .iter()
+        .map(|letter: &DeadLetter| letter.identity.sequence)
+        .collect();
     sequences.sort_unstable();
     sequences
 }
 
 fn stored_sequences(world: &World) -> Vec<u64> {
-    world.warehouses[0].records().iter().map(|record| record.identity.sequence).collect()
+    world.warehouses[0]
+        .records()
+        .iter()
+        .map(|record| record.identity.sequence)
+        .collect()
 }
 
 fn is_ready(world: &World, slot: usize) -> bool {
-    world.daemons[slot].as_ref().is_some_and(|daemon| daemon.health.is_ready())
+    world.daemons[slot]
+        .as_ref()
+        .is_some_and(|daemon| daemon.health.is_ready())
 }
 
 /// How many steps of the journal fit the pattern.
 fn count(world: &World, pattern: impl Fn(&Step) -> bool) -> usize {
-    world.journal().read(|entries| entries.iter().filter(|entry| pattern(&entry.step)).count())
+    world
+        .journal()
+        .read(|entries| entries.iter().filter(|entry| pattern(&entry.step)).count())
 }

@@ -9,13 +9,17 @@ use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 
 use super::{
-    dead_letter_sequences, is_ready, publish, settle_and_check, trickle_until_dead_letters, until, world_with,
+    dead_letter_sequences, is_ready, publish, settle_and_check, trickle_until_dead_letters, until,
+    world_with,
 };
 use crate::world::{Setup, World};
 
 fn setup() -> Setup {
     Setup {
-        durable: DurableConfig { max_ack_pending: 10_000, ..DurableConfig::default() },
+        durable: DurableConfig {
+            max_ack_pending: 10_000,
+            ..DurableConfig::default()
+        },
         ..Setup::default()
     }
 }
@@ -24,13 +28,28 @@ fn setup() -> Setup {
 async fn outage(conduct: Conduct, says_so: bool) {
     let mut world = world_with(setup(), 6_000);
     world.warehouses[0].set_latency(Duration::from_secs(10));
-    until(&mut world, Duration::from_secs(300), "2,000 in memory", |world| world.in_hand() >= 2_000).await;
+    until(
+        &mut world,
+        Duration::from_secs(300),
+        "2,000 in memory",
+        |world| world.in_hand() >= 2_000,
+    )
+    .await;
     world.warehouses[0].set_conduct(conduct);
     world.warehouses[0].set_latency(Duration::from_millis(1));
     world.pass(Duration::from_secs(60)).await;
-    assert!(!says_so || !is_ready(&world, 0), "the daemon is not ready after an outage of a minute");
+    assert!(
+        !says_so || !is_ready(&world, 0),
+        "the daemon is not ready after an outage of a minute"
+    );
     world.warehouses[0].set_conduct(Conduct::Works);
-    settle_and_check(&mut world, Duration::from_secs(300), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(300),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(dead_letter_sequences(&world), Vec::<u64>::new());
     assert_eq!(world.warehouses[0].len(), 6_000);
     assert!(is_ready(&world, 0));
@@ -43,7 +62,13 @@ async fn a_sink_that_is_down_for_a_minute_costs_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sink_that_fails_with_its_probe_for_a_minute_costs_nothing() {
-    outage(Conduct::Transient { probe_passes: false }, true).await;
+    outage(
+        Conduct::Transient {
+            probe_passes: false,
+        },
+        true,
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,7 +84,13 @@ async fn a_sink_that_hangs_for_a_minute_costs_nothing() {
 /// The deadline of a write does not include the time in which the batch waits for the batches before it.
 #[tokio::test(start_paused = true)]
 async fn a_sink_that_is_slow_but_in_time_writes_nothing_twice() {
-    let mut world = world_with(Setup { guarantee: Guarantee::AtLeastOnce, ..setup() }, 5_000);
+    let mut world = world_with(
+        Setup {
+            guarantee: Guarantee::AtLeastOnce,
+            ..setup()
+        },
+        5_000,
+    );
     let latency = world.setup.delivery.write_timeout.mul_f64(0.7);
     world.warehouses[0].set_latency(latency);
     settle_and_check(&mut world, latency * 40, HashSet::new(), HashSet::new()).await;
@@ -71,13 +102,25 @@ async fn a_sink_that_is_slow_but_in_time_writes_nothing_twice() {
 async fn a_sink_that_hangs_is_not_called_well_between_two_writes() {
     let mut world = world_with(setup(), 1);
     world.warehouses[0].set_conduct(Conduct::Hangs);
-    until(&mut world, Duration::from_secs(60), "the daemon is not ready", |world| !is_ready(world, 0)).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the daemon is not ready",
+        |world| !is_ready(world, 0),
+    )
+    .await;
     for _ in 0..6_000 {
         world.pass(Duration::from_millis(100)).await;
         assert!(!is_ready(&world, 0), "{:?}", world.server.facts());
     }
     world.warehouses[0].set_conduct(Conduct::Works);
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert!(is_ready(&world, 0));
 }
 
@@ -88,8 +131,13 @@ async fn a_sink_that_does_not_say_what_it_has_is_down() {
     setup.delivery.crash_limit = 2;
     let mut world = world_with(setup, 1);
     world.warehouses[0].set_latency(Duration::from_secs(20));
-    until(&mut world, Duration::from_secs(60), "the message is in memory", |world| world.in_hand() == 1)
-        .await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the message is in memory",
+        |world| world.in_hand() == 1,
+    )
+    .await;
     world.crash(0, Duration::from_secs(1));
     world.pass(Duration::from_secs(5)).await;
     world.warehouses[0].set_conduct(Conduct::Hangs);
@@ -99,7 +147,13 @@ async fn a_sink_that_does_not_say_what_it_has_is_down() {
         assert!(!is_ready(&world, 0), "{:?}", world.server.facts());
     }
     world.warehouses[0].set_conduct(Conduct::Works);
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
 }
 
 /// One record among a thousand good ones has a fault of its own.
@@ -109,10 +163,21 @@ async fn one_bad_record(fault: RecordFault, reason: ReasonCode) {
     world.warehouses[0].set_record_fault(500, Some(fault));
     world.start_all();
     let good_ones = |world: &World| world.warehouses[0].len() == 1_000;
-    until(&mut world, Duration::from_secs(10), "every good record is stored", good_ones).await;
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "every good record is stored",
+        good_ones,
+    )
+    .await;
     let later = trickle_until_dead_letters(&mut world, 1).await;
-    settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([messages[499]]))
-        .await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(600),
+        HashSet::new(),
+        HashSet::from([messages[499]]),
+    )
+    .await;
     assert_eq!(dead_letter_sequences(&world), [500]);
     assert_eq!(world.server.dead_letters()[0].reason, reason);
     assert_eq!(world.warehouses[0].len(), 1_000 + later);
@@ -145,18 +210,44 @@ async fn a_record_that_is_tried_again_stops_nobody_after_a_reconnect() {
     let faulty = world.publish("src.a", false);
     world.warehouses[0].set_record_fault(faulty.sequence, Some(RecordFault::Transient));
     world.start_all();
-    until(&mut world, Duration::from_secs(10), "sink probed", |world| world.warehouses[0].probes() > 0).await;
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "sink probed",
+        |world| world.warehouses[0].probes() > 0,
+    )
+    .await;
     for _ in 0..3 {
-        world.daemons[0].as_ref().expect("it runs").connection.disconnect();
+        world.daemons[0]
+            .as_ref()
+            .expect("it runs")
+            .connection
+            .disconnect();
         world.pass(Duration::from_secs(2)).await;
-        world.daemons[0].as_ref().expect("it runs").connection.reconnect();
+        world.daemons[0]
+            .as_ref()
+            .expect("it runs")
+            .connection
+            .reconnect();
         let before = world.warehouses[0].len();
         publish(&world, 100);
         let flows = |world: &World| world.warehouses[0].len() == before + 100;
-        until(&mut world, Duration::from_secs(10), "the daemon writes good messages", flows).await;
+        until(
+            &mut world,
+            Duration::from_secs(10),
+            "the daemon writes good messages",
+            flows,
+        )
+        .await;
     }
     trickle_until_dead_letters(&mut world, 1).await;
-    settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([faulty])).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(600),
+        HashSet::new(),
+        HashSet::from([faulty]),
+    )
+    .await;
     assert_eq!(dead_letter_sequences(&world), [faulty.sequence]);
 }
 
@@ -166,9 +257,27 @@ async fn after_a_refused_record_had_seemed_an_outage_an_idle_stream_is_ready() {
     let faulty = world.publish("src.a", false);
     world.warehouses[0].set_record_fault(faulty.sequence, Some(RecordFault::Down));
     world.start_all();
-    until(&mut world, Duration::from_secs(10), "the daemon is not ready", |world| !is_ready(world, 0)).await;
+    until(
+        &mut world,
+        Duration::from_secs(10),
+        "the daemon is not ready",
+        |world| !is_ready(world, 0),
+    )
+    .await;
     world.warehouses[0].set_record_fault(faulty.sequence, Some(RecordFault::Refused));
-    settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), HashSet::from([faulty])).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(600),
+        HashSet::new(),
+        HashSet::from([faulty]),
+    )
+    .await;
     assert_eq!(dead_letter_sequences(&world), [faulty.sequence]);
-    assert!(is_ready(&world, 0), "{:?}", world.daemons[0].as_ref().map(|daemon| daemon.health.reasons()));
+    assert!(
+        is_ready(&world, 0),
+        "{:?}",
+        world.daemons[0]
+            .as_ref()
+            .map(|daemon| daemon.health.reasons())
+    );
 }

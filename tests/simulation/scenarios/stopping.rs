@@ -27,30 +27,72 @@ fn setup() -> Setup {
 async fn a_stop_in_full_flow_writes_what_is_in_hand_and_repeats_nothing() {
     let mut world = world_with(setup(), 3_000);
     world.warehouses[0].set_latency(Duration::from_millis(20));
-    until(&mut world, Duration::from_secs(60), "full flow", |world| world.warehouses[0].len() >= 500).await;
+    until(&mut world, Duration::from_secs(60), "full flow", |world| {
+        world.warehouses[0].len() >= 500
+    })
+    .await;
     let ended = world.stop(0).await;
-    assert_eq!(ended, Some(Ended { drained: true, unfinished: 0 }));
+    assert_eq!(
+        ended,
+        Some(Ended {
+            drained: true,
+            unfinished: 0
+        })
+    );
     assert_eq!(world.server.facts().map(|facts| facts.ack_pending), Some(0));
     world.start(0);
-    settle_and_check(&mut world, Duration::from_secs(120), HashSet::new(), HashSet::new()).await;
-    let again = count(&world, |step| matches!(step, Step::Delivered { count, .. } if *count > 1));
-    assert_eq!(again, 0, "after an orderly stop the server delivers nothing again");
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(120),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
+    let again = count(
+        &world,
+        |step| matches!(step, Step::Delivered { count, .. } if *count > 1),
+    );
+    assert_eq!(
+        again, 0,
+        "after an orderly stop the server delivers nothing again"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stop_with_a_sink_that_hangs_ends_in_time_and_loses_nothing() {
     let mut world = world_with(setup(), 300);
-    until(&mut world, Duration::from_secs(60), "some are stored", |world| world.warehouses[0].len() >= 30)
-        .await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "some are stored",
+        |world| world.warehouses[0].len() >= 30,
+    )
+    .await;
     world.warehouses[0].set_conduct(Conduct::Hangs);
-    until(&mut world, Duration::from_secs(60), "some are in memory", |world| world.in_hand() >= 30).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "some are in memory",
+        |world| world.in_hand() >= 30,
+    )
+    .await;
     let began = Instant::now();
     let ended = world.stop(0).await.expect("it stops");
-    assert!(began.elapsed() <= SHUTDOWN + Duration::from_millis(1), "{:?}", began.elapsed());
+    assert!(
+        began.elapsed() <= SHUTDOWN + Duration::from_millis(1),
+        "{:?}",
+        began.elapsed()
+    );
     assert!(!ended.drained && ended.unfinished > 0, "{ended:?}");
     world.warehouses[0].set_conduct(Conduct::Works);
     world.start(0);
-    settle_and_check(&mut world, Duration::from_secs(300), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(300),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(world.warehouses[0].len(), 300);
 }
 
@@ -58,17 +100,44 @@ async fn a_stop_with_a_sink_that_hangs_ends_in_time_and_loses_nothing() {
 async fn a_stop_on_hold_gives_everything_back_at_once() {
     let mut world = world_with(setup(), 300);
     world.warehouses[0].set_latency(Duration::from_secs(1));
-    until(&mut world, Duration::from_secs(60), "some are in memory", |world| world.in_hand() >= 30).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "some are in memory",
+        |world| world.in_hand() >= 30,
+    )
+    .await;
     world.warehouses[0].set_conduct(Conduct::Down);
     let holds = |world: &World| !super::is_ready(world, 0);
-    until(&mut world, Duration::from_secs(30), "the daemon holds", holds).await;
+    until(
+        &mut world,
+        Duration::from_secs(30),
+        "the daemon holds",
+        holds,
+    )
+    .await;
     let ended = world.stop(0).await;
-    assert_eq!(ended, Some(Ended { drained: true, unfinished: 0 }));
+    assert_eq!(
+        ended,
+        Some(Ended {
+            drained: true,
+            unfinished: 0
+        })
+    );
     world.warehouses[0].set_conduct(Conduct::Works);
     let began = Instant::now();
     world.start(0);
-    settle_and_check(&mut world, Duration::from_secs(60), HashSet::new(), HashSet::new()).await;
-    assert!(began.elapsed() < world.setup.durable.ack_wait, "no message waits for an ack wait");
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(60),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
+    assert!(
+        began.elapsed() < world.setup.durable.ack_wait,
+        "no message waits for an ack wait"
+    );
 }
 
 /// If jetsink sends a nak while it has an open pull, the message comes back at once, again and again, until it is
@@ -76,18 +145,47 @@ async fn a_stop_on_hold_gives_everything_back_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_stop_on_hold_with_a_wide_pull_open_spends_one_delivery_each() {
     let mut world = world_with(setup(), 3_000);
-    until(&mut world, Duration::from_secs(60), "all is stored", |world| world.warehouses[0].len() == 3_000)
-        .await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "all is stored",
+        |world| world.warehouses[0].len() == 3_000,
+    )
+    .await;
     world.pass(Duration::from_secs(6)).await;
     world.warehouses[0].set_conduct(Conduct::Down);
     publish(&world, 20);
-    until(&mut world, Duration::from_secs(30), "the daemon holds", |world| !super::is_ready(world, 0)).await;
-    assert_eq!(world.stop(0).await, Some(Ended { drained: true, unfinished: 0 }));
-    let twice = count(&world, |step| matches!(step, Step::Delivered { count, .. } if *count > 1));
-    assert_eq!(twice, 0, "the server delivers nothing again to the daemon that stops");
+    until(
+        &mut world,
+        Duration::from_secs(30),
+        "the daemon holds",
+        |world| !super::is_ready(world, 0),
+    )
+    .await;
+    assert_eq!(
+        world.stop(0).await,
+        Some(Ended {
+            drained: true,
+            unfinished: 0
+        })
+    );
+    let twice = count(
+        &world,
+        |step| matches!(step, Step::Delivered { count, .. } if *count > 1),
+    );
+    assert_eq!(
+        twice, 0,
+        "the server delivers nothing again to the daemon that stops"
+    );
     world.warehouses[0].set_conduct(Conduct::Works);
     world.start(0);
-    settle_and_check(&mut world, Duration::from_secs(60), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(60),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
     assert_eq!(world.warehouses[0].len(), 3_020);
 }
 
@@ -95,17 +193,44 @@ async fn a_stop_on_hold_with_a_wide_pull_open_spends_one_delivery_each() {
 async fn a_stop_on_hold_waits_for_no_probe_of_a_disk_that_hangs() {
     let mut world = world_with(setup(), 30);
     world.warehouses[0].set_conduct(Conduct::Hangs);
-    let holds =
-        |world: &World| world.daemons.iter().flatten().all(|daemon| daemon.metrics.hold_active.value() == 1);
-    until(&mut world, Duration::from_secs(600), "the daemon holds", holds).await;
+    let holds = |world: &World| {
+        world
+            .daemons
+            .iter()
+            .flatten()
+            .all(|daemon| daemon.metrics.hold_active.value() == 1)
+    };
+    until(
+        &mut world,
+        Duration::from_secs(600),
+        "the daemon holds",
+        holds,
+    )
+    .await;
     // By then the daemon has begun its first probe, and has read the durable.
     world.pass(Duration::from_secs(15)).await;
     let began = Instant::now();
-    assert_eq!(world.stop(0).await, Some(Ended { drained: true, unfinished: 0 }));
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert_eq!(
+        world.stop(0).await,
+        Some(Ended {
+            drained: true,
+            unfinished: 0
+        })
+    );
+    assert!(
+        began.elapsed() < Duration::from_secs(10),
+        "{:?}",
+        began.elapsed()
+    );
     world.warehouses[0].set_conduct(Conduct::Works);
     world.start(0);
-    settle_and_check(&mut world, Duration::from_secs(60), HashSet::new(), HashSet::new()).await;
+    settle_and_check(
+        &mut world,
+        Duration::from_secs(60),
+        HashSet::new(),
+        HashSet::new(),
+    )
+    .await;
 }
 
 /// An idle daemon probes its sink from time to time. Messages that arrive meanwhile are written, also if the stop
@@ -119,9 +244,21 @@ async fn a_stop_while_an_idle_daemon_tries_its_sink_repeats_nothing() {
         world.pass(Duration::from_millis(5_000 + 300 * step)).await;
         publish(&world, 3);
         world.pass(Duration::from_millis(10)).await;
-        assert_eq!(world.stop(0).await, Some(Ended { drained: true, unfinished: 0 }));
+        assert_eq!(
+            world.stop(0).await,
+            Some(Ended {
+                drained: true,
+                unfinished: 0
+            })
+        );
     }
     assert_eq!(world.warehouses[0].len(), 60);
-    let again = count(&world, |step| matches!(step, Step::Delivered { count, .. } if *count > 1));
-    assert_eq!(again, 0, "after an orderly stop the server delivers nothing again");
+    let again = count(
+        &world,
+        |step| matches!(step, Step::Delivered { count, .. } if *count > 1),
+    );
+    assert_eq!(
+        again, 0,
+        "after an orderly stop the server delivers nothing again"
+    );
 }

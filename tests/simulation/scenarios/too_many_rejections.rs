@@ -17,18 +17,32 @@ const LIMIT: usize = 20;
 const SOME: usize = 16 * 12;
 
 fn setup(breaker: Option<BreakerSettings>) -> Setup {
-    let delivery =
-        DeliverySettings { batch_size: 20, max_in_flight_batches: 2, breaker, ..DeliverySettings::default() };
-    Setup { delivery, ..Setup::default() }
+    let delivery = DeliverySettings {
+        batch_size: 20,
+        max_in_flight_batches: 2,
+        breaker,
+        ..DeliverySettings::default()
+    };
+    Setup {
+        delivery,
+        ..Setup::default()
+    }
 }
 
 fn breaker() -> Option<BreakerSettings> {
-    Some(BreakerSettings { rejected: LIMIT, of: 50 })
+    Some(BreakerSettings {
+        rejected: LIMIT,
+        of: 50,
+    })
 }
 
 fn holds(world: &World) -> bool {
     let daemon = world.daemons[0].as_ref().expect("it runs");
-    daemon.health.reasons().iter().any(|(reason, _)| *reason == NotReady::TooManyRejections)
+    daemon
+        .health
+        .reasons()
+        .iter()
+        .any(|(reason, _)| *reason == NotReady::TooManyRejections)
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,18 +51,35 @@ async fn a_bad_deploy_does_not_empty_the_stream_into_the_dead_letters() {
     publish(&world, 200);
     let bad: HashSet<_> = (0..1_000).map(|_| world.publish("src.a", true)).collect();
     world.start_all();
-    until(&mut world, Duration::from_secs(60), "the breaker is open, and readiness says so", holds).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the breaker is open, and readiness says so",
+        holds,
+    )
+    .await;
     world.pass(Duration::from_secs(1_800)).await;
     assert!(holds(&world));
-    assert_eq!(world.warehouses[0].len(), 200, "the sink has the good messages from before");
+    assert_eq!(
+        world.warehouses[0].len(),
+        200,
+        "the sink has the good messages from before"
+    );
     let letters = dead_letter_sequences(&world).len();
-    assert!(letters <= LIMIT + SOME, "{letters} dead letters in half an hour");
+    assert!(
+        letters <= LIMIT + SOME,
+        "{letters} dead letters in half an hour"
+    );
     // The operator restarts the daemon without a breaker.
     world.stop(0).await;
     world.setup = setup(None);
     world.start_all();
     settle_and_check(&mut world, Duration::from_secs(300), bad, HashSet::new()).await;
-    assert_eq!(dead_letter_sequences(&world).len(), 1_000, "each rejected message has one dead letter");
+    assert_eq!(
+        dead_letter_sequences(&world).len(),
+        1_000,
+        "each rejected message has one dead letter"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,9 +88,19 @@ async fn after_a_burst_of_bad_messages_it_goes_on_by_itself() {
     let bad: HashSet<_> = (0..30).map(|_| world.publish("src.a", true)).collect();
     publish(&world, 500);
     world.start_all();
-    until(&mut world, Duration::from_secs(60), "the breaker is open, and readiness says so", holds).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the breaker is open, and readiness says so",
+        holds,
+    )
+    .await;
     settle_and_check(&mut world, Duration::from_secs(300), bad, HashSet::new()).await;
-    assert_eq!(dead_letter_sequences(&world).len(), 30, "each rejected message has one dead letter");
+    assert_eq!(
+        dead_letter_sequences(&world).len(),
+        30,
+        "each rejected message has one dead letter"
+    );
     assert_eq!(world.warehouses[0].len(), 500);
     assert!(is_ready(&world, 0));
 }
@@ -69,29 +110,51 @@ async fn a_stop_while_it_holds_gives_everything_back() {
     let mut world = World::new(setup(breaker()));
     let bad: HashSet<_> = (0..100).map(|_| world.publish("src.a", true)).collect();
     world.start_all();
-    until(&mut world, Duration::from_secs(60), "the breaker is open, and readiness says so", holds).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the breaker is open, and readiness says so",
+        holds,
+    )
+    .await;
     let ended = world.stop(0).await.expect("it stops");
     assert!(ended.drained, "{ended:?}");
     world.setup = setup(None);
     world.start_all();
     settle_and_check(&mut world, Duration::from_secs(300), bad, HashSet::new()).await;
-    assert_eq!(dead_letter_sequences(&world).len(), 100, "each rejected message has one dead letter");
+    assert_eq!(
+        dead_letter_sequences(&world).len(),
+        100,
+        "each rejected message has one dead letter"
+    );
 }
 
 /// Hundreds of bad messages arrive, then the producer is mended. The withheld ones leave no room for new messages.
 async fn a_mended_producer_is_noticed(daemons: usize, max_ack_pending: usize) {
     let mut world = World::new(Setup {
-        durable: DurableConfig { max_ack_pending, ..DurableConfig::default() },
+        durable: DurableConfig {
+            max_ack_pending,
+            ..DurableConfig::default()
+        },
         daemons,
         ..setup(breaker())
     });
     let bad: HashSet<_> = (0..400).map(|_| world.publish("src.a", true)).collect();
     publish(&world, 100);
     world.start_all();
-    until(&mut world, Duration::from_secs(60), "the breaker is open, and readiness says so", holds).await;
+    until(
+        &mut world,
+        Duration::from_secs(60),
+        "the breaker is open, and readiness says so",
+        holds,
+    )
+    .await;
     world.pass(Duration::from_secs(1_800)).await;
     let letters = dead_letter_sequences(&world).len();
-    assert!(letters <= (LIMIT + SOME) * daemons, "{letters} dead letters in half an hour");
+    assert!(
+        letters <= (LIMIT + SOME) * daemons,
+        "{letters} dead letters in half an hour"
+    );
     let mut good = 100;
     let give_up = Instant::now() + Duration::from_secs(12 * 3_600);
     while (0..daemons).any(|slot| !is_ready(&world, slot)) {
@@ -100,7 +163,11 @@ async fn a_mended_producer_is_noticed(daemons: usize, max_ack_pending: usize) {
         world.pass(Duration::from_secs(60)).await;
     }
     settle_and_check(&mut world, Duration::from_secs(300), bad, HashSet::new()).await;
-    assert_eq!(dead_letter_sequences(&world).len(), 400, "each rejected message has one dead letter");
+    assert_eq!(
+        dead_letter_sequences(&world).len(),
+        400,
+        "each rejected message has one dead letter"
+    );
     assert_eq!(world.warehouses[0].len(), good);
     assert!((0..daemons).all(|slot| is_ready(&world, slot)));
 }

@@ -3,15 +3,18 @@
 use super::*;
 
 fn signed(algorithm: Algorithm) -> Message {
-    Message::new("orders.new", b"body").header("Nats-Msg-Id", "m1").signed_by(
-        &key(algorithm),
-        "k1",
-        DEFAULT_FIELDS,
-    )
+    Message::new("orders.new", b"body")
+        .header("Nats-Msg-Id", "m1")
+        .signed_by(&key(algorithm), "k1", DEFAULT_FIELDS)
 }
 
 fn check(algorithm: Algorithm) -> AuthenticityCheck {
-    open(vec![rule("orders.>", algorithm, vec![verifying(&key(algorithm), "k1")], DEFAULT_FIELDS)])
+    open(vec![rule(
+        "orders.>",
+        algorithm,
+        vec![verifying(&key(algorithm), "k1")],
+        DEFAULT_FIELDS,
+    )])
 }
 
 const NAMES: [&str; 3] = [
@@ -30,15 +33,24 @@ fn the_first_rule_that_matches_decides_and_what_none_covers_is_rejected() {
     ];
     let strict = open(rules.clone());
     assert_eq!(reason(&strict, &Message::new("orders.open.1", b"")), None);
-    assert_eq!(reason(&strict, &Message::new("orders.new", b"")), Some(ReasonCode::AlgorithmHeaderMissing));
+    assert_eq!(
+        reason(&strict, &Message::new("orders.new", b"")),
+        Some(ReasonCode::AlgorithmHeaderMissing)
+    );
     assert_eq!(
         reason(&strict, &Message::new("other", b"")),
         Some(ReasonCode::SubjectNotCoveredByAuthenticityPolicy)
     );
-    let settings =
-        AuthenticitySettings { headers: AuthenticityHeaders::default(), rules, allow_unmatched: true };
-    let lenient =
-        AuthenticityCheck::open(Authenticity::Required(settings), &MetadataSettings::default()).unwrap();
+    let settings = AuthenticitySettings {
+        headers: AuthenticityHeaders::default(),
+        rules,
+        allow_unmatched: true,
+    };
+    let lenient = AuthenticityCheck::open(
+        Authenticity::Required(settings),
+        &MetadataSettings::default(),
+    )
+    .unwrap();
     assert_eq!(reason(&lenient, &Message::new("other", b"")), None);
 }
 
@@ -57,14 +69,38 @@ fn reasons_come_in_the_order_of_formats_2() {
         assert_eq!(reason(&check, &message), None);
         let mut bare = Message::new("orders.new", b"body");
         for (name, wrong, missing, mismatch) in [
-            (NAMES[0], "rsa", ReasonCode::AlgorithmHeaderMissing, ReasonCode::AlgorithmMismatch),
-            (NAMES[1], "k2", ReasonCode::KeyIdHeaderMissing, ReasonCode::KeyIdMismatch),
-            (NAMES[2], "AAAA", ReasonCode::SignatureHeaderMissing, ReasonCode::SignatureInvalid),
+            (
+                NAMES[0],
+                "rsa",
+                ReasonCode::AlgorithmHeaderMissing,
+                ReasonCode::AlgorithmMismatch,
+            ),
+            (
+                NAMES[1],
+                "k2",
+                ReasonCode::KeyIdHeaderMissing,
+                ReasonCode::KeyIdMismatch,
+            ),
+            (
+                NAMES[2],
+                "AAAA",
+                ReasonCode::SignatureHeaderMissing,
+                ReasonCode::SignatureInvalid,
+            ),
         ] {
             assert_eq!(reason(&check, &bare), Some(missing));
-            assert_eq!(reason(&check, &bare.clone().header(name, " \t")), Some(missing));
-            assert_eq!(reason(&check, &bare.clone().header(name, wrong)), Some(mismatch));
-            assert_eq!(reason(&check, &bare.clone().header(name, b"\xff")), Some(mismatch));
+            assert_eq!(
+                reason(&check, &bare.clone().header(name, " \t")),
+                Some(missing)
+            );
+            assert_eq!(
+                reason(&check, &bare.clone().header(name, wrong)),
+                Some(mismatch)
+            );
+            assert_eq!(
+                reason(&check, &bare.clone().header(name, b"\xff")),
+                Some(mismatch)
+            );
             let (_, right) = message.headers.iter().find(|(own, _)| own == name).unwrap();
             bare = bare.header(name, right);
         }
@@ -78,11 +114,25 @@ fn the_algorithm_is_compared_after_trimming_and_folding() {
     let check = check(Algorithm::HmacSha256);
     let message = signed(Algorithm::HmacSha256).without(NAMES[0]);
     for text in ["hmac-sha256", " HMAC_SHA256 ", "Hmac-Sha256"] {
-        assert_eq!(reason(&check, &message.clone().header(NAMES[0], text)), None, "{text}");
+        assert_eq!(
+            reason(&check, &message.clone().header(NAMES[0], text)),
+            None,
+            "{text}"
+        );
     }
-    for text in ["hmac-sha25", "hmac-sha2567", "ed25519", "hmac sha256", "none"] {
+    for text in [
+        "hmac-sha25",
+        "hmac-sha2567",
+        "ed25519",
+        "hmac sha256",
+        "none",
+    ] {
         let mismatch = Some(ReasonCode::AlgorithmMismatch);
-        assert_eq!(reason(&check, &message.clone().header(NAMES[0], text)), mismatch, "{text}");
+        assert_eq!(
+            reason(&check, &message.clone().header(NAMES[0], text)),
+            mismatch,
+            "{text}"
+        );
     }
 }
 
@@ -99,9 +149,15 @@ fn a_redriven_message_is_as_authentic_as_its_original() {
         };
         let check = check(algorithm);
         assert_eq!(reason(&check, &redriven("m1")), None);
-        assert_eq!(reason(&check, &redriven("m2")), Some(ReasonCode::SignatureInvalid));
+        assert_eq!(
+            reason(&check, &redriven("m2")),
+            Some(ReasonCode::SignatureInvalid)
+        );
         let twice = redriven("m1").header("jetsink-original-nats-msg-id", "m2");
-        assert_eq!(reason(&check, &twice), Some(ReasonCode::AuthenticityHeaderAmbiguous));
+        assert_eq!(
+            reason(&check, &twice),
+            Some(ReasonCode::AuthenticityHeaderAmbiguous)
+        );
     }
 }
 
@@ -109,7 +165,12 @@ fn a_redriven_message_is_as_authentic_as_its_original() {
 fn a_header_that_the_check_rests_on_is_there_once() {
     let key = key(Algorithm::HmacSha256);
     let every = SignedField::ALL;
-    let check = open(vec![rule(">", Algorithm::HmacSha256, vec![verifying(&key, "k1")], every)]);
+    let check = open(vec![rule(
+        ">",
+        Algorithm::HmacSha256,
+        vec![verifying(&key, "k1")],
+        every,
+    )]);
     let ambiguous = Some(ReasonCode::AuthenticityHeaderAmbiguous);
     let plain = Message::new("a", b"")
         .header("Nats-Msg-Id", "m1")
@@ -124,15 +185,32 @@ fn a_header_that_the_check_rests_on_is_there_once() {
     assert_eq!(reason(&check, &message), None);
     for (name, value) in message.headers.clone() {
         let expected = if name == "Other" { None } else { ambiguous };
-        assert_eq!(reason(&check, &message.clone().header(&name, &value)), expected, "{name}");
-        assert_eq!(reason(&check, &message.clone().header(&name.to_uppercase(), &value)), expected, "{name}");
+        assert_eq!(
+            reason(&check, &message.clone().header(&name, &value)),
+            expected,
+            "{name}"
+        );
+        assert_eq!(
+            reason(
+                &check,
+                &message.clone().header(&name.to_uppercase(), &value)
+            ),
+            expected,
+            "{name}"
+        );
     }
     // jetsink looks for repeated headers before it checks anything else.
-    let nothing = Message::new("a", b"").header(NAMES[2], "").header("nats-sinks-authenticity-SIGNATURE", "");
+    let nothing = Message::new("a", b"")
+        .header(NAMES[2], "")
+        .header("nats-sinks-authenticity-SIGNATURE", "");
     assert_eq!(reason(&check, &nothing), ambiguous);
     // A header can occur twice if the signature does not cover its field.
-    let fewer =
-        open(vec![rule(">", Algorithm::HmacSha256, vec![verifying(&key, "k1")], &[SignedField::Subject])]);
+    let fewer = open(vec![rule(
+        ">",
+        Algorithm::HmacSha256,
+        vec![verifying(&key, "k1")],
+        &[SignedField::Subject],
+    )]);
     let message = Message::new("a", b"")
         .header("Nats-Sinks-Priority", "a")
         .header("Nats-Sinks-Priority", "b")
@@ -146,17 +224,22 @@ fn a_header_that_the_check_rests_on_is_there_once() {
 fn an_omitted_body_is_never_verified() {
     for algorithm in BOTH {
         let check = check(algorithm);
-        let message = Message::new("orders.new", b"").header("Nats-Msg-Id", "m1").signed_by(
-            &key(algorithm),
-            "k1",
-            DEFAULT_FIELDS,
-        );
+        let message = Message::new("orders.new", b"")
+            .header("Nats-Msg-Id", "m1")
+            .signed_by(&key(algorithm), "k1", DEFAULT_FIELDS);
         let mut envelope = message.envelope();
         assert_eq!(judge(&check, &envelope), Ok(()));
-        envelope.body = Body::Omitted { original_size: Some(0), malformed: false };
+        envelope.body = Body::Omitted {
+            original_size: Some(0),
+            malformed: false,
+        };
         let rejection = judge(&check, &envelope).unwrap_err();
         assert_eq!(rejection.reason, ReasonCode::SignatureInvalid);
-        assert!(rejection.detail.contains("headers-only"), "{}", rejection.detail);
+        assert!(
+            rejection.detail.contains("headers-only"),
+            "{}",
+            rejection.detail
+        );
     }
 }
 
@@ -173,11 +256,19 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
         })
     };
     let fields = [SignedField::Subject, SignedField::MissionMetadata];
-    let check = open(vec![rule(">", Algorithm::HmacSha256, vec![verifying(&key, "k1")], &fields)]);
+    let check = open(vec![rule(
+        ">",
+        Algorithm::HmacSha256,
+        vec![verifying(&key, "k1")],
+        &fields,
+    )]);
     let message = Message::new("a", b"").signed_by(&key, "k1", &fields);
     let judge = |message: &Message, reason| {
         let envelope = message.envelope();
-        let reading = Reading { malformed: Some(fault(reason)), ..reading_of(&envelope) };
+        let reading = Reading {
+            malformed: Some(fault(reason)),
+            ..reading_of(&envelope)
+        };
         check.check(&envelope, &reading).map(drop)
     };
     let rejection = judge(&message, ReasonCode::MissionMetadataInvalid).unwrap_err();
@@ -202,11 +293,17 @@ fn rejections_show_nothing_of_the_message() {
     let message = Message::new("orders.CANARY", b"CANARY").header("Nats-Msg-Id", "CANARY");
     let mut last = message.clone();
     for name in NAMES {
-        let (_, right) =
-            signed(Algorithm::HmacSha256).headers.into_iter().find(|(own, _)| own == name).unwrap();
+        let (_, right) = signed(Algorithm::HmacSha256)
+            .headers
+            .into_iter()
+            .find(|(own, _)| own == name)
+            .unwrap();
         for candidate in [last.clone(), last.clone().header(name, "CANARY")] {
             let rejection = judge(&check, &candidate.envelope()).unwrap_err();
-            assert!(!format!("{rejection:?}").contains("CANARY"), "{rejection:?}");
+            assert!(
+                !format!("{rejection:?}").contains("CANARY"),
+                "{rejection:?}"
+            );
         }
         last = last.header(name, right);
     }

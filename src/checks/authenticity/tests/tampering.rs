@@ -12,7 +12,12 @@ const FIELDS: &[SignedField] = &[
 
 fn checks() -> Vec<(AuthenticityCheck, SigningKey)> {
     let one = |algorithm| {
-        let rule = rule(">", algorithm, vec![verifying(&key(algorithm), "k1")], FIELDS);
+        let rule = rule(
+            ">",
+            algorithm,
+            vec![verifying(&key(algorithm), "k1")],
+            FIELDS,
+        );
         (open(vec![rule]), key(algorithm))
     };
     BOTH.into_iter().map(one).collect()
@@ -40,7 +45,12 @@ fn message() -> impl Strategy<Value = Message> {
 fn bytes_of(message: &Message) -> Vec<u8> {
     let envelope = message.envelope();
     let reading = MetadataReader::new(MetadataSettings::default()).read(&envelope);
-    signed_bytes(Algorithm::Ed25519, "k1", FIELDS, &input(&envelope, &reading.metadata))
+    signed_bytes(
+        Algorithm::Ed25519,
+        "k1",
+        FIELDS,
+        &input(&envelope, &reading.metadata),
+    )
 }
 
 fn flip(bytes: &mut [u8], bit: usize) {

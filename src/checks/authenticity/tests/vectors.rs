@@ -14,20 +14,38 @@ struct Vector {
 
 fn vectors() -> Vec<Vector> {
     let lines = include_str!("../../../../tests/vectors/authenticity.jsonl").lines();
-    lines.map(|line| vector(&serde_json::from_str(line).unwrap())).collect()
+    lines
+        .map(|line| vector(&serde_json::from_str(line).unwrap()))
+        .collect()
 }
 
 fn vector(json: &serde_json::Value) -> Vector {
     let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
-    let mut message =
-        Message::new(&text(&json["subject"]), &STANDARD.decode(text(&json["payload_base64"])).unwrap());
+    let mut message = Message::new(
+        &text(&json["subject"]),
+        &STANDARD.decode(text(&json["payload_base64"])).unwrap(),
+    );
     for header in json["headers"].as_array().unwrap() {
         message = message.header(&text(&header[0]), text(&header[1]));
     }
     let own = &json["rule"];
-    let named = |name: &str| SignedField::ALL.iter().copied().find(|field| field.as_str() == name).unwrap();
-    let fields: Vec<_> = own["signed_fields"].as_array().unwrap().iter().map(|n| named(&text(n))).collect();
-    let algorithm = BOTH.into_iter().find(|own_name| own_name.as_str() == own["algorithm"]).unwrap();
+    let named = |name: &str| {
+        SignedField::ALL
+            .iter()
+            .copied()
+            .find(|field| field.as_str() == name)
+            .unwrap()
+    };
+    let fields: Vec<_> = own["signed_fields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|n| named(&text(n)))
+        .collect();
+    let algorithm = BOTH
+        .into_iter()
+        .find(|own_name| own_name.as_str() == own["algorithm"])
+        .unwrap();
     let key = KeySettings {
         key_id: text(&own["key_id"]),
         source: SecretSource::Inline(Secret::new(text(&own["key_base64"]))),

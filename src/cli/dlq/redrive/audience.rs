@@ -13,7 +13,8 @@ use crate::preflight::Seen;
 const STREAMS: usize = 64;
 /// The most consumers that one warning names.
 const NAMED: usize = 10;
-const INSTEAD: &str = "--through-pipeline writes into the sink of one pipeline and publishes nothing";
+const INSTEAD: &str =
+    "--through-pipeline writes into the sink of one pipeline and publishes nothing";
 
 /// The consumers of the streams that a redrive publishes to.
 #[derive(Debug)]
@@ -44,11 +45,20 @@ impl Audience {
             let consumers = self.list(session, stream).await;
             self.unnamed.insert(stream.to_owned(), consumers);
         }
-        let Some(consumers) = self.unnamed.get_mut(stream) else { return };
-        let own = letter.consumer.as_ref().filter(|_| letter.stream.as_deref() == Some(stream));
-        let is_reached =
-            |consumer: &mut ConsumerInfo| Some(&consumer.name) != own && consumer.config.delivers(subject);
-        let mut names: Vec<_> = consumers.extract_if(.., is_reached).map(|consumer| consumer.name).collect();
+        let Some(consumers) = self.unnamed.get_mut(stream) else {
+            return;
+        };
+        let own = letter
+            .consumer
+            .as_ref()
+            .filter(|_| letter.stream.as_deref() == Some(stream));
+        let is_reached = |consumer: &mut ConsumerInfo| {
+            Some(&consumer.name) != own && consumer.config.delivers(subject)
+        };
+        let mut names: Vec<_> = consumers
+            .extract_if(.., is_reached)
+            .map(|consumer| consumer.name)
+            .collect();
         if names.is_empty() {
             return;
         }
@@ -57,7 +67,10 @@ impl Audience {
             names.push(format!("and {more} more"));
         }
         let names = names.join(", ");
-        say(session, &format!("other consumers of stream {stream} get the redriven messages too: {names}"));
+        say(
+            session,
+            &format!("other consumers of stream {stream} get the redriven messages too: {names}"),
+        );
     }
 
     async fn list(&self, session: &mut Session, stream: &str) -> Vec<ConsumerInfo> {
@@ -78,5 +91,7 @@ impl Audience {
 }
 
 fn say(session: &mut Session, warning: &str) {
-    session.console.say(&format!("warning: {}; {INSTEAD}\n", visible(warning)));
+    session
+        .console
+        .say(&format!("warning: {}; {INSTEAD}\n", visible(warning)));
 }

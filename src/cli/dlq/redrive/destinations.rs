@@ -11,7 +11,9 @@ use crate::cli::dlq::print::visible;
 use crate::cli::message::Message;
 use crate::dead_letter::Summary;
 use crate::jetstream::{ConsumerInfo, StreamInfo};
-use crate::nats::{ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration};
+use crate::nats::{
+    ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration,
+};
 use crate::preflight::{Seen, forgets, refuses};
 use crate::subject::SubjectPattern;
 
@@ -21,8 +23,7 @@ const FRESH: Duration = Duration::from_secs(5);
 /// at most 64.
 const FEW: i64 = 64;
 /// The advice where a message must not become the newest one of its subject.
-const INSTEAD: &str =
-    "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it all the same";
+const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it all the same";
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
@@ -66,17 +67,29 @@ pub(super) enum Captured {
 impl Destinations {
     pub(super) fn new(connection: &Connection, patience: Duration) -> Self {
         let reader = FactsReader::new(connection, patience);
-        Self { connection: connection.clone(), reader, seen: BTreeMap::new(), is_told: true }
+        Self {
+            connection: connection.clone(),
+            reader,
+            seen: BTreeMap::new(),
+            is_told: true,
+        }
     }
 
     /// Whether there is no stream of this name.
     pub(super) async fn is_missing(&mut self, stream: &str) -> bool {
-        self.look(stream).await.is_some_and(|sight| matches!(sight.stream, Seen::Missing))
+        self.look(stream)
+            .await
+            .is_some_and(|sight| matches!(sight.stream, Seen::Missing))
     }
 
     /// The stream that captures a subject.
     pub(super) async fn of(&mut self, subject: &str) -> Captured {
-        let captures = |sight: &Sight| sight.subjects.iter().any(|pattern| pattern.matches(subject));
+        let captures = |sight: &Sight| {
+            sight
+                .subjects
+                .iter()
+                .any(|pattern| pattern.matches(subject))
+        };
         if let Some((name, _)) = self.seen.iter().find(|(_, sight)| captures(sight)) {
             return Captured::By(name.clone());
         }
@@ -87,7 +100,10 @@ impl Destinations {
             self.is_told = false;
             return Captured::Unknown;
         };
-        streams.into_iter().next().map_or(Captured::ByNone, Captured::By)
+        streams
+            .into_iter()
+            .next()
+            .map_or(Captured::ByNone, Captured::By)
     }
 
     /// The stream that a message would go to, as far as its dead letter tells.
@@ -98,7 +114,10 @@ impl Destinations {
         plan: &Plan,
     ) -> Option<String> {
         let captured = self.of(subject).await;
-        self.stream_for(original, subject, &captured, plan).await.ok().flatten()
+        self.stream_for(original, subject, &captured, plan)
+            .await
+            .ok()
+            .flatten()
     }
 
     /// Finds the stream that must store the message, or says why it must not be sent.
@@ -109,20 +128,40 @@ impl Destinations {
         plan: &Plan,
     ) -> Result<Addressed, String> {
         let captured = self.of(&message.subject).await;
-        let Some(stream) = self.stream_for(original, &message.subject, &captured, plan).await? else {
-            return Ok(Addressed { message, stream: None });
+        let Some(stream) = self
+            .stream_for(original, &message.subject, &captured, plan)
+            .await?
+        else {
+            return Ok(Addressed {
+                message,
+                stream: None,
+            });
         };
         let reader = StreamReader::new(&self.connection, &stream);
         let Some(sight) = self.look(&stream).await else {
-            return Ok(Addressed { message, stream: Some(stream) });
+            return Ok(Addressed {
+                message,
+                stream: Some(stream),
+            });
         };
-        let is_captured = sight.subjects.iter().any(|pattern| pattern.matches(&message.subject));
-        if captured == Captured::Unknown && !is_captured && !matches!(sight.stream, Seen::Unseen(_)) {
+        let is_captured = sight
+            .subjects
+            .iter()
+            .any(|pattern| pattern.matches(&message.subject));
+        if captured == Captured::Unknown && !is_captured && !matches!(sight.stream, Seen::Unseen(_))
+        {
             let (own, shown) = (visible(&stream), visible(&message.subject));
-            return Err(format!("stream {own} does not capture {shown}; give one of its subjects by --to"));
+            return Err(format!(
+                "stream {own} does not capture {shown}; give one of its subjects by --to"
+            ));
         }
         if let Some(found) = sight.stream.found()
-            && let Some(why) = refuses(found, &sight.consumers, &message.subject, message.wire_bytes())
+            && let Some(why) = refuses(
+                found,
+                &sight.consumers,
+                &message.subject,
+                message.wire_bytes(),
+            )
         {
             return Err(format!("{}: {why}", visible(&message.subject)));
         }
@@ -141,7 +180,10 @@ impl Destinations {
                 "it fills max_payload, so the server cannot be asked to check that it replaces no newer message; {INSTEAD}"
             ));
         }
-        Ok(Addressed { message, stream: Some(stream) })
+        Ok(Addressed {
+            message,
+            stream: Some(stream),
+        })
     }
 
     /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
@@ -163,22 +205,40 @@ impl Destinations {
         let stream = match (&plan.to_stream, &original.stream) {
             (Some(named), _) => named,
             (None, _) if *subject != original.subject => {
-                return Ok(if let Captured::By(stream) = captured { Some(stream.clone()) } else { None });
+                return Ok(if let Captured::By(stream) = captured {
+                    Some(stream.clone())
+                } else {
+                    None
+                });
             }
             (None, Some(own)) => own,
             (None, None) => {
-                return Err("it does not say which stream it is from; name the stream by --to-stream".into());
+                return Err(
+                    "it does not say which stream it is from; name the stream by --to-stream"
+                        .into(),
+                );
             }
         };
-        let found = self.look(stream).await.and_then(|sight| sight.stream.found());
-        let other =
-            if let Captured::By(other) = captured { Some(other).filter(|own| *own != stream) } else { None };
+        let found = self
+            .look(stream)
+            .await
+            .and_then(|sight| sight.stream.found());
+        let other = if let Captured::By(other) = captured {
+            Some(other).filter(|own| *own != stream)
+        } else {
+            None
+        };
         let (shown, own) = (visible(subject), visible(stream));
         // If the stream renames subjects, the dead letter has the new name, and jetsink does not know the published one.
         if let Some(transform) = found.and_then(|found| found.config.subject_transform.as_ref())
             && *subject == original.subject
         {
-            let text = |name| transform.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+            let text = |name| {
+                transform
+                    .get(name)
+                    .and_then(Value::as_str)
+                    .filter(|text| !text.is_empty())
+            };
             let (from, to) = (text("src").unwrap_or(">"), text("dest").unwrap_or(">"));
             let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
             if is_renamed || other.is_some() || *captured == Captured::ByNone {
@@ -188,13 +248,16 @@ impl Destinations {
                 ));
             }
         }
-        let Some(other) = other else { return Ok(Some(stream.clone())) };
+        let Some(other) = other else {
+            return Ok(Some(stream.clone()));
+        };
         // Whether the stream takes over the messages of the other one unchanged, as a mirror or from a source.
-        let feeds =
-            found.into_iter().flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
-        let is_fed = feeds
+        let feeds = found
             .into_iter()
-            .any(|feed| feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty());
+            .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
+        let is_fed = feeds.into_iter().any(|feed| {
+            feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty()
+        });
         if is_fed {
             return Ok(Some(other.clone()));
         }
@@ -211,12 +274,27 @@ impl Destinations {
     }
 
     async fn look(&mut self, stream: &str) -> Option<&mut Sight> {
-        if self.seen.get(stream).is_none_or(|sight| sight.at.elapsed() >= FRESH) {
+        if self
+            .seen
+            .get(stream)
+            .is_none_or(|sight| sight.at.elapsed() >= FRESH)
+        {
             let (found, consumers) = self.reader.target(stream).await;
-            let subjects = found.found().map(|found| found.config.subjects.as_slice()).unwrap_or_default();
-            let subjects =
-                subjects.iter().filter_map(|subject| SubjectPattern::parse(subject).ok()).collect();
-            let sight = Sight { at: Instant::now(), stream: found, consumers, subjects, sent: [0; 2] };
+            let subjects = found
+                .found()
+                .map(|found| found.config.subjects.as_slice())
+                .unwrap_or_default();
+            let subjects = subjects
+                .iter()
+                .filter_map(|subject| SubjectPattern::parse(subject).ok())
+                .collect();
+            let sight = Sight {
+                at: Instant::now(),
+                stream: found,
+                consumers,
+                subjects,
+                sent: [0; 2],
+            };
             self.seen.insert(stream.to_owned(), sight);
         }
         self.seen.get_mut(stream)
@@ -233,19 +311,29 @@ impl Destinations {
 impl Sight {
     /// Counts the message as sent. Fails if the stream is full and would remove an older message that may be unread.
     fn pushes_out(&mut self, stream: &str, bytes: usize) -> Result<(), String> {
-        let Some(found) = self.stream.found() else { return Ok(()) };
+        let Some(found) = self.stream.found() else {
+            return Ok(());
+        };
         if found.config.keeps_what_is_settled() || found.config.discard == "new" {
             return Ok(());
         }
         let [messages, size] = self.sent;
-        self.sent = [messages + 1, size.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))];
+        self.sent = [
+            messages + 1,
+            size.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX)),
+        ];
         let [messages, size] = self.sent;
         let [by_count, by_size] = found.fills();
         // The number of messages on the subject is not known; it is at most that of the stream.
-        let of_subject =
-            u64::try_from(found.config.max_msgs_per_subject).ok().filter(|limit| *limit > FEW.unsigned_abs());
+        let of_subject = u64::try_from(found.config.max_msgs_per_subject)
+            .ok()
+            .filter(|limit| *limit > FEW.unsigned_abs());
         let of_subject = ("max_msgs_per_subject", of_subject, found.state.messages);
-        for ((name, limit, stored), sent) in [(by_count, messages), (by_size, size), (of_subject, messages)] {
+        for ((name, limit, stored), sent) in [
+            (by_count, messages),
+            (by_size, size),
+            (of_subject, messages),
+        ] {
             if limit.is_some_and(|limit| stored.saturating_add(sent) > limit) {
                 return Err(format!(
                     "stream {stream} is full ({name}) and would remove an older message, read or not; {INSTEAD}"
@@ -280,8 +368,12 @@ impl Sight {
         if !(1..=FEW).contains(&config.max_msgs_per_subject) {
             return Ok(None);
         }
-        let keeps = format!("stream {stream} keeps only {} of each subject", config.max_msgs_per_subject);
-        let is_home = original.stream.as_deref() == Some(stream) && original.subject == message.subject;
+        let keeps = format!(
+            "stream {stream} keeps only {} of each subject",
+            config.max_msgs_per_subject
+        );
+        let is_home =
+            original.stream.as_deref() == Some(stream) && original.subject == message.subject;
         let must_be_there = is_home && config.keeps_what_is_settled();
         if !is_home && config.subject_transform.is_some() {
             return Err(format!(
@@ -292,7 +384,9 @@ impl Sight {
             Ok(last) if is_original(&last, original) || is_successor(&last, message) => {
                 Ok(Some(last.sequence))
             }
-            Ok(last) if must_be_there || original.stored_at.is_none_or(|own| last.stored_at >= own) => {
+            Ok(last)
+                if must_be_there || original.stored_at.is_none_or(|own| last.stored_at >= own) =>
+            {
                 Err(format!(
                     "{keeps}, and the newest one is message {}: this one would replace it; {INSTEAD}",
                     last.sequence
@@ -303,7 +397,9 @@ impl Sight {
                 "{keeps}, and this one was deleted there or has expired: it would come back; {INSTEAD}"
             )),
             Err(ApiError::MessageNotFound) => Ok(Some(0)),
-            Err(error) => Err(format!("{keeps}, and the newest one cannot be read: {error}; {INSTEAD}")),
+            Err(error) => Err(format!(
+                "{keeps}, and the newest one cannot be read: {error}; {INSTEAD}"
+            )),
         }
     }
 }
@@ -315,6 +411,11 @@ fn is_original(last: &StreamMessage, original: &Summary) -> bool {
 
 /// Whether the newest message comes from an earlier redrive of the same dead letter.
 fn is_successor(last: &StreamMessage, message: &Message) -> bool {
-    let is_same = |name| message.headers.get(name).is_some_and(|own| last.headers.get(name) == Some(own));
+    let is_same = |name| {
+        message
+            .headers
+            .get(name)
+            .is_some_and(|own| last.headers.get(name) == Some(own))
+    };
     is_same(MESSAGE_ID) && is_same(COUNT)
 }

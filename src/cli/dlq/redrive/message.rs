@@ -35,11 +35,23 @@ const BODY_ONLY: &str = "--without-headers sends its body as a message without t
 /// Headers that give a message another meaning, and why jetsink does not send it again: without the header it would do harm. The
 /// other commands can be left out.
 const MEANINGS: [(&str, &str); 5] = [
-    (SCHEDULE, "it is a schedule, and without that header it would end the schedule"),
-    ("Nats-Rollup", "it took the place of earlier messages, and sent again it could remove newer ones"),
+    (
+        SCHEDULE,
+        "it is a schedule, and without that header it would end the schedule",
+    ),
+    (
+        "Nats-Rollup",
+        "it took the place of earlier messages, and sent again it could remove newer ones",
+    ),
     ("Nats-Incr", "the counter has counted it already"),
-    ("Nats-Marker-Reason", "the server wrote it to mark a deleted message"),
-    ("Nmqtt-RTopic", "it is a retained message of the MQTT gateway"),
+    (
+        "Nats-Marker-Reason",
+        "the server wrote it to mark a deleted message",
+    ),
+    (
+        "Nmqtt-RTopic",
+        "it is a retained message of the MQTT gateway",
+    ),
 ];
 
 /// What the message needs from its dead letter.
@@ -83,10 +95,22 @@ pub(super) struct Plan {
 }
 
 /// Makes the message, or says why the dead letter has to stay.
-pub(super) fn rebuild(original: Message, letter: Source<'_>, plan: &Plan) -> Result<Message, String> {
-    let Message { subject, headers: own, payload, stored_at, stream_sequence } = original;
+pub(super) fn rebuild(
+    original: Message,
+    letter: Source<'_>,
+    plan: &Plan,
+) -> Result<Message, String> {
+    let Message {
+        subject,
+        headers: own,
+        payload,
+        stored_at,
+        stream_sequence,
+    } = original;
     if plan.to.is_none() && is_service(&subject) {
-        return Err("messages on its subject are commands to the server; name another one by --to".into());
+        return Err(
+            "messages on its subject are commands to the server; name another one by --to".into(),
+        );
     }
     if plan.to.is_none() && subject.starts_with("$O.") {
         return Err("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
@@ -95,15 +119,21 @@ pub(super) fn rebuild(original: Message, letter: Source<'_>, plan: &Plan) -> Res
     }
     let subject = plan.to.clone().unwrap_or(subject);
     // A replacement character stands for bytes that are not UTF-8, so the real subject is not known.
-    let is_spoilt =
-        |sign: char| sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER;
+    let is_spoilt = |sign: char| {
+        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
+    };
     if subject.is_empty() || subject.contains(is_spoilt) {
         return Err("its subject cannot be published to; name another one by --to".into());
     }
     if subject.len() > LONGEST_SUBJECT {
-        return Err("its subject is too long for the server's control line; name another one by --to".into());
+        return Err(
+            "its subject is too long for the server's control line; name another one by --to"
+                .into(),
+        );
     }
-    let redriven = own.get(COUNT).and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
+    let redriven = own
+        .get(COUNT)
+        .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
     // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go above every value.
     let redriven = redriven.map_or(0, |count: u32| u64::from(count));
     if redriven >= plan.max_redrives {
@@ -117,16 +147,37 @@ pub(super) fn rebuild(original: Message, letter: Source<'_>, plan: &Plan) -> Res
     if !plan.without_headers || ends_schedule {
         keeps_its_meaning(&own)?;
     }
-    let own = if plan.without_headers { Headers::new() } else { own };
-    let ttl = time_left(&own, letter.origin.map(|origin| origin.stored_at), letter.now)?;
+    let own = if plan.without_headers {
+        Headers::new()
+    } else {
+        own
+    };
+    let ttl = time_left(
+        &own,
+        letter.origin.map(|origin| origin.stored_at),
+        letter.now,
+    )?;
     let count = redriven + 1;
     let id = kept_id(&own, plan).unwrap_or_else(|| {
-        let Source { stream, sequence, stored_at, .. } = letter;
-        format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0).into_bytes().into()
+        let Source {
+            stream,
+            sequence,
+            stored_at,
+            ..
+        } = letter;
+        format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0)
+            .into_bytes()
+            .into()
     });
     let message = |headers| {
         let (subject, payload) = (subject.clone(), payload.clone());
-        Message { subject, headers, payload, stored_at, stream_sequence }
+        Message {
+            subject,
+            headers,
+            payload,
+            stored_at,
+            stream_sequence,
+        }
     };
     let origin = Origin::of(&own).filter(|_| redriven > 0).or(letter.origin);
     let with = |everything: bool| {
@@ -144,7 +195,10 @@ pub(super) fn rebuild(original: Message, letter: Source<'_>, plan: &Plan) -> Res
     // If the message is too large, headers that only inform are left out. An original that fills `max_payload` has no headers, so
     // only the id is left out.
     let bare = || message(own.clone());
-    let mut candidates = [true, false].into_iter().map(with).chain(own.is_empty().then(bare));
+    let mut candidates = [true, false]
+        .into_iter()
+        .map(with)
+        .chain(own.is_empty().then(bare));
     candidates.find(|message| message.wire_bytes() <= plan.max_payload).ok_or_else(|| {
         "with the id and the count of a redrive it is above the server's max_payload; --through-pipeline needs neither".into()
     })
@@ -154,7 +208,11 @@ impl Message {
     /// Bytes as the server counts them; without headers there is no block.
     pub(super) fn wire_bytes(&self) -> usize {
         let headers = &self.headers;
-        let block = if headers.is_empty() { 0 } else { "NATS/1.0\r\n\r\n".len() };
+        let block = if headers.is_empty() {
+            0
+        } else {
+            "NATS/1.0\r\n\r\n".len()
+        };
         block + headers.total_bytes() + headers.len() * ": \r\n".len() + self.payload.len()
     }
 
@@ -175,7 +233,11 @@ impl Message {
 
     /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id then.
     pub(super) fn hides_id(&self) -> bool {
-        let holds = |bytes: &[u8]| bytes.windows(MESSAGE_ID.len()).any(|part| part == MESSAGE_ID.as_bytes());
+        let holds = |bytes: &[u8]| {
+            bytes
+                .windows(MESSAGE_ID.len())
+                .any(|part| part == MESSAGE_ID.as_bytes())
+        };
         let mut headers = self.headers.iter();
         headers.any(|(name, value)| (name != MESSAGE_ID && holds(name.as_bytes())) || holds(value))
     }
@@ -183,10 +245,17 @@ impl Message {
 
 /// Refuses a message that has another meaning without its commands.
 fn keeps_its_meaning(headers: &Headers) -> Result<(), String> {
-    let Some((name, why)) = MEANINGS.into_iter().find(|(name, _)| headers.get(name).is_some()) else {
+    let Some((name, why)) = MEANINGS
+        .into_iter()
+        .find(|(name, _)| headers.get(name).is_some())
+    else {
         return Ok(());
     };
-    let or = if name == SCHEDULE { String::new() } else { format!("; {BODY_ONLY}") };
+    let or = if name == SCHEDULE {
+        String::new()
+    } else {
+        format!("; {BODY_ONLY}")
+    };
     Err(format!("it has the header {name}: {why}; {INSTEAD}{or}"))
 }
 
@@ -199,14 +268,17 @@ fn time_left(
     stored_at: Option<Timestamp>,
     now: Timestamp,
 ) -> Result<Option<String>, String> {
-    let Some(value) = headers.get(TTL) else { return Ok(None) };
+    let Some(value) = headers.get(TTL) else {
+        return Ok(None);
+    };
     let text = std::str::from_utf8(value).unwrap_or_default().trim();
     if text == "never" {
         return Ok(Some(text.to_owned()));
     }
     let refused = |why: &str| Err(format!("{why}; {INSTEAD}; {BODY_ONLY}"));
     let seconds = text.parse().map(Duration::from_secs).ok();
-    let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at) else {
+    let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at)
+    else {
         return refused("it has a Nats-TTL, and the rest of that time is not known");
     };
     let ends = stored_at.plus(ttl);
@@ -222,14 +294,19 @@ fn kept_id(own: &Headers, plan: &Plan) -> Option<Bytes> {
     if !plan.keep_message_id {
         return None;
     }
-    let first = |name| own.all_ignoring_case(name).find(|value| !value.trim_ascii().is_empty());
+    let first = |name| {
+        own.all_ignoring_case(name)
+            .find(|value| !value.trim_ascii().is_empty())
+    };
     let id = first(MESSAGE_ID).filter(|id| !is_id_of_jetsink(id));
-    id.or_else(|| first(ORIGINAL_ID_HEADER).filter(|_| is_redriven(own))).cloned()
+    id.or_else(|| first(ORIGINAL_ID_HEADER).filter(|_| is_redriven(own)))
+        .cloned()
 }
 
 /// Whether jetsink has published this message before. Only then did jetsink write the header with the old id.
 fn is_redriven(own: &Headers) -> bool {
-    own.all_ignoring_case(MESSAGE_ID).any(|id| is_id_of_jetsink(id))
+    own.all_ignoring_case(MESSAGE_ID)
+        .any(|id| is_id_of_jetsink(id))
 }
 
 /// The headers to repeat. Commands to the server get another name, or are left out where `with_commands` is false. The message id
@@ -241,7 +318,8 @@ fn restored(own: &Headers, keep_message_id: bool, with_commands: bool) -> Header
         let is_id = name.eq_ignore_ascii_case(MESSAGE_ID);
         // The `Nats-Expected-*` headers belong to the first publish.
         let is_condition = name.starts_with("Nats-Expected-");
-        let is_anew = is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
+        let is_anew =
+            is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
         if is_anew || (is_id && (keep_message_id || is_id_of_jetsink(value))) {
             continue;
         }
@@ -254,7 +332,10 @@ fn restored(own: &Headers, keep_message_id: bool, with_commands: bool) -> Header
         } else if !is_command(name) {
             headers.append(name, value.clone());
         } else if with_commands {
-            headers.append(format!("{RENAMED}{}", name.to_ascii_lowercase()), value.clone());
+            headers.append(
+                format!("{RENAMED}{}", name.to_ascii_lowercase()),
+                value.clone(),
+            );
         }
     }
     headers
@@ -264,8 +345,13 @@ fn restored(own: &Headers, keep_message_id: bool, with_commands: bool) -> Header
 mod tests {
     use super::*;
 
-    const LETTER: Source<'_> =
-        Source { stream: "DLQ", sequence: 7, stored_at: Timestamp(9), origin: None, now: Timestamp(10) };
+    const LETTER: Source<'_> = Source {
+        stream: "DLQ",
+        sequence: 7,
+        stored_at: Timestamp(9),
+        origin: None,
+        now: Timestamp(10),
+    };
 
     fn plan() -> Plan {
         Plan {
@@ -295,11 +381,16 @@ mod tests {
 
     fn lines(message: &Message) -> Vec<(String, String)> {
         let lines = message.headers.iter();
-        lines.map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value).into_owned())).collect()
+        lines
+            .map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value).into_owned()))
+            .collect()
     }
 
     fn expected(lines: &[(&str, &str)]) -> Vec<(String, String)> {
-        lines.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        lines
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     #[test]
@@ -342,29 +433,78 @@ mod tests {
             (COUNT, "2"),
         ];
         assert_eq!(lines(&message), expected(&wanted));
-        let kept = Plan { keep_message_id: true, ..plan() };
+        let kept = Plan {
+            keep_message_id: true,
+            ..plan()
+        };
         let message = rebuild(original(&own, 10), LETTER, &kept).unwrap();
-        assert_eq!(message.headers.get(MESSAGE_ID).map(AsRef::as_ref), Some(&b"order-17"[..]));
+        assert_eq!(
+            message.headers.get(MESSAGE_ID).map(AsRef::as_ref),
+            Some(&b"order-17"[..])
+        );
     }
 
     #[test]
     fn the_first_place_of_the_original_stays_known() {
-        let origin = |stream, sequence| Some(Origin { stream, sequence, stored_at: Timestamp(1) });
-        let first = rebuild(original(&[], 10), Source { origin: origin("A", 3), ..LETTER }, &plan()).unwrap();
+        let origin = |stream, sequence| {
+            Some(Origin {
+                stream,
+                sequence,
+                stored_at: Timestamp(1),
+            })
+        };
+        let first = rebuild(
+            original(&[], 10),
+            Source {
+                origin: origin("A", 3),
+                ..LETTER
+            },
+            &plan(),
+        )
+        .unwrap();
         assert_eq!(Origin::of(&first.headers), origin("A", 3));
-        let again = Message { headers: first.headers, ..original(&[], 10) };
-        let second = rebuild(again, Source { origin: origin("A", 9), ..LETTER }, &plan()).unwrap();
+        let again = Message {
+            headers: first.headers,
+            ..original(&[], 10)
+        };
+        let second = rebuild(
+            again,
+            Source {
+                origin: origin("A", 9),
+                ..LETTER
+            },
+            &plan(),
+        )
+        .unwrap();
         assert_eq!(Origin::of(&second.headers), origin("A", 3));
-        assert_eq!(second.headers.all_ignoring_case(ORIGIN_HEADERS[0]).count(), 1);
+        assert_eq!(
+            second.headers.all_ignoring_case(ORIGIN_HEADERS[0]).count(),
+            1
+        );
     }
 
     #[test]
     fn a_schedule_is_not_ended_by_its_own_body() {
         let schedule = || original(&[("Nats-Schedule", "@every 2s")], 10);
-        let body = Plan { without_headers: true, ..plan() };
-        assert!(rebuild(schedule(), LETTER, &plan()).is_err() && rebuild(schedule(), LETTER, &body).is_err());
-        let elsewhere = Plan { to: Some("repair".into()), ..body };
-        assert!(rebuild(schedule(), LETTER, &elsewhere).unwrap().headers.get("Nats-Schedule").is_none());
+        let body = Plan {
+            without_headers: true,
+            ..plan()
+        };
+        assert!(
+            rebuild(schedule(), LETTER, &plan()).is_err()
+                && rebuild(schedule(), LETTER, &body).is_err()
+        );
+        let elsewhere = Plan {
+            to: Some("repair".into()),
+            ..body
+        };
+        assert!(
+            rebuild(schedule(), LETTER, &elsewhere)
+                .unwrap()
+                .headers
+                .get("Nats-Schedule")
+                .is_none()
+        );
     }
 
     /// What the daemon takes for the message id is the same before and after, however often the message is redriven.
@@ -381,18 +521,30 @@ mod tests {
             &[("Nats-Msg-Id", " "), ("Nats-Message-Id", "order-17")],
             &[("message-id", "order-17")],
             &[("Tenant", "a")],
-            &[("Nats-Msg-Id", "order-17"), ("Jetsink-Original-nats-msg-id", "no id of this message")],
+            &[
+                ("Nats-Msg-Id", "order-17"),
+                ("Jetsink-Original-nats-msg-id", "no id of this message"),
+            ],
             &[("Jetsink-Original-nats-msg-id", "no id of this message")],
         ] {
             let before = original(own, 10);
             let expected = id_of(&before.headers);
-            let keep = Plan { keep_message_id: true, ..plan() };
+            let keep = Plan {
+                keep_message_id: true,
+                ..plan()
+            };
             for plans in [[plan(), plan()], [keep.clone(), plan()], [plan(), keep]] {
                 let mut next = before.clone();
                 for plan in plans {
                     let message = rebuild(next.clone(), LETTER, &plan).unwrap();
                     assert_eq!(id_of(&message.headers), expected, "{own:?} {plan:?}");
-                    assert!(message.headers.all_ignoring_case(ORIGINAL_ID_HEADER).count() <= 1);
+                    assert!(
+                        message
+                            .headers
+                            .all_ignoring_case(ORIGINAL_ID_HEADER)
+                            .count()
+                            <= 1
+                    );
                     next.headers = message.headers;
                 }
             }
@@ -402,7 +554,9 @@ mod tests {
     #[test]
     fn what_hides_its_id_from_old_servers_is_known() {
         let hides = |name: &str, value: &str| {
-            rebuild(original(&[(name, value)], 10), LETTER, &plan()).unwrap().hides_id()
+            rebuild(original(&[(name, value)], 10), LETTER, &plan())
+                .unwrap()
+                .hides_id()
         };
         assert!(!hides("Nats-Msg-Id", "a") && !hides("Tenant", "a"));
         assert!(hides("X", "Nats-Msg-Id: a") && hides("X-Nats-Msg-Id", "a"));
@@ -411,23 +565,41 @@ mod tests {
     #[test]
     fn what_cannot_be_sent_stays() {
         let too_often = rebuild(original(&[(COUNT, "3")], 10), LETTER, &plan()).unwrap_err();
-        assert!(too_often.contains("3 times already; --max-redrives 4"), "{too_often}");
+        assert!(
+            too_often.contains("3 times already; --max-redrives 4"),
+            "{too_often}"
+        );
         // A publisher can write any number.
         let forged = || original(&[(COUNT, "4294967295")], 10);
-        let most = Plan { max_redrives: 4_294_967_296, ..plan() };
-        assert!(rebuild(forged(), LETTER, &plan()).is_err() && rebuild(forged(), LETTER, &most).is_ok());
+        let most = Plan {
+            max_redrives: 4_294_967_296,
+            ..plan()
+        };
+        assert!(
+            rebuild(forged(), LETTER, &plan()).is_err() && rebuild(forged(), LETTER, &most).is_ok()
+        );
         let mut spaced = original(&[], 10);
         spaced.subject = "a b\r\nPUB c 1".into();
         assert!(rebuild(spaced.clone(), LETTER, &plan()).is_err());
-        let kept =
-            ["$JS.API.STREAM.PURGE.S", "$JS.hub.API.STREAM.DELETE.S", "$SYS.REQ.SERVER.PING", "$O.b.C.part"];
+        let kept = [
+            "$JS.API.STREAM.PURGE.S",
+            "$JS.hub.API.STREAM.DELETE.S",
+            "$SYS.REQ.SERVER.PING",
+            "$O.b.C.part",
+        ];
         for service in kept {
             let mut forged = original(&[], 10);
             forged.subject = service.into();
             assert!(rebuild(forged, LETTER, &plan()).is_err(), "{service}");
         }
-        let elsewhere = Plan { to: Some("repair".into()), ..plan() };
-        assert_eq!(rebuild(spaced, LETTER, &elsewhere).unwrap().subject, "repair");
+        let elsewhere = Plan {
+            to: Some("repair".into()),
+            ..plan()
+        };
+        assert_eq!(
+            rebuild(spaced, LETTER, &elsewhere).unwrap().subject,
+            "repair"
+        );
     }
 
     #[test]
@@ -437,9 +609,17 @@ mod tests {
         assert!(rebuild(original(&[("A", "b")], 1005), LETTER, &plan()).is_err());
         assert!(rebuild(original(&[], 1025), LETTER, &plan()).is_err());
         let long = "x".repeat(200);
-        let renamed =
-            rebuild(original(&[("A", "b"), ("Nats-Trace-Dest", &long)], 850), LETTER, &plan()).unwrap();
-        assert_eq!(renamed.headers.len(), 3, "a message that is too large loses its renamed commands first");
+        let renamed = rebuild(
+            original(&[("A", "b"), ("Nats-Trace-Dest", &long)], 850),
+            LETTER,
+            &plan(),
+        )
+        .unwrap();
+        assert_eq!(
+            renamed.headers.len(),
+            3,
+            "a message that is too large loses its renamed commands first"
+        );
     }
 
     fn headers(name: &str, value: &str) -> Headers {
@@ -451,9 +631,16 @@ mod tests {
     #[test]
     fn only_what_the_server_would_have_obeyed_is_lost() {
         assert!(
-            keeps_its_meaning(&headers("Nats-Schedule", "@every 2s")).unwrap_err().contains("Nats-Schedule")
+            keeps_its_meaning(&headers("Nats-Schedule", "@every 2s"))
+                .unwrap_err()
+                .contains("Nats-Schedule")
         );
-        for name in ["Nats-Scheduler", "Nats-Expected-Stream", "nats-schedule", "Tenant"] {
+        for name in [
+            "Nats-Scheduler",
+            "Nats-Expected-Stream",
+            "nats-schedule",
+            "Tenant",
+        ] {
             assert_eq!(keeps_its_meaning(&headers(name, "x")), Ok(()), "{name}");
         }
     }
@@ -462,7 +649,13 @@ mod tests {
     fn a_message_is_sent_with_the_time_it_has_left() {
         const SECOND: i64 = 1_000_000_000;
         let left = |text: &str, now: i64| {
-            time_left(&headers(TTL, text), Some(Timestamp(0)), Timestamp(now * SECOND)).ok().flatten()
+            time_left(
+                &headers(TTL, text),
+                Some(Timestamp(0)),
+                Timestamp(now * SECOND),
+            )
+            .ok()
+            .flatten()
         };
         assert_eq!(left("1h0m0s", 60).as_deref(), Some("3540s"));
         assert_eq!(left("90", 60).as_deref(), Some("30s"));

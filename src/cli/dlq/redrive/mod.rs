@@ -101,13 +101,21 @@ impl Outcome {
         }
         let mut text = format!("redriven {}", self.redriven);
         if self.already_there > 0 {
-            text.push_str(&format!(" ({} of them were there already)", self.already_there));
+            text.push_str(&format!(
+                " ({} of them were there already)",
+                self.already_there
+            ));
         }
         text.push_str(&format!(", kept {}", self.kept));
         if self.not_deleted > 0 {
             text.push_str(&format!(", sent and not deleted {}", self.not_deleted));
         }
-        if let Some(Counts { accepted, rejected_again, undecided }) = self.verdicts {
+        if let Some(Counts {
+            accepted,
+            rejected_again,
+            undecided,
+        }) = self.verdicts
+        {
             text.push_str(&format!(
                 "; accepted {accepted}, rejected again {rejected_again}, undecided {undecided}"
             ));
@@ -143,14 +151,23 @@ struct Confirmed {
 impl Pass {
     fn keep(&mut self, letter: &Letter, why: &str) {
         self.outcome.kept += 1;
-        self.session.console.note(&format!("{}: kept: {why}", letter.sequence));
+        self.session
+            .console
+            .note(&format!("{}: kept: {why}", letter.sequence));
     }
 
     async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), Failure> {
         let letters = confirmed.iter().map(|message| &message.taken.letter);
         let (deletions, ended) = delete(&mut self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
-        for (Confirmed { taken, already_there }, deletion) in confirmed.iter().zip(deletions) {
+        for (
+            Confirmed {
+                taken,
+                already_there,
+            },
+            deletion,
+        ) in confirmed.iter().zip(deletions)
+        {
             let sequence = taken.letter.sequence;
             self.durables.add(&taken.letter.summary);
             self.outcome.from_source_stream += u64::from(taken.from_source_stream);
@@ -240,21 +257,39 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     } else {
         let mut publisher =
             Box::new(Publisher::open(&session, arguments.plan.clone(), arguments.wait).await?);
-        arguments.ask(&mut session, Some(&mut publisher), &how).await?;
+        arguments
+            .ask(&mut session, Some(&mut publisher), &how)
+            .await?;
         Way::Publish(publisher)
     };
     let letters = Letters::chosen(&arguments.change.chosen, &mut session).await?;
     let mut letters = letters.at_rate(arguments.rate);
     let requests = Requests::open(&session.connection).await?;
     let (outcome, durables) = (Outcome::default(), Durables::default());
-    let mut pass = Pass { session, requests, is_dry_run: arguments.dry_run, outcome, durables };
-    let sent = arguments.redrive_all(&mut pass, &mut way, &mut letters).await;
+    let mut pass = Pass {
+        session,
+        requests,
+        is_dry_run: arguments.dry_run,
+        outcome,
+        durables,
+    };
+    let sent = arguments
+        .redrive_all(&mut pass, &mut way, &mut letters)
+        .await;
     // Also after an error: jetsink deletes the dead letters of the messages under way only when those are confirmed.
     let confirmed = way.end(&mut pass).await;
-    let Pass { mut session, outcome, durables, .. } = pass;
+    let Pass {
+        mut session,
+        outcome,
+        durables,
+        ..
+    } = pass;
     let is_text = arguments.format == Format::Text;
     if arguments.dry_run {
-        let text = format!("would redrive {} {how}, keep {}\n", outcome.redriven, outcome.kept);
+        let text = format!(
+            "would redrive {} {how}, keep {}\n",
+            outcome.redriven, outcome.kept
+        );
         session.console.answer(if is_text { &text } else { "" })?;
     } else if matches!(&way, Way::Pipeline(pipeline) if pipeline.writes_to_stdout()) {
         session.console.say(&outcome.text(arguments.format));
@@ -263,12 +298,20 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     session.console.flush()?;
     durables.report(&mut session);
-    session.console.say(&letters.tally().remarks(session.pages.stream()));
+    session
+        .console
+        .say(&letters.tally().remarks(session.pages.stream()));
     session.close().await?;
     sent.and(confirmed)?;
-    let open = outcome.verdicts.map_or(0, |counts| counts.rejected_again + counts.undecided);
+    let open = outcome
+        .verdicts
+        .map_or(0, |counts| counts.rejected_again + counts.undecided);
     let is_done = outcome.kept + outcome.not_deleted + open + letters.tally().newer == 0;
-    if is_done || arguments.dry_run { Ok(()) } else { Err(Failure::Partly) }
+    if is_done || arguments.dry_run {
+        Ok(())
+    } else {
+        Err(Failure::Partly)
+    }
 }
 
 impl Arguments {
@@ -282,14 +325,20 @@ impl Arguments {
         if self.dry_run {
             return Ok(());
         }
-        let Some(mut letters) = self.change.preview(session).await? else { return Ok(()) };
+        let Some(mut letters) = self.change.preview(session).await? else {
+            return Ok(());
+        };
         let mut durables = Durables::default();
         while durables.letters() < self.change.limit()
             && let Some((letter, _)) = letters.next(session).await?
         {
             match (&mut publisher, &session.settings) {
                 (Some(publisher), _) => publisher.preview(session, &letter.summary).await,
-                (None, Some(settings)) if pipeline::foreign(&letter.summary, settings).is_some() => continue,
+                (None, Some(settings))
+                    if pipeline::foreign(&letter.summary, settings).is_some() =>
+                {
+                    continue;
+                }
                 (None, _) => {}
             }
             durables.add(&letter.summary);
@@ -303,11 +352,15 @@ impl Arguments {
         way: &mut Way,
         letters: &mut Letters<'_>,
     ) -> Result<(), Failure> {
-        let pause = self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
+        let pause = self
+            .rate
+            .map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
         let (mut next_at, mut confirmed_at) = (Instant::now(), Instant::now());
         let mut sent = 0;
         while sent < self.change.limit() {
-            let Some((letter, message)) = letters.next(&mut pass.session).await? else { break };
+            let Some((letter, message)) = letters.next(&mut pass.session).await? else {
+                break;
+            };
             if !pass.is_dry_run {
                 sleep_until(next_at).await;
             }
@@ -326,7 +379,9 @@ impl Arguments {
                 } else {
                     pass.outcome.kept += 1;
                 }
-                pass.session.console.answer(&line(&letter, &destination, self.format))?;
+                pass.session
+                    .console
+                    .answer(&line(&letter, &destination, self.format))?;
             } else if let Err(why) = destination {
                 pass.keep(&letter, &why);
             }
@@ -354,12 +409,20 @@ fn line(letter: &Letter, destination: &Result<Destination, String>, format: Form
         }));
     }
     let what = match destination {
-        Ok(Destination { subject, stream, .. }) => {
+        Ok(Destination {
+            subject, stream, ..
+        }) => {
             let to = subject.as_deref().unwrap_or("pipeline");
-            let stream = stream.as_ref().map_or_else(String::new, |stream| format!(" in stream {stream}"));
+            let stream = stream
+                .as_ref()
+                .map_or_else(String::new, |stream| format!(" in stream {stream}"));
             format!("-> {to}{stream}")
         }
         Err(why) => format!("kept: {why}"),
     };
-    format!("{sequence:>8}  {}  {}\n", visible(letter.reason()), visible(&what))
+    format!(
+        "{sequence:>8}  {}  {}\n",
+        visible(letter.reason()),
+        visible(&what)
+    )
 }

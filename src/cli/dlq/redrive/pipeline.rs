@@ -57,15 +57,31 @@ impl Pipeline {
                 "--through-pipeline needs the configuration of the pipeline: -c FILE",
             ));
         };
-        let gate = Gate::open(settings.gate.clone()).map_err(|error| Failure::refused(chain(&error)))?;
-        let sink = if is_dry_run { None } else { Some(open(&settings).await?) };
+        let gate =
+            Gate::open(settings.gate.clone()).map_err(|error| Failure::refused(chain(&error)))?;
+        let sink = if is_dry_run {
+            None
+        } else {
+            Some(open(&settings).await?)
+        };
         if let Some(sink) = &sink {
             let consumer = &settings.consumer;
-            session.connection.read_and_describe_stream(&**sink, &consumer.stream, &consumer.durable).await;
+            session
+                .connection
+                .read_and_describe_stream(&**sink, &consumer.stream, &consumer.durable)
+                .await;
         }
         let originals = Originals::new(&session.connection);
         let pacer = Arc::new(Pacer::new(settings.delivery.rate_limit));
-        Ok(Self { settings, gate, originals, sink, pacer, batch: Vec::new(), bytes: 0 })
+        Ok(Self {
+            settings,
+            gate,
+            originals,
+            sink,
+            pacer,
+            batch: Vec::new(),
+            bytes: 0,
+        })
     }
 
     /// Whether the sink writes to standard output, so that the result must go to standard error.
@@ -85,12 +101,21 @@ impl Pipeline {
         let recovered = letter.original(&mut pass.session, stored).await?;
         let envelope = self.envelope(&recovered).await.map_err(Failure::Kept)?;
         let from_source_stream = carried(&recovered, false).is_err();
-        let destination = Destination { subject: None, stream: None, from_source_stream };
-        let taken = Taken { letter, from_source_stream };
+        let destination = Destination {
+            subject: None,
+            stream: None,
+            from_source_stream,
+        };
+        let taken = Taken {
+            letter,
+            from_source_stream,
+        };
         let Some(sink) = self.sink.clone() else {
             let admitted = self.admit(replayed(envelope))?;
             let refusal = self.settings.sink.chosen().refuses(admitted.envelope());
-            return refusal.map_or(Ok(destination), |refusal| Err(Failure::Kept(refused(&refusal))));
+            return refusal.map_or(Ok(destination), |refusal| {
+                Err(Failure::Kept(refused(&refusal)))
+            });
         };
         let (identity, weight, limits) = (envelope.identity(), envelope.weight(), sink.limits());
         let is_there = self.batch.iter().any(|(own, _)| own.identity() == identity);
@@ -101,7 +126,11 @@ impl Pipeline {
         }
         match replayed(envelope).recall(&*sink, OPEN).await {
             Recalled::Stored(_proof) => {
-                pass.delete(&[Confirmed { taken, already_there: true }]).await?;
+                pass.delete(&[Confirmed {
+                    taken,
+                    already_there: true,
+                }])
+                .await?;
             }
             Recalled::Unknown(received) => {
                 self.batch.push((self.admit(*received)?, taken));
@@ -119,7 +148,8 @@ impl Pipeline {
     /// The message as the pipeline would receive it now, or why the dead letter has to stay.
     async fn envelope(&mut self, letter: &Recovered) -> Result<Envelope, String> {
         let (summary, consumer) = (&letter.summary, &self.settings.consumer);
-        let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence) else {
+        let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
+        else {
             return Err("it does not say when and where its original was stored".into());
         };
         let original = self.originals.proven(letter).await?;
@@ -138,7 +168,10 @@ impl Pipeline {
         received.admit(&self.gate).map_err(|rejected| {
             let rejection = rejected.rejection();
             let (stage, reason) = (rejection.stage.as_str(), rejection.reason);
-            Failure::Kept(format!("rejected again, {stage}: {reason}: {}", rejection.detail))
+            Failure::Kept(format!(
+                "rejected again, {stage}: {reason}: {}",
+                rejection.detail
+            ))
         })
     }
 
@@ -146,7 +179,9 @@ impl Pipeline {
     pub(super) async fn write(&mut self, pass: &mut Pass) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
-        let Some(sink) = self.sink.clone().filter(|_| !batch.is_empty()) else { return Ok(()) };
+        let Some(sink) = self.sink.clone().filter(|_| !batch.is_empty()) else {
+            return Ok(());
+        };
         let (records, letters): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
         let outcome = write(&*sink, &self.pacer, records).await;
@@ -165,7 +200,10 @@ impl Pipeline {
         let mut confirmed = Vec::new();
         for (identity, taken) in identities.into_iter().zip(letters) {
             if committed.iter().any(|proof| proof.identity() == identity) {
-                confirmed.push(Confirmed { taken, already_there: false });
+                confirmed.push(Confirmed {
+                    taken,
+                    already_there: false,
+                });
             } else if let Some((_, why)) = refused.iter().find(|(own, _)| *own == identity) {
                 pass.keep(&taken.letter, why);
             }
@@ -178,21 +216,28 @@ impl Pipeline {
         if let Some(sink) = &self.sink
             && let Err(fault) = sink.close(CLOSE).await
         {
-            pass.session.console.say(&format!("the sink could not finish everything: {}\n", fault.detail()));
+            pass.session.console.say(&format!(
+                "the sink could not finish everything: {}\n",
+                fault.detail()
+            ));
         }
     }
 }
 
 /// Why a dead letter belongs to another pipeline; `None` if it belongs to this one.
 pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
-    let (pipeline_stream, pipeline_durable) = (&settings.consumer.stream, &settings.consumer.durable);
+    let (pipeline_stream, pipeline_durable) =
+        (&settings.consumer.stream, &settings.consumer.durable);
     let stream = letter.stream.as_deref().unwrap_or("-");
     if stream != pipeline_stream {
         return Some(format!(
             "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; --from-stream {pipeline_stream} skips such letters"
         ));
     }
-    let durable = letter.consumer.as_ref().filter(|durable| *durable != pipeline_durable)?;
+    let durable = letter
+        .consumer
+        .as_ref()
+        .filter(|durable| *durable != pipeline_durable)?;
     Some(format!(
         "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive it with the configuration of {durable}; \
          --consumer {pipeline_durable} skips such letters"
@@ -223,7 +268,9 @@ async fn write_alone(
 ) -> Result<Result<Committed, String>, Failure> {
     let mut outcome = write(sink, pacer, vec![record]).await;
     for pause in 1..=THROTTLED_RETRIES {
-        let Some((record, _)) = outcome.failed.pop_if(|(_, fault)| fault.is_throttling()) else { break };
+        let Some((record, _)) = outcome.failed.pop_if(|(_, fault)| fault.is_throttling()) else {
+            break;
+        };
         sleep(Duration::from_secs(pause)).await;
         outcome = write(sink, pacer, vec![record]).await;
     }
@@ -231,9 +278,13 @@ async fn write_alone(
         return Ok(Ok(proof));
     }
     match outcome.failed.pop() {
-        Some((_, Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal))) => Ok(Err(refused(&refusal))),
+        Some((_, Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal))) => {
+            Ok(Err(refused(&refusal)))
+        }
         failed => {
-            let detail = failed.as_ref().map_or("it did not answer", |(_, fault)| fault.detail());
+            let detail = failed
+                .as_ref()
+                .map_or("it did not answer", |(_, fault)| fault.detail());
             Err(Failure::refused(format!(
                 "stopped; the other dead letters stay: the {} sink: {detail}",
                 sink.name()
@@ -243,7 +294,10 @@ async fn write_alone(
 }
 
 fn refused(refusal: &Refusal) -> String {
-    format!("refused by the sink: {}: {}", refusal.reason, refusal.detail)
+    format!(
+        "refused by the sink: {}: {}",
+        refusal.reason, refusal.detail
+    )
 }
 
 async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
@@ -258,9 +312,13 @@ async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
     match opened {
         Ok(Some(sink)) => Ok(sink),
         Ok(None) => {
-            let reasons = health.reasons().into_iter().filter(|(_, detail)| !detail.is_empty());
-            let reasons: Vec<_> =
-                reasons.map(|(reason, detail)| format!("{}: {detail}", reason.as_str())).collect();
+            let reasons = health
+                .reasons()
+                .into_iter()
+                .filter(|(_, detail)| !detail.is_empty());
+            let reasons: Vec<_> = reasons
+                .map(|(reason, detail)| format!("{}: {detail}", reason.as_str()))
+                .collect();
             Err(Failure::refused(format!(
                 "the sink cannot be opened (a daemon that writes into it has to be stopped first): {}",
                 reasons.join("; ")

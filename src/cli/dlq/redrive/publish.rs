@@ -59,17 +59,28 @@ enum Trouble {
 }
 
 impl Publisher {
-    pub(super) async fn open(session: &Session, plan: Plan, wait: Option<Duration>) -> Result<Self, Failure> {
+    pub(super) async fn open(
+        session: &Session,
+        plan: Plan,
+        wait: Option<Duration>,
+    ) -> Result<Self, Failure> {
         let mut destinations = Destinations::new(&session.connection, session.request_timeout);
         if let Some(stream) = &plan.to_stream
             && destinations.is_missing(stream).await
         {
-            return Err(Failure::refused(format!("--to-stream: there is no stream {stream}")));
+            return Err(Failure::refused(format!(
+                "--to-stream: there is no stream {stream}"
+            )));
         }
         let subjects = session.state.subjects.iter();
         Ok(Self {
-            plan: Plan { max_payload: session.connection.max_payload(), ..plan },
-            forbidden: subjects.filter_map(|subject| SubjectPattern::parse(subject).ok()).collect(),
+            plan: Plan {
+                max_payload: session.connection.max_payload(),
+                ..plan
+            },
+            forbidden: subjects
+                .filter_map(|subject| SubjectPattern::parse(subject).ok())
+                .collect(),
             originals: Originals::new(&session.connection),
             destinations,
             audience: Audience::new(session),
@@ -86,7 +97,11 @@ impl Publisher {
     /// Warns of the other consumers that the message of a dead letter would reach, before the operator is asked.
     pub(super) async fn preview(&mut self, session: &mut Session, letter: &Summary) {
         let subject = self.plan.to.as_ref().unwrap_or(&letter.subject);
-        if let Some(stream) = self.destinations.expected(letter, subject, &self.plan).await {
+        if let Some(stream) = self
+            .destinations
+            .expected(letter, subject, &self.plan)
+            .await
+        {
             self.audience.warn(session, letter, &stream, subject).await;
         }
     }
@@ -98,16 +113,29 @@ impl Publisher {
         (letter, stored): Found,
     ) -> Result<Destination, Failure> {
         let recovered = letter.original(&mut pass.session, stored).await?;
-        let original = self.originals.whole(&recovered, self.plan.without_headers).await;
-        let body_only = if recovered.body.is_some() { BODY_ONLY } else { "" };
+        let original = self
+            .originals
+            .whole(&recovered, self.plan.without_headers)
+            .await;
+        let body_only = if recovered.body.is_some() {
+            BODY_ONLY
+        } else {
+            ""
+        };
         let original = original.map_err(|why| Failure::Kept(format!("{why}{body_only}")))?;
-        let addressed = self.message(pass, &letter, &recovered.summary, original).await?;
+        let addressed = self
+            .message(pass, &letter, &recovered.summary, original)
+            .await?;
         let subject = &addressed.message.subject;
         if pass.is_dry_run && self.destinations.of(subject).await == Captured::ByNone {
-            return Err(Failure::Kept(format!("{subject}: no stream of this account captures the subject")));
+            return Err(Failure::Kept(format!(
+                "{subject}: no stream of this account captures the subject"
+            )));
         }
         if let Some(stream) = &addressed.stream {
-            self.audience.warn(&mut pass.session, &recovered.summary, stream, subject).await;
+            self.audience
+                .warn(&mut pass.session, &recovered.summary, stream, subject)
+                .await;
         }
         let from_source_stream = carried(&recovered, self.plan.without_headers).is_err();
         let destination = Destination {
@@ -116,7 +144,15 @@ impl Publisher {
             from_source_stream,
         };
         if !pass.is_dry_run {
-            self.send(pass, Taken { letter, from_source_stream }, addressed).await?;
+            self.send(
+                pass,
+                Taken {
+                    letter,
+                    from_source_stream,
+                },
+                addressed,
+            )
+            .await?;
         }
         Ok(destination)
     }
@@ -131,7 +167,11 @@ impl Publisher {
     ) -> Result<Addressed, Failure> {
         let origin = || {
             let (stream, sequence) = (summary.stream.as_deref()?, summary.stream_sequence?);
-            Some(Origin { stream, sequence, stored_at: summary.stored_at? })
+            Some(Origin {
+                stream,
+                sequence,
+                stored_at: summary.stored_at?,
+            })
         };
         let source = Source {
             stream: pass.session.pages.stream(),
@@ -141,20 +181,40 @@ impl Publisher {
             now: SystemClock.now(),
         };
         let message = rebuild(original, source, &self.plan).map_err(Failure::Kept)?;
-        if self.forbidden.iter().any(|pattern| pattern.matches(&message.subject)) {
+        if self
+            .forbidden
+            .iter()
+            .any(|pattern| pattern.matches(&message.subject))
+        {
             let subject = &message.subject;
-            return Err(Failure::Kept(format!("{subject} is captured by the dead-letter stream itself")));
+            return Err(Failure::Kept(format!(
+                "{subject} is captured by the dead-letter stream itself"
+            )));
         }
-        Requests::check(&message.headers).map_err(|error| Failure::Kept(format!("{error}{BODY_ONLY}")))?;
-        self.destinations.check(summary, message, &self.plan).await.map_err(Failure::Kept)
+        Requests::check(&message.headers)
+            .map_err(|error| Failure::Kept(format!("{error}{BODY_ONLY}")))?;
+        self.destinations
+            .check(summary, message, &self.plan)
+            .await
+            .map_err(Failure::Kept)
     }
 
-    async fn send(&mut self, pass: &mut Pass, taken: Taken, addressed: Addressed) -> Result<(), Failure> {
+    async fn send(
+        &mut self,
+        pass: &mut Pass,
+        taken: Taken,
+        addressed: Addressed,
+    ) -> Result<(), Failure> {
         let message = &addressed.message;
-        let most = if self.destinations.pass_on() { UNDER_WAY_TO_CONSUMERS } else { UNDER_WAY };
+        let most = if self.destinations.pass_on() {
+            UNDER_WAY_TO_CONSUMERS
+        } else {
+            UNDER_WAY
+        };
         // The server may not recognise a repeat of this message. It is sent alone, so that a crash can repeat only one.
         let alone = message.is_bare() || message.hides_id();
-        if alone || self.sent.len() >= most || self.bytes + message.payload.len() > BYTES_UNDER_WAY {
+        if alone || self.sent.len() >= most || self.bytes + message.payload.len() > BYTES_UNDER_WAY
+        {
             self.confirm(pass).await?;
         }
         if message.is_bare() {
@@ -163,11 +223,17 @@ impl Publisher {
                 "{sequence}: it fills max_payload, so it is sent without a message id and without {COUNT}"
             ));
         }
-        let ticket =
-            pass.requests.publish(&message.subject, &message.headers, message.payload.clone()).await?;
+        let ticket = pass
+            .requests
+            .publish(&message.subject, &message.headers, message.payload.clone())
+            .await?;
         self.bytes += message.payload.len();
         self.sent.push((ticket, taken, addressed));
-        if alone { self.confirm(pass).await } else { Ok(()) }
+        if alone {
+            self.confirm(pass).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
@@ -185,11 +251,19 @@ impl Publisher {
                 Ok(stored) => {
                     if let Some(verdicts) = &mut self.verdicts {
                         verdicts
-                            .sent(&mut pass.session, taken.letter.sequence, &message.subject, &stored)
+                            .sent(
+                                &mut pass.session,
+                                taken.letter.sequence,
+                                &message.subject,
+                                &stored,
+                            )
                             .await;
                     }
                     let already_there = stored.duplicate;
-                    confirmed.push(Confirmed { taken, already_there });
+                    confirmed.push(Confirmed {
+                        taken,
+                        already_there,
+                    });
                 }
                 Err(Trouble::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
                 Err(Trouble::Other(why)) => {
@@ -204,12 +278,18 @@ impl Publisher {
             }
         }
         ended.and(pass.delete(&confirmed).await)?;
-        if self.verdicts.as_ref().is_some_and(Verdicts::is_full) { self.decide(pass).await } else { Ok(()) }
+        if self.verdicts.as_ref().is_some_and(Verdicts::is_full) {
+            self.decide(pass).await
+        } else {
+            Ok(())
+        }
     }
 
     /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.
     pub(super) async fn decide(&mut self, pass: &mut Pass) -> Result<(), Failure> {
-        let Some(verdicts) = &mut self.verdicts else { return Ok(()) };
+        let Some(verdicts) = &mut self.verdicts else {
+            return Ok(());
+        };
         let decided = verdicts.decide(&mut pass.session).await;
         pass.outcome.verdicts = Some(verdicts.counts);
         decided
@@ -226,9 +306,15 @@ impl Publisher {
         let stored = match answer {
             Ok(stored) => stored,
             Err(refused @ Refused::NobodyAnswers) => {
-                return Err(Trouble::OfThisLetter(format!("{}: {refused}", visible(&message.subject))));
+                return Err(Trouble::OfThisLetter(format!(
+                    "{}: {refused}",
+                    visible(&message.subject)
+                )));
             }
-            Err(Refused::Server { code: WRONG_LAST | WRONG_LAST_CONSTANT, .. }) => {
+            Err(Refused::Server {
+                code: WRONG_LAST | WRONG_LAST_CONSTANT,
+                ..
+            }) => {
                 return Err(Trouble::OfThisLetter(
                     "a newer message of its subject was stored meanwhile; see --dry-run".into(),
                 ));
@@ -244,7 +330,11 @@ impl Publisher {
                 visible(expected)
             )));
         }
-        if let Some(why) = self.destinations.forgets(&stored.stream, &message.subject).await {
+        if let Some(why) = self
+            .destinations
+            .forgets(&stored.stream, &message.subject)
+            .await
+        {
             return Err(Trouble::Other(why));
         }
         self.refusals = 0;
@@ -252,7 +342,12 @@ impl Publisher {
             return Ok(stored);
         }
         // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
-        let why = match pass.session.pages.get_from(&stored.stream, stored.sequence).await {
+        let why = match pass
+            .session
+            .pages
+            .get_from(&stored.stream, stored.sequence)
+            .await
+        {
             Ok(Some(found))
                 if found.body == message.payload
                     && found.headers.get(COUNT) == message.headers.get(COUNT) =>
@@ -265,7 +360,9 @@ impl Publisher {
                  then discard the letter, or redrive it after the window"
             }
         };
-        let Stored { stream, sequence, .. } = stored;
+        let Stored {
+            stream, sequence, ..
+        } = stored;
         Err(Trouble::OfThisLetter(format!(
             "{stream} did not store it: message {sequence} has its Nats-Msg-Id (duplicate window); {why}"
         )))

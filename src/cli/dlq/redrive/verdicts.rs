@@ -51,15 +51,19 @@ impl Verdicts {
     /// Reads the durable first. If that is not possible, nothing is sent.
     pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, Failure> {
         let settings = session.settings.as_ref();
-        let letters = settings.and_then(|settings| settings.dead_letter.as_ref().map(|own| (settings, own)));
+        let letters =
+            settings.and_then(|settings| settings.dead_letter.as_ref().map(|own| (settings, own)));
         let Some((settings, letters)) = letters else {
             return Err(Failure::refused(
                 "--wait needs a configuration with a [dead_letter] section: -c FILE",
             ));
         };
         let own = SubjectPattern::parse(&captured(letters)).ok();
-        let subjects =
-            session.state.subjects.iter().filter_map(|subject| SubjectPattern::parse(subject).ok());
+        let subjects = session
+            .state
+            .subjects
+            .iter()
+            .filter_map(|subject| SubjectPattern::parse(subject).ok());
         if !own.is_some_and(|own| subjects.into_iter().any(|subject| subject.overlaps(&own))) {
             return Err(Failure::refused(format!(
                 "--wait looks for new dead letters, and stream {} does not capture {}; leave out --stream",
@@ -67,12 +71,17 @@ impl Verdicts {
                 letters.subject
             )));
         }
-        let (stream, durable) = (settings.consumer.stream.clone(), settings.consumer.durable.clone());
+        let (stream, durable) = (
+            settings.consumer.stream.clone(),
+            settings.consumer.durable.clone(),
+        );
         let reader = FactsReader::new(&session.connection, session.request_timeout);
         let config = match reader.consumer(&stream, &durable).await {
             Seen::Found(found) => found.config,
             Seen::Unseen(why) => {
-                return Err(Failure::refused(format!("--wait cannot read durable {durable}: {why}")));
+                return Err(Failure::refused(format!(
+                    "--wait cannot read durable {durable}: {why}"
+                )));
             }
             Seen::Missing | Seen::NotAsked => {
                 return Err(Failure::refused(format!(
@@ -94,7 +103,13 @@ impl Verdicts {
     }
 
     /// Notes a message that a stream has confirmed.
-    pub(super) async fn sent(&mut self, session: &mut Session, letter: u64, subject: &str, stored: &Stored) {
+    pub(super) async fn sent(
+        &mut self,
+        session: &mut Session,
+        letter: u64,
+        subject: &str,
+        stored: &Stored,
+    ) {
         if stored.stream != self.stream {
             self.counts.undecided += 1;
             session.console.note(&format!(
@@ -124,7 +139,10 @@ impl Verdicts {
             return false;
         }
         // The server may have renamed the subject.
-        let found = session.pages.get_from(&stored.stream, stored.sequence).await;
+        let found = session
+            .pages
+            .get_from(&stored.stream, stored.sequence)
+            .await;
         found.is_ok_and(|found| found.is_some_and(|found| !self.config.delivers(&found.subject)))
     }
 
@@ -134,7 +152,9 @@ impl Verdicts {
 
     /// Waits until the durable has settled the messages, and reports those that were rejected again.
     pub(super) async fn decide(&mut self, session: &mut Session) -> Result<(), Failure> {
-        let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else { return Ok(()) };
+        let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
+            return Ok(());
+        };
         let ends = Instant::now() + self.max_wait;
         let floor = loop {
             let found = self.reader.consumer(&self.stream, &self.durable).await;
@@ -170,7 +190,9 @@ impl Verdicts {
             let is_ours = summary.stream.as_ref() == Some(&self.stream)
                 && summary.consumer.as_ref() == Some(&self.durable);
             let sequence = summary.stream_sequence.filter(|_| is_ours);
-            let Some(letter) = sequence.and_then(|sequence| self.sent.remove(&sequence)) else { continue };
+            let Some(letter) = sequence.and_then(|sequence| self.sent.remove(&sequence)) else {
+                continue;
+            };
             self.counts.rejected_again += 1;
             session.console.note(&format!(
                 "{letter}: rejected again, {}: see jetsink dlq show {}",

@@ -35,7 +35,10 @@ fn whole(config: &Value) -> WholeConsumer {
 
 fn changed(changes: &Value) -> WholeConsumer {
     let mut config = usual();
-    config.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(changes.as_object().unwrap().clone());
     whole(&config)
 }
 
@@ -46,7 +49,9 @@ fn planned(settings: &ConsumerSettings, whole: &WholeConsumer) -> ConsumerPlan {
 #[track_caller]
 fn verdict(plan: &ConsumerPlan, field: &str) -> Verdict {
     let found = plan.fields.iter().find(|own| own.field == field);
-    found.unwrap_or_else(|| panic!("no {field} in {plan:#?}")).verdict
+    found
+        .unwrap_or_else(|| panic!("no {field} in {plan:#?}"))
+        .verdict
 }
 
 #[test]
@@ -69,7 +74,12 @@ fn what_the_file_does_not_name_is_kept_whatever_it_is() {
     ] {
         assert_eq!(verdict(&plan, field), Verdict::Kept, "{field}");
     }
-    assert!(plan.fields.iter().all(|field| !field.field.contains("_nats")), "{plan:#?}");
+    assert!(
+        plan.fields
+            .iter()
+            .all(|field| !field.field.contains("_nats")),
+        "{plan:#?}"
+    );
 }
 
 #[test]
@@ -80,7 +90,10 @@ fn a_difference_is_a_change_with_both_values() {
     settings.max_ack_pending = Some(1000);
     settings.replicas = Some(3);
     settings.metadata = BTreeMap::from([("team".into(), "billing".into())]);
-    let plan = planned(&settings, &changed(&json!({ "metadata": { "team": "sales", "owner": "them" } })));
+    let plan = planned(
+        &settings,
+        &changed(&json!({ "metadata": { "team": "sales", "owner": "them" } })),
+    );
     let texts: Vec<_> = plan.changes().map(FieldPlan::text).collect();
     assert_eq!(
         texts,
@@ -92,41 +105,83 @@ fn a_difference_is_a_change_with_both_values() {
         ]
     );
     assert_eq!(verdict(&plan, "max_ack_pending"), Verdict::Same);
-    assert_eq!(plan.wanted["metadata"], json!({ "team": "billing", "owner": "them" }));
+    assert_eq!(
+        plan.wanted["metadata"],
+        json!({ "team": "billing", "owner": "them" })
+    );
     assert_eq!(plan.wanted["ack_wait"], 45_000_000_000_u64);
 }
 
 #[test]
 fn what_would_lose_the_position_is_refused() {
-    let start = |policy| ConsumerSettings { deliver_policy: Some(policy), ..settings() };
-    let at_sequence =
-        |sequence| ConsumerSettings { start_sequence: Some(sequence), ..start(DeliverPolicy::StartSequence) };
+    let start = |policy| ConsumerSettings {
+        deliver_policy: Some(policy),
+        ..settings()
+    };
+    let at_sequence = |sequence| ConsumerSettings {
+        start_sequence: Some(sequence),
+        ..start(DeliverPolicy::StartSequence)
+    };
     let start_time = Timestamp::from_rfc3339("2026-05-01T00:00:00Z");
-    let at_time = ConsumerSettings { start_time, ..start(DeliverPolicy::StartTime) };
-    let others = [DeliverPolicy::New, DeliverPolicy::Last, DeliverPolicy::LastPerSubject].map(start);
+    let at_time = ConsumerSettings {
+        start_time,
+        ..start(DeliverPolicy::StartTime)
+    };
+    let others = [
+        DeliverPolicy::New,
+        DeliverPolicy::Last,
+        DeliverPolicy::LastPerSubject,
+    ]
+    .map(start);
     for settings in others.into_iter().chain([at_sequence(7), at_time.clone()]) {
         let plan = planned(&settings, &whole(&usual()));
-        assert_eq!(verdict(&plan, "deliver_policy"), Verdict::LosesPosition, "{settings:?}");
+        assert_eq!(
+            verdict(&plan, "deliver_policy"),
+            Verdict::LosesPosition,
+            "{settings:?}"
+        );
     }
-    let same =
-        changed(&json!({ "deliver_policy": "by_start_time", "opt_start_time": "2026-05-01T02:00:00+02:00" }));
-    assert!(planned(&at_time, &same).is_done(), "one moment in two spellings");
+    let same = changed(
+        &json!({ "deliver_policy": "by_start_time", "opt_start_time": "2026-05-01T02:00:00+02:00" }),
+    );
+    assert!(
+        planned(&at_time, &same).is_done(),
+        "one moment in two spellings"
+    );
     let same = changed(&json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": 7 }));
     assert!(planned(&at_sequence(7), &same).is_done());
     let other = planned(&at_sequence(8), &same);
     assert_eq!(verdict(&other, "deliver_policy"), Verdict::LosesPosition);
-    let memory = ConsumerSettings { storage: Some(ConsumerStorage::Memory), ..settings() };
-    assert_eq!(verdict(&planned(&memory, &whole(&usual())), "storage"), Verdict::LosesPosition);
+    let memory = ConsumerSettings {
+        storage: Some(ConsumerStorage::Memory),
+        ..settings()
+    };
+    assert_eq!(
+        verdict(&planned(&memory, &whole(&usual())), "storage"),
+        Verdict::LosesPosition
+    );
     assert!(planned(&memory, &changed(&json!({ "mem_storage": true }))).is_done());
 }
 
 #[test]
 fn what_the_server_never_changes_is_refused() {
-    let waiting = ConsumerSettings { max_waiting: Some(64), ..settings() };
-    assert_eq!(verdict(&planned(&waiting, &whole(&usual())), "max_waiting"), Verdict::CannotChange);
-    let file = ConsumerSettings { storage: Some(ConsumerStorage::File), ..settings() };
+    let waiting = ConsumerSettings {
+        max_waiting: Some(64),
+        ..settings()
+    };
     assert_eq!(
-        verdict(&planned(&file, &changed(&json!({ "mem_storage": true }))), "storage"),
+        verdict(&planned(&waiting, &whole(&usual())), "max_waiting"),
+        Verdict::CannotChange
+    );
+    let file = ConsumerSettings {
+        storage: Some(ConsumerStorage::File),
+        ..settings()
+    };
+    assert_eq!(
+        verdict(
+            &planned(&file, &changed(&json!({ "mem_storage": true }))),
+            "storage"
+        ),
         Verdict::CannotChange
     );
     assert!(planned(&file, &whole(&usual())).is_done());
@@ -141,17 +196,30 @@ fn what_no_file_can_make_usable_is_refused() {
     ] {
         let plan = planned(&settings(), &changed(&change));
         assert_eq!(verdict(&plan, field), Verdict::CannotChange);
-        assert_eq!(plan.fields.iter().filter(|own| own.field == field).count(), 1, "said once");
+        assert_eq!(
+            plan.fields.iter().filter(|own| own.field == field).count(),
+            1,
+            "said once"
+        );
     }
 }
 
 #[test]
 fn a_limit_is_lowered_only_when_nothing_is_in_flight() {
-    let lower = ConsumerSettings { max_deliver: Some(5), ..settings() };
+    let lower = ConsumerSettings {
+        max_deliver: Some(5),
+        ..settings()
+    };
     let mut durable = whole(&usual());
-    assert_eq!(verdict(&planned(&lower, &durable), "max_deliver"), Verdict::Change);
+    assert_eq!(
+        verdict(&planned(&lower, &durable), "max_deliver"),
+        Verdict::Change
+    );
     durable.facts.num_ack_pending = 1;
-    assert_eq!(verdict(&planned(&lower, &durable), "max_deliver"), Verdict::LosesPosition);
+    assert_eq!(
+        verdict(&planned(&lower, &durable), "max_deliver"),
+        Verdict::LosesPosition
+    );
     durable.facts.config.max_deliver = 3;
     assert_eq!(
         verdict(&planned(&lower, &durable), "max_deliver"),
@@ -162,29 +230,55 @@ fn a_limit_is_lowered_only_when_nothing_is_in_flight() {
 
 #[test]
 fn an_ack_wait_that_an_unnamed_backoff_overrides_is_refused() {
-    let waits = ConsumerSettings { ack_wait: Some(Duration::from_secs(9)), ..settings() };
-    let with_backoff = changed(&json!({ "backoff": [5_000_000_000_u64], "ack_wait": 5_000_000_000_u64 }));
-    assert_eq!(verdict(&planned(&waits, &with_backoff), "ack_wait"), Verdict::DropsUnnamed);
+    let waits = ConsumerSettings {
+        ack_wait: Some(Duration::from_secs(9)),
+        ..settings()
+    };
+    let with_backoff =
+        changed(&json!({ "backoff": [5_000_000_000_u64], "ack_wait": 5_000_000_000_u64 }));
+    assert_eq!(
+        verdict(&planned(&waits, &with_backoff), "ack_wait"),
+        Verdict::DropsUnnamed
+    );
 }
 
 #[test]
 fn filters_change_unless_the_stream_forbids_it_and_their_order_is_nothing() {
-    let several = ConsumerSettings { filter_subjects: vec!["c".into(), "a.b".into()], ..settings() };
+    let several = ConsumerSettings {
+        filter_subjects: vec!["c".into(), "a.b".into()],
+        ..settings()
+    };
     let durable = changed(&json!({ "filter_subject": "a.b" }));
     let plan = planned(&several, &durable);
     assert_eq!(verdict(&plan, "filter_subjects"), Verdict::Change);
     assert_eq!(plan.wanted["filter_subjects"], json!(["c", "a.b"]));
     assert!(!plan.wanted.contains_key("filter_subject"));
     let filter_refusal = Some((Verdict::LosesPosition, "message 3".into()));
-    let plan =
-        plan_change(&several, &durable, &StreamEffects { filter_refusal, ..StreamEffects::default() }, NEW);
+    let plan = plan_change(
+        &several,
+        &durable,
+        &StreamEffects {
+            filter_refusal,
+            ..StreamEffects::default()
+        },
+        NEW,
+    );
     assert_eq!(verdict(&plan, "filter_subjects"), Verdict::LosesPosition);
-    assert!(planned(&several, &changed(&json!({ "filter_subjects": ["a.b", "c"] }))).is_done());
+    assert!(
+        planned(
+            &several,
+            &changed(&json!({ "filter_subjects": ["a.b", "c"] }))
+        )
+        .is_done()
+    );
 }
 
 #[test]
 fn an_inactive_threshold_is_taken_away() {
-    let plan = planned(&settings(), &changed(&json!({ "inactive_threshold": 300_000_000_000_u64 })));
+    let plan = planned(
+        &settings(),
+        &changed(&json!({ "inactive_threshold": 300_000_000_000_u64 })),
+    );
     assert_eq!(verdict(&plan, "inactive_threshold"), Verdict::Change);
     assert_eq!(plan.wanted["inactive_threshold"], 0);
     assert!(planned(&settings(), &changed(&json!({ "inactive_threshold": 0 }))).is_done());
@@ -192,7 +286,10 @@ fn an_inactive_threshold_is_taken_away() {
 
 #[test]
 fn an_old_server_is_not_asked_for_other_replicas() {
-    let three = ConsumerSettings { replicas: Some(3), ..settings() };
+    let three = ConsumerSettings {
+        replicas: Some(3),
+        ..settings()
+    };
     let at = |replicas: u64, version| {
         let durable = changed(&json!({ "num_replicas": replicas }));
         plan_change(&three, &durable, &StreamEffects::default(), version)
@@ -201,12 +298,18 @@ fn an_old_server_is_not_asked_for_other_replicas() {
     assert_eq!(verdict(&at(1, NEW), "replicas"), Verdict::Change);
     assert_eq!(at(1, NEW).wanted["num_replicas"], 3);
     let inherited = at(0, OLD);
-    assert!(inherited.is_done() && inherited.wanted["num_replicas"] == 0, "{inherited:#?}");
+    assert!(
+        inherited.is_done() && inherited.wanted["num_replicas"] == 0,
+        "{inherited:#?}"
+    );
 }
 
 #[test]
 fn an_old_server_keeps_no_metadata() {
-    let named = ConsumerSettings { metadata: BTreeMap::from([("a".into(), "b".into())]), ..settings() };
+    let named = ConsumerSettings {
+        metadata: BTreeMap::from([("a".into(), "b".into())]),
+        ..settings()
+    };
     let plan = plan_change(&named, &whole(&usual()), &StreamEffects::default(), OLD);
     assert_eq!(verdict(&plan, "metadata.a"), Verdict::CannotChange);
 }
@@ -226,13 +329,20 @@ fn what_would_be_created_is_what_is_planned_afterwards() {
     assert_eq!(creation.wanted["max_deliver"], -1);
     assert!(!creation.wanted.contains_key("inactive_threshold"));
     let mut created = usual();
-    created.as_object_mut().unwrap().extend(creation.wanted.clone());
+    created
+        .as_object_mut()
+        .unwrap()
+        .extend(creation.wanted.clone());
     assert!(planned(&settings, &whole(&created)).is_done());
 }
 
 /// How the server changes the configuration that an update sends: the first step of a back-off list becomes the ack wait.
 fn accepted(mut config: Map<String, Value>) -> Value {
-    if let Some(first) = config.get("backoff").and_then(|steps| steps.get(0)).cloned() {
+    if let Some(first) = config
+        .get("backoff")
+        .and_then(|steps| steps.get(0))
+        .cloned()
+    {
         config.insert("ack_wait".into(), first);
     }
     Value::Object(config)
@@ -240,7 +350,10 @@ fn accepted(mut config: Map<String, Value>) -> Value {
 
 fn any_settings() -> impl Strategy<Value = ConsumerSettings> {
     let seconds = || (1u64..90).prop_map(Duration::from_secs);
-    let filters = prop::sample::subsequence(vec!["a".to_owned(), "b.>".to_owned(), "c.*".to_owned()], 0..=3);
+    let filters = prop::sample::subsequence(
+        vec!["a".to_owned(), "b.>".to_owned(), "c.*".to_owned()],
+        0..=3,
+    );
     let waits = prop_oneof![
         Just((None, Vec::new())),
         seconds().prop_map(|wait| (Some(wait), Vec::new())),
@@ -252,15 +365,17 @@ fn any_settings() -> impl Strategy<Value = ConsumerSettings> {
         prop::option::of(1usize..6),
     );
     let metadata = prop::collection::btree_map("[a-d]", "[a-z]{0,3}", 0..3);
-    (filters, waits, limits, metadata).prop_map(|(filters, waits, limits, metadata)| ConsumerSettings {
-        filter_subjects: filters,
-        ack_wait: waits.0,
-        backoff: waits.1,
-        max_deliver: limits.0,
-        max_ack_pending: limits.1,
-        replicas: limits.2,
-        metadata,
-        ..settings()
+    (filters, waits, limits, metadata).prop_map(|(filters, waits, limits, metadata)| {
+        ConsumerSettings {
+            filter_subjects: filters,
+            ack_wait: waits.0,
+            backoff: waits.1,
+            max_deliver: limits.0,
+            max_ack_pending: limits.1,
+            replicas: limits.2,
+            metadata,
+            ..settings()
+        }
     })
 }
 
@@ -282,19 +397,24 @@ fn any_config() -> impl Strategy<Value = Map<String, Value>> {
         any::<i64>().prop_map(|value| json!({ "v": [value] })),
         0..4,
     );
-    (known, unknown).prop_map(|((ack_wait, max_deliver, backoff, filters, metadata, threshold), unknown)| {
-        let mut config = usual().as_object().unwrap().clone();
-        let nanoseconds = |seconds: u64| seconds * 1_000_000_000;
-        config.extend(ack_wait.map(|wait| ("ack_wait".into(), json!(nanoseconds(wait)))));
-        config.extend(max_deliver.map(|most| ("max_deliver".into(), json!(most))));
-        let steps = |steps: Vec<u64>| json!(steps.into_iter().map(nanoseconds).collect::<Vec<_>>());
-        config.extend(backoff.map(|list| ("backoff".into(), steps(list))));
-        config.extend(threshold.map(|own| ("inactive_threshold".into(), json!(nanoseconds(own)))));
-        config.extend(filters.as_object().unwrap().clone());
-        config.insert("metadata".into(), json!(metadata));
-        config.extend(unknown);
-        accepted(config).as_object().unwrap().clone()
-    })
+    (known, unknown).prop_map(
+        |((ack_wait, max_deliver, backoff, filters, metadata, threshold), unknown)| {
+            let mut config = usual().as_object().unwrap().clone();
+            let nanoseconds = |seconds: u64| seconds * 1_000_000_000;
+            config.extend(ack_wait.map(|wait| ("ack_wait".into(), json!(nanoseconds(wait)))));
+            config.extend(max_deliver.map(|most| ("max_deliver".into(), json!(most))));
+            let steps =
+                |steps: Vec<u64>| json!(steps.into_iter().map(nanoseconds).collect::<Vec<_>>());
+            config.extend(backoff.map(|list| ("backoff".into(), steps(list))));
+            config.extend(
+                threshold.map(|own| ("inactive_threshold".into(), json!(nanoseconds(own)))),
+            );
+            config.extend(filters.as_object().unwrap().clone());
+            config.insert("metadata".into(), json!(metadata));
+            config.extend(unknown);
+            accepted(config).as_object().unwrap().clone()
+        },
+    )
 }
 
 proptest! {

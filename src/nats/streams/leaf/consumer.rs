@@ -24,13 +24,22 @@ pub(super) async fn read(
     query: Query<'_>,
 ) -> Result<Option<Read>, ApiError> {
     let api = &connection.api;
-    if connection.denied.has_since(0, &[&api.subject(&format!("CONSUMER.CREATE.{stream}."))]) {
+    if connection
+        .denied
+        .has_since(0, &[&api.subject(&format!("CONSUMER.CREATE.{stream}."))])
+    {
         return Ok(None);
     }
     let inbox = connection.client.new_inbox();
-    let name = format!("jetsink_read_{}", inbox.rsplit('.').next().unwrap_or_default());
+    let name = format!(
+        "jetsink_read_{}",
+        inbox.rsplit('.').next().unwrap_or_default()
+    );
     let body = json!({ "stream_name": stream, "config": configuration(&name, query) });
-    let created: ConsumerInfo = match api.call(&format!("CONSUMER.CREATE.{stream}.{name}"), &body).await {
+    let created: ConsumerInfo = match api
+        .call(&format!("CONSUMER.CREATE.{stream}.{name}"), &body)
+        .await
+    {
         Err(ApiError::Denied(_) | ApiError::Refused(_)) => return Ok(None),
         created => created?,
     };
@@ -40,7 +49,9 @@ pub(super) async fn read(
         pull(connection, &format!("CONSUMER.MSG.NEXT.{stream}.{name}")).await
     };
     if connection.is_connected() {
-        let _expires_anyway = api.ask(&format!("CONSUMER.DELETE.{stream}.{name}"), &Value::Null).await;
+        let _expires_anyway = api
+            .ask(&format!("CONSUMER.DELETE.{stream}.{name}"), &Value::Null)
+            .await;
     }
     match (read?, query) {
         // The consumer has skipped a gap.
@@ -79,7 +90,9 @@ async fn pull(connection: &Connection, operation: &str) -> Result<Option<Read>, 
             Response::ConnectionLost | Response::Denied => return Ok(None),
         };
         let description = message.description.as_deref().unwrap_or_default();
-        let status = message.status.map(|status| PullStatus::of(status.as_u16(), description));
+        let status = message
+            .status
+            .map(|status| PullStatus::of(status.as_u16(), description));
         if let Some(stored) = stored(message) {
             return Ok(Some(Read::Done(stored)));
         }
@@ -98,7 +111,11 @@ fn stored(message: Message) -> Option<StreamMessage> {
         stored_at: facts.stored_at,
         subject: message.subject.into_string(),
         has_header_block: message.headers.is_some(),
-        headers: message.headers.as_ref().map(read_headers).unwrap_or_default(),
+        headers: message
+            .headers
+            .as_ref()
+            .map(read_headers)
+            .unwrap_or_default(),
         body: message.payload,
     })
 }

@@ -26,11 +26,15 @@ pub(super) async fn read(
     if let Value::Object(members) = &mut body_only {
         members.insert("no_hdr".into(), true.into());
     }
-    let Response::Message(body) = request(connection, &operation, &body_only).await? else { return Ok(None) };
+    let Response::Message(body) = request(connection, &operation, &body_only).await? else {
+        return Ok(None);
+    };
     match body.status {
         None => {}
         // Any replica responds, also one that is behind. Only the leader knows that a sequence is gone.
-        Some(StatusCode::NOT_FOUND) if matches!(query, Query::Sequence(_)) => return Ok(Some(Read::ByApi)),
+        Some(StatusCode::NOT_FOUND) if matches!(query, Query::Sequence(_)) => {
+            return Ok(Some(Read::ByApi));
+        }
         Some(StatusCode::NOT_FOUND) => return Err(ApiError::MessageNotFound),
         Some(_) => return Ok(None),
     }
@@ -59,5 +63,12 @@ fn stored(message: Message) -> Option<StreamMessage> {
     let (subject, sequence) = (take("Nats-Subject")?, take("Nats-Sequence")?.parse().ok()?);
     let stored_at = Timestamp(nanoseconds(&take("Nats-Time-Stamp")?));
     let has_header_block = !headers.is_empty();
-    Some(StreamMessage { sequence, stored_at, subject, headers, has_header_block, body: message.payload })
+    Some(StreamMessage {
+        sequence,
+        stored_at,
+        subject,
+        headers,
+        has_header_block,
+        body: message.payload,
+    })
 }

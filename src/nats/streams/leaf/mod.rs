@@ -64,7 +64,10 @@ pub(in crate::nats) struct LeafReads {
 impl LeafReads {
     pub(in crate::nats) fn new(settings: &ConnectionSettings) -> Self {
         Self {
-            settings: ConnectionSettings { name: format!("{} reader", settings.name), ..settings.clone() },
+            settings: ConnectionSettings {
+                name: format!("{} reader", settings.name),
+                ..settings.clone()
+            },
             streams: Mutex::default(),
             for_direct_gets: Mutex::default(),
             for_consumers: Mutex::default(),
@@ -86,14 +89,16 @@ impl LeafReads {
         query: Query<'_>,
     ) -> Result<Read, ApiError> {
         let stream = self.stream(main, name).await?;
-        let is_in_this_cluster =
-            stream.cluster.name.is_some() && stream.cluster.name == main.client.server_info().cluster;
+        let is_in_this_cluster = stream.cluster.name.is_some()
+            && stream.cluster.name == main.client.server_info().cluster;
         let largest = limit(stream.config.max_msg_size).map_or(usize::MAX, in_memory);
         if is_in_this_cluster || largest <= largest_by_api(main) {
             return Ok(Read::ByApi);
         }
         if stream.config.allow_direct {
-            let connection = self.connection(&mut *self.for_direct_gets.lock().await).await?;
+            let connection = self
+                .connection(&mut *self.for_direct_gets.lock().await)
+                .await?;
             if let Some(read) = direct::read(&connection, name, query).await? {
                 return Ok(read);
             }
@@ -115,20 +120,32 @@ impl LeafReads {
         if let Some((_, stream)) = streams.get(name) {
             return Ok(Arc::clone(stream));
         }
-        let stream = Arc::new(main.api.call(&format!("STREAM.INFO.{name}"), &Value::Null).await?);
+        let stream = Arc::new(
+            main.api
+                .call(&format!("STREAM.INFO.{name}"), &Value::Null)
+                .await?,
+        );
         streams.insert(name.to_owned(), (Instant::now(), Arc::clone(&stream)));
         Ok(stream)
     }
 
     /// The connection in this slot. One that was lost is replaced, which is sooner than its reconnect.
     async fn connection(&self, slot: &mut Option<Connection>) -> Result<Connection, ApiError> {
-        if let Some(connection) = slot.as_ref().filter(|connection| *connection.losses().borrow() == 0) {
+        if let Some(connection) = slot
+            .as_ref()
+            .filter(|connection| *connection.losses().borrow() == 0)
+        {
             return Ok(connection.clone());
         }
         let opened = Box::pin(Connection::open(&self.settings, Arc::new(()))).await;
         let opened = opened.map_err(|error| {
-            let description = format!("a second connection is needed to read over a leaf link: {error}");
-            ApiError::Server(Failure { code: 503, err_code: 0, description })
+            let description =
+                format!("a second connection is needed to read over a leaf link: {error}");
+            ApiError::Server(Failure {
+                code: 503,
+                err_code: 0,
+                description,
+            })
         })?;
         Ok(slot.insert(opened).clone())
     }
@@ -147,8 +164,15 @@ enum Response {
 }
 
 /// Sends a request whose response can be a stored message.
-async fn request(connection: &Connection, operation: &str, body: &Value) -> Result<Response, ApiError> {
-    if connection.denied.has_since(0, &[&connection.api.subject(operation)]) {
+async fn request(
+    connection: &Connection,
+    operation: &str,
+    body: &Value,
+) -> Result<Response, ApiError> {
+    if connection
+        .denied
+        .has_since(0, &[&connection.api.subject(operation)])
+    {
         return Ok(Response::Denied);
     }
     let mut losses = connection.losses();

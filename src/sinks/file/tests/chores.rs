@@ -80,7 +80,12 @@ impl Scene {
     fn new(record: Record, compression: Compression) -> Self {
         let folder = TempDir::new().unwrap();
         let rotate_bytes = ByteSize(if record == Record::Full { 6_000 } else { 250 });
-        let settings = FileSettings { rotate_bytes, record, compression, ..settings(folder.path()) };
+        let settings = FileSettings {
+            rotate_bytes,
+            record,
+            compression,
+            ..settings(folder.path())
+        };
         let archive = TempDir::new().unwrap();
         Self {
             settings,
@@ -95,7 +100,9 @@ impl Scene {
     }
 
     fn segments(&self, ending: &str) -> Vec<PathBuf> {
-        let names = record_files(self.folder.path()).into_iter().filter(|name| name.ends_with(ending));
+        let names = record_files(self.folder.path())
+            .into_iter()
+            .filter(|name| name.ends_with(ending));
         names.map(|name| self.folder.path().join(name)).collect()
     }
 
@@ -108,7 +115,9 @@ impl Scene {
     fn compress(&self, number: usize, whole: bool) {
         let mut closed = self.segments(".ndjson");
         closed.retain(|path| !self.copies.contains(path));
-        let Some(raw) = closed.get(number % closed.len().max(1)) else { return };
+        let Some(raw) = closed.get(number % closed.len().max(1)) else {
+            return;
+        };
         // The daemon compresses too, and may have removed the file already.
         let Ok(text) = fs::read(raw) else { return };
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -118,7 +127,15 @@ impl Scene {
         if target.exists() {
             return;
         }
-        fs::write(target, if whole { &bytes } else { &bytes[..bytes.len() / 2] }).unwrap();
+        fs::write(
+            target,
+            if whole {
+                &bytes
+            } else {
+                &bytes[..bytes.len() / 2]
+            },
+        )
+        .unwrap();
         if whole {
             let _first = fs::remove_file(raw);
         }
@@ -127,10 +144,17 @@ impl Scene {
     fn move_away(&mut self, number: usize) {
         let mut files = self.segments(".ndjson");
         files.extend(self.segments(".open"));
-        let Some(file) = files.get(number % files.len().max(1)) else { return };
+        let Some(file) = files.get(number % files.len().max(1)) else {
+            return;
+        };
         self.moved += 1;
-        let name = format!("{}.{}", file.file_name().unwrap().to_str().unwrap(), self.moved);
-        let _first = fs::copy(file, self.archive.path().join(name)).and_then(|_| fs::remove_file(file));
+        let name = format!(
+            "{}.{}",
+            file.file_name().unwrap().to_str().unwrap(),
+            self.moved
+        );
+        let _first =
+            fs::copy(file, self.archive.path().join(name)).and_then(|_| fs::remove_file(file));
     }
 
     fn happens(&mut self, what: Meanwhile) {
@@ -139,18 +163,28 @@ impl Scene {
         match what {
             Meanwhile::Nothing => {}
             Meanwhile::Flip(at) => {
-                let Some(index) = all.get(at % all.len().max(1)) else { return };
+                let Some(index) = all.get(at % all.len().max(1)) else {
+                    return;
+                };
                 let mut bytes = fs::read(index).unwrap();
-                let Some(at) = at.checked_rem(bytes.len()) else { return };
+                let Some(at) = at.checked_rem(bytes.len()) else {
+                    return;
+                };
                 bytes[at] ^= 1 << (at % 8);
                 fs::write(index, bytes).unwrap();
                 // With a damaged index jetsink forgets messages of closed segments and of payloads, and can write them twice.
                 let stem = index.file_stem().unwrap().to_str().unwrap();
-                let is_open = self.folder.path().join(format!("{stem}.ndjson.open")).exists();
+                let is_open = self
+                    .folder
+                    .path()
+                    .join(format!("{stem}.ndjson.open"))
+                    .exists();
                 self.may_double |= !is_open || self.settings.record == Record::Payload;
             }
             Meanwhile::Torn => {
-                let Some(open) = self.segments(".open").pop() else { return };
+                let Some(open) = self.segments(".open").pop() else {
+                    return;
+                };
                 fs::OpenOptions::new()
                     .append(true)
                     .open(open)
@@ -159,16 +193,22 @@ impl Scene {
                     .unwrap();
             }
             Meanwhile::RestoreIndexes => {
-                for (name, bytes) in self.older_indexes.iter().filter(|(name, _)| state.join(name).exists()) {
+                for (name, bytes) in self
+                    .older_indexes
+                    .iter()
+                    .filter(|(name, _)| state.join(name).exists())
+                {
                     fs::write(state.join(name), bytes).unwrap();
                     // jetsink reads the newest messages from the data again, but not from payloads, nor from segments that
                     // were moved away or compressed.
                     let stem = Path::new(name).file_stem().unwrap().to_str().unwrap();
-                    let is_there = |ending| self.folder.path().join(format!("{stem}.{ending}")).exists();
+                    let is_there =
+                        |ending| self.folder.path().join(format!("{stem}.{ending}")).exists();
                     self.may_double |= self.settings.record == Record::Payload
                         || !(is_there("ndjson") || is_there("ndjson.open"));
                 }
-                let copy = |path: PathBuf| (path.file_name().unwrap().into(), fs::read(&path).unwrap());
+                let copy =
+                    |path: PathBuf| (path.file_name().unwrap().into(), fs::read(&path).unwrap());
                 self.older_indexes = all.into_iter().map(copy).collect();
             }
         }
@@ -181,7 +221,9 @@ impl Scene {
             let raw = fs::read(directory.join(&name)).unwrap_or_default();
             let mut text = Vec::new();
             let whole = if name.ends_with(".gz") {
-                flate2::read::GzDecoder::new(raw.as_slice()).read_to_end(&mut text).is_ok()
+                flate2::read::GzDecoder::new(raw.as_slice())
+                    .read_to_end(&mut text)
+                    .is_ok()
             } else if name.ends_with(".zst") {
                 zstd::stream::copy_decode(raw.as_slice(), &mut text).is_ok()
             } else {
@@ -191,7 +233,9 @@ impl Scene {
             let lines = text.split(|byte| *byte == b'\n').filter(|_| whole);
             found.extend(lines.filter_map(|line| {
                 let line: serde_json::Value = serde_json::from_slice(line).ok()?;
-                line["stream_sequence"].as_u64().or_else(|| line["n"].as_u64())
+                line["stream_sequence"]
+                    .as_u64()
+                    .or_else(|| line["n"].as_u64())
             }));
         }
         found

@@ -18,9 +18,20 @@ fn crash_settings(directory: &Path, variant: usize) -> FileSettings {
     let settings = settings(directory);
     match variant {
         0 => settings,
-        1 => FileSettings { rotate_bytes: ByteSize(2_500), compression: Compression::Zstd, ..settings },
-        2 => FileSettings { partition: Partition::parse("subject").unwrap(), max_open_files: 4, ..settings },
-        _ => FileSettings { layout: Some(Layout::OneFilePerMessage), ..settings },
+        1 => FileSettings {
+            rotate_bytes: ByteSize(2_500),
+            compression: Compression::Zstd,
+            ..settings
+        },
+        2 => FileSettings {
+            partition: Partition::parse("subject").unwrap(),
+            max_open_files: 4,
+            ..settings
+        },
+        _ => FileSettings {
+            layout: Some(Layout::OneFilePerMessage),
+            ..settings
+        },
     }
 }
 
@@ -48,11 +59,15 @@ fn reported(directory: &Path) -> u64 {
 async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
     if let Some(directory) = std::env::var_os(DIRECTORY) {
         let directory = PathBuf::from(directory);
-        let variant = fs::read_to_string(directory.join("variant")).unwrap().parse().unwrap();
+        let variant = fs::read_to_string(directory.join("variant"))
+            .unwrap()
+            .parse()
+            .unwrap();
         live(&directory, variant).await;
         return;
     }
-    let name = "sinks::file::tests::crashes::a_crash_at_any_point_loses_nothing_and_doubles_nothing";
+    let name =
+        "sinks::file::tests::crashes::a_crash_at_any_point_loses_nothing_and_doubles_nothing";
     let mut crashes = 0;
     for variant in 0..4_usize {
         let folder = TempDir::new().unwrap();
@@ -77,7 +92,11 @@ async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
                 found.sort_unstable();
                 let count = found.len();
                 found.dedup();
-                assert_eq!(found.len(), count, "variant {variant}, {point}: a record is there twice");
+                assert_eq!(
+                    found.len(),
+                    count,
+                    "variant {variant}, {point}: a record is there twice"
+                );
                 assert!(
                     (1..=reported).all(|sequence| found.binary_search(&sequence).is_ok()),
                     "{variant} {point}: {reported} were reported, {found:?} are there"

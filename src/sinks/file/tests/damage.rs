@@ -6,11 +6,20 @@ use super::*;
 
 /// Every line below the directory, also lines that jetsink put aside.
 fn lines_anywhere(directory: &Path) -> Vec<String> {
-    let mut files: Vec<_> = record_files(directory).iter().map(|name| directory.join(name)).collect();
-    let aside = fs::read_dir(directory.join(".jetsink/orphans")).into_iter().flatten();
+    let mut files: Vec<_> = record_files(directory)
+        .iter()
+        .map(|name| directory.join(name))
+        .collect();
+    let aside = fs::read_dir(directory.join(".jetsink/orphans"))
+        .into_iter()
+        .flatten();
     files.extend(aside.map(|entry| entry.unwrap().path()));
-    let texts = files.iter().map(|path| String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned());
-    texts.flat_map(|text| text.lines().map(String::from).collect::<Vec<_>>()).collect()
+    let texts = files
+        .iter()
+        .map(|path| String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned());
+    texts
+        .flat_map(|text| text.lines().map(String::from).collect::<Vec<_>>())
+        .collect()
 }
 
 /// A copy of the scene with one bit of a file flipped.
@@ -27,14 +36,20 @@ fn flipped(scene: &Scene, name: &Path, at: usize) -> TempDir {
 fn each_once(directory: &Path, expected: std::ops::RangeInclusive<u64>) -> Result<(), String> {
     let mut found = sequences(directory);
     found.sort_unstable();
-    if found == expected.collect::<Vec<_>>() { Ok(()) } else { Err(format!("{found:?}")) }
+    if found == expected.collect::<Vec<_>>() {
+        Ok(())
+    } else {
+        Err(format!("{found:?}"))
+    }
 }
 
 #[test]
 fn a_flipped_bit_in_an_index_costs_no_record() {
     for closed in [false, true] {
         let scene = scene_of(&settings(Path::new("")), closed);
-        let length = fs::metadata(scene.folder.path().join(&scene.index)).unwrap().len();
+        let length = fs::metadata(scene.folder.path().join(&scene.index))
+            .unwrap()
+            .len();
         for at in 0..usize::try_from(length).unwrap() {
             let folder = flipped(&scene, &scene.index, at);
             let settings = settings(folder.path());
@@ -54,7 +69,9 @@ fn a_flipped_bit_in_an_index_costs_no_record() {
 #[test]
 fn a_flipped_bit_in_the_index_of_an_open_segment_doubles_nothing() {
     let scene = scene_of(&settings(Path::new("")), false);
-    let length = fs::metadata(scene.folder.path().join(&scene.index)).unwrap().len();
+    let length = fs::metadata(scene.folder.path().join(&scene.index))
+        .unwrap()
+        .len();
     for at in 0..usize::try_from(length).unwrap() {
         let folder = flipped(&scene, &scene.index, at);
         let sink = open(&settings(folder.path()));
@@ -66,18 +83,30 @@ fn a_flipped_bit_in_the_index_of_an_open_segment_doubles_nothing() {
 #[test]
 fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
     for closed in [false, true] {
-        let payload = FileSettings { record: Record::Payload, ..settings(Path::new("")) };
+        let payload = FileSettings {
+            record: Record::Payload,
+            ..settings(Path::new(""))
+        };
         let scene = scene_of(&payload, closed);
         for name in [&scene.index, &scene.data] {
             let length = fs::metadata(scene.folder.path().join(name)).unwrap().len();
             for at in 0..usize::try_from(length).unwrap() {
                 let folder = flipped(&scene, name, at);
-                let _sink = open(&FileSettings { directory: folder.path().into(), ..payload.clone() });
+                let _sink = open(&FileSettings {
+                    directory: folder.path().into(),
+                    ..payload.clone()
+                });
                 let found = lines_anywhere(folder.path());
-                let whole = (1..=8).filter(|n| found.contains(&format!("{{\"n\":{n}}}"))).count();
+                let whole = (1..=8)
+                    .filter(|n| found.contains(&format!("{{\"n\":{n}}}")))
+                    .count();
                 // A flipped bit in the data damages one record, or two records if the bit is in the newline between them.
                 let expected = if name == &scene.index { 8 } else { 6 };
-                assert!(whole >= expected, "{} {at}, closed: {closed}: {found:?}", name.display());
+                assert!(
+                    whole >= expected,
+                    "{} {at}, closed: {closed}: {found:?}",
+                    name.display()
+                );
             }
         }
     }
@@ -92,15 +121,26 @@ fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
     let newer = b"JSINDEX2 and what a later version writes";
     fs::write(&index, newer).unwrap();
     let before = contents(folder);
-    let error = try_open(&settings(folder), "ORDERS", "sink").err().unwrap().to_string();
-    assert!(error.contains("made by a newer jetsink (index format 2)"), "{error}");
-    assert_eq!((fs::read(&index).unwrap(), contents(folder)), (newer.to_vec(), before));
+    let error = try_open(&settings(folder), "ORDERS", "sink")
+        .err()
+        .unwrap()
+        .to_string();
+    assert!(
+        error.contains("made by a newer jetsink (index format 2)"),
+        "{error}"
+    );
+    assert_eq!(
+        (fs::read(&index).unwrap(), contents(folder)),
+        (newer.to_vec(), before)
+    );
 }
 
 #[test]
 fn a_flipped_bit_in_the_data_costs_its_own_record() {
     let scene = scene_of(&settings(Path::new("")), false);
-    let length = fs::metadata(scene.folder.path().join(&scene.data)).unwrap().len();
+    let length = fs::metadata(scene.folder.path().join(&scene.data))
+        .unwrap()
+        .len();
     for at in (0..usize::try_from(length).unwrap()).step_by(3) {
         let folder = flipped(&scene, &scene.data, at);
         let _sink = open(&settings(folder.path()));
@@ -108,9 +148,13 @@ fn a_flipped_bit_in_the_data_costs_its_own_record() {
         let whole = messages(1..=8)
             .iter()
             .filter(|envelope| {
-                let line = format!("\"payload\":{}}}", String::from_utf8_lossy(&envelope.payload));
+                let line = format!(
+                    "\"payload\":{}}}",
+                    String::from_utf8_lossy(&envelope.payload)
+                );
                 lines.iter().any(|found| {
-                    found.ends_with(&line) && serde_json::from_str::<serde_json::Value>(found).is_ok()
+                    found.ends_with(&line)
+                        && serde_json::from_str::<serde_json::Value>(found).is_ok()
                 })
             })
             .count();
@@ -132,7 +176,10 @@ async fn records_that_an_older_index_does_not_know_are_taken_over() {
     }
     let data = open_segment(folder.path());
     fs::copy(&data, restored.path().join(data.file_name().unwrap())).unwrap();
-    let restored_settings = FileSettings { directory: restored.path().into(), ..settings };
+    let restored_settings = FileSettings {
+        directory: restored.path().into(),
+        ..settings
+    };
     let sink = open(&restored_settings);
     assert_eq!(sequences(restored.path()), (1..5_004).collect::<Vec<_>>());
     write_ok(&sink, messages(1..5_010)).await;
@@ -147,15 +194,27 @@ async fn records_that_an_older_index_does_not_know_are_taken_over() {
 #[test]
 fn of_a_segment_cut_short_every_whole_record_stays() {
     for record in [Record::Full, Record::Payload] {
-        let settings = FileSettings { record, ..settings(Path::new("")) };
+        let settings = FileSettings {
+            record,
+            ..settings(Path::new(""))
+        };
         let scene = scene_of(&settings, false);
         let folder = TempDir::new().unwrap();
         copy(scene.folder.path(), folder.path());
         // The file keeps two of the three lines of the first batch, and a few bytes of the third line.
         let text = fs::read(folder.path().join(&scene.data)).unwrap();
-        let second = text.iter().enumerate().filter(|(_, byte)| **byte == b'\n').nth(1).unwrap().0;
+        let second = text
+            .iter()
+            .enumerate()
+            .filter(|(_, byte)| **byte == b'\n')
+            .nth(1)
+            .unwrap()
+            .0;
         fs::write(folder.path().join(&scene.data), &text[..second + 5]).unwrap();
-        let _sink = open(&FileSettings { directory: folder.path().into(), ..settings });
+        let _sink = open(&FileSettings {
+            directory: folder.path().into(),
+            ..settings
+        });
         assert_eq!(lines_anywhere(folder.path()).len(), 2);
     }
 }

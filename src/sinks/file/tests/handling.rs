@@ -37,17 +37,28 @@ async fn a_compressed_file_that_holds_less_costs_no_record() {
         let text = fs::read(&raw).unwrap();
         let compressed = gzip(&text);
         let first_line = text.split_inclusive(|byte| *byte == b'\n').next().unwrap();
-        for (number, other) in
-            [b"".to_vec(), compressed[..compressed.len() / 2].to_vec(), gzip(first_line), b"junk".to_vec()]
-                .iter()
-                .enumerate()
+        for (number, other) in [
+            b"".to_vec(),
+            compressed[..compressed.len() / 2].to_vec(),
+            gzip(first_line),
+            b"junk".to_vec(),
+        ]
+        .iter()
+        .enumerate()
         {
             let target = with_ending(&raw, ".gz");
             fs::write(&target, other).unwrap();
-            let sink = reopen(&FileSettings { compression, ..settings.clone() });
+            let sink = reopen(&FileSettings {
+                compression,
+                ..settings.clone()
+            });
             assert_eq!(sink.close(DEADLINE).await, Ok(()));
             drop(sink);
-            assert_eq!(fs::read(&target).unwrap(), *other, "the operator's own file");
+            assert_eq!(
+                fs::read(&target).unwrap(),
+                *other,
+                "the operator's own file"
+            );
             let kept = match compression {
                 Compression::Zstd => {
                     zstd::decode_all(fs::File::open(with_ending(&raw, ".zst")).unwrap()).unwrap()
@@ -62,7 +73,10 @@ async fn a_compressed_file_that_holds_less_costs_no_record() {
 #[tokio::test]
 async fn a_compressed_file_that_came_while_the_daemon_ran_costs_no_record() {
     let folder = TempDir::new().unwrap();
-    let settings = FileSettings { compression: Compression::Gzip, ..settings(folder.path()) };
+    let settings = FileSettings {
+        compression: Compression::Gzip,
+        ..settings(folder.path())
+    };
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     let target = with_ending(&open_segment(folder.path()).with_extension(""), ".gz");
@@ -90,7 +104,10 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
         for record in [Record::Full, Record::Payload] {
             for ending in ["", ".gz"] {
                 let folder = TempDir::new().unwrap();
-                let settings = FileSettings { record, ..settings(folder.path()) };
+                let settings = FileSettings {
+                    record,
+                    ..settings(folder.path())
+                };
                 let sink = open(&settings);
                 write_ok(&sink, messages(1..=3)).await;
                 let open = open_segment(folder.path());
@@ -124,8 +141,15 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
 async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { rotate_bytes: ByteSize(1), record, ..settings(folder.path()) };
-        let sink = open(&FileSettings { rotate_bytes: ByteSize(1 << 20), ..settings.clone() });
+        let settings = FileSettings {
+            rotate_bytes: ByteSize(1),
+            record,
+            ..settings(folder.path())
+        };
+        let sink = open(&FileSettings {
+            rotate_bytes: ByteSize(1 << 20),
+            ..settings.clone()
+        });
         write_ok(&sink, messages(1..=3)).await;
         let open = open_segment(folder.path());
         let text = fs::read(&open).unwrap();
@@ -157,22 +181,55 @@ async fn an_open_segment_that_was_moved_gets_no_more_records() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
         let elsewhere = TempDir::new_in(folder.path().parent().unwrap()).unwrap();
-        let settings = FileSettings { record, ..settings(folder.path()) };
+        let settings = FileSettings {
+            record,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
-        fs::rename(open_segment(folder.path()), elsewhere.path().join("rotated")).unwrap();
+        fs::rename(
+            open_segment(folder.path()),
+            elsewhere.path().join("rotated"),
+        )
+        .unwrap();
         write_ok(&sink, messages(4..=6)).await;
         let now = open_segment(folder.path());
         fs::hard_link(&now, elsewhere.path().join("backup")).unwrap();
         fs::remove_file(&now).unwrap();
         write_ok(&sink, messages(1..=9)).await;
-        assert_eq!(contents(folder.path()).into_values().collect::<String>().lines().count(), 3);
-        assert_eq!(fs::read_to_string(elsewhere.path().join("rotated")).unwrap().lines().count(), 3);
-        assert_eq!(fs::read_to_string(elsewhere.path().join("backup")).unwrap().lines().count(), 3);
+        assert_eq!(
+            contents(folder.path())
+                .into_values()
+                .collect::<String>()
+                .lines()
+                .count(),
+            3
+        );
+        assert_eq!(
+            fs::read_to_string(elsewhere.path().join("rotated"))
+                .unwrap()
+                .lines()
+                .count(),
+            3
+        );
+        assert_eq!(
+            fs::read_to_string(elsewhere.path().join("backup"))
+                .unwrap()
+                .lines()
+                .count(),
+            3
+        );
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=10)).await;
-        assert_eq!(contents(folder.path()).into_values().collect::<String>().lines().count(), 4);
+        assert_eq!(
+            contents(folder.path())
+                .into_values()
+                .collect::<String>()
+                .lines()
+                .count(),
+            4
+        );
     }
 }
 
@@ -185,8 +242,11 @@ async fn an_open_segment_that_was_changed_is_left_as_it_is() {
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
         let open = open_segment(folder.path());
-        let text =
-            if change == "whole" { fs::read_to_string(&open).unwrap() + "{}\n" } else { change.into() };
+        let text = if change == "whole" {
+            fs::read_to_string(&open).unwrap() + "{}\n"
+        } else {
+            change.into()
+        };
         fs::write(&open, &text).unwrap();
         write_ok(&sink, messages(4..=6)).await;
         let found = |directory| contents(directory).into_values().collect::<Vec<_>>();
@@ -196,25 +256,38 @@ async fn an_open_segment_that_was_changed_is_left_as_it_is() {
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=7)).await;
         assert_eq!(found(folder.path())[0], text);
-        assert_eq!(found(folder.path()).concat().matches('\n').count(), left + 4);
+        assert_eq!(
+            found(folder.path()).concat().matches('\n').count(),
+            left + 4
+        );
     }
 }
 
 /// The operator moves old folders to another disk and leaves links in their place.
 #[tokio::test]
 async fn a_partition_that_was_moved_behind_a_link_does_not_keep_the_daemon_from_starting() {
-    for partition in [Partition::parse("day").unwrap(), Partition::parse("subject").unwrap()] {
+    for partition in [
+        Partition::parse("day").unwrap(),
+        Partition::parse("subject").unwrap(),
+    ] {
         for crash in [true, false] {
             let folder = TempDir::new().unwrap();
             let archive = TempDir::new().unwrap();
-            let settings = FileSettings { partition: partition.clone(), ..settings(folder.path()) };
+            let settings = FileSettings {
+                partition: partition.clone(),
+                ..settings(folder.path())
+            };
             let sink = open(&settings);
             write_ok(&sink, vec![message(3)]).await;
             if !crash {
                 assert_eq!(sink.close(DEADLINE).await, Ok(()));
             }
             drop(sink);
-            let name = if partition == Partition::parse("day").unwrap() { "2026-11-30" } else { "orders.0" };
+            let name = if partition == Partition::parse("day").unwrap() {
+                "2026-11-30"
+            } else {
+                "orders.0"
+            };
             let moved = archive.path().join(name);
             fs::rename(folder.path().join(name), &moved).unwrap();
             symlink(&moved, folder.path().join(name)).unwrap();
@@ -240,7 +313,10 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
         });
         symlink(archive.path(), folder.path().join("2026-11-30")).unwrap();
         let failed = write_now(&*sink, vec![message(3)]).await;
-        assert!(matches!(failed[..], [(3, Fault::SinkDown { .. })]), "{failed:?}");
+        assert!(
+            matches!(failed[..], [(3, Fault::SinkDown { .. })]),
+            "{failed:?}"
+        );
         assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
         fs::remove_file(folder.path().join("2026-11-30")).unwrap();
         assert_eq!(sink.probe().await, Ok(()));
@@ -252,7 +328,10 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
 async fn a_removed_lock_lets_no_second_writer_in() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { layout: Some(layout), ..settings(folder.path()) };
+        let settings = FileSettings {
+            layout: Some(layout),
+            ..settings(folder.path())
+        };
         let sink = open_any(&settings);
         write_ok(&*sink, messages(1..=3)).await;
         for name in [".jetsink/lock", ".jetsink"] {
@@ -263,7 +342,10 @@ async fn a_removed_lock_lets_no_second_writer_in() {
                 fs::remove_file(path).unwrap()
             }
             let second = try_open(&settings, "ORDERS", "sink");
-            assert!(matches!(second, Err(OpenError::Locked(_))), "without {name}: {second:?}");
+            assert!(
+                matches!(second, Err(OpenError::Locked(_))),
+                "without {name}: {second:?}"
+            );
         }
     }
 }
@@ -272,7 +354,10 @@ async fn a_removed_lock_lets_no_second_writer_in() {
 async fn a_removed_index_costs_no_record() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { record, ..settings(folder.path()) };
+        let settings = FileSettings {
+            record,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
         fs::remove_file(&indexes(folder.path())[0]).unwrap();
@@ -280,7 +365,11 @@ async fn a_removed_index_costs_no_record() {
         drop(sink);
         let _sink = reopen(&settings);
         assert_eq!(
-            contents(folder.path()).into_values().collect::<String>().lines().count(),
+            contents(folder.path())
+                .into_values()
+                .collect::<String>()
+                .lines()
+                .count(),
             6,
             "{record:?}"
         );
@@ -305,11 +394,20 @@ async fn what_is_not_cut_yet_is_not_remembered() {
         let mut frame = Vec::new();
         super::super::index::encode_batch(100, 7, &[identity], &mut frame);
         let index = &indexes(&directory)[0];
-        fs::OpenOptions::new().append(true).open(index).unwrap().write_all(&frame).unwrap();
+        fs::OpenOptions::new()
+            .append(true)
+            .open(index)
+            .unwrap()
+            .write_all(&frame)
+            .unwrap();
         fs::rename(&directory, &moved).unwrap();
         store.damage(&"".into());
     }
-    assert_eq!(sink.remembers(identity).await, None, "the directory is away, so the sink cannot look");
+    assert_eq!(
+        sink.remembers(identity).await,
+        None,
+        "the directory is away, so the sink cannot look"
+    );
     let always = Timestamp(i64::MIN)..=Timestamp(i64::MAX);
     assert_eq!(sink.count_remembered(1..=3, always).await, None);
     fs::rename(&moved, &directory).unwrap();
@@ -328,7 +426,11 @@ async fn messages_of_an_earlier_stream_are_not_counted_as_remembered() {
     write_ok(&sink, messages(1..=5)).await;
     write_ok(&sink, vec![recreated]).await;
     let (always, end) = (Timestamp(i64::MIN), Timestamp(i64::MAX));
-    assert_eq!(sink.count_remembered(2..=9, always..=end).await, Some(4), "each sequence counts once");
+    assert_eq!(
+        sink.count_remembered(2..=9, always..=end).await,
+        Some(4),
+        "each sequence counts once"
+    );
     assert_eq!(sink.count_remembered(1..=9, again..=end).await, Some(1));
     assert_eq!(sink.count_remembered(3..=3, again..=end).await, Some(0));
     assert_eq!(sink.count_remembered(6..=9, always..=end).await, Some(0));
@@ -340,12 +442,16 @@ async fn a_file_of_somebody_else_is_not_destroyed() {
     for record in [Record::Full, Record::Payload] {
         for text in ["notes", "notes\n", "{\"a\":1}\nnotes"] {
             let folder = TempDir::new().unwrap();
-            let settings = FileSettings { record, ..settings(folder.path()) };
+            let settings = FileSettings {
+                record,
+                ..settings(folder.path())
+            };
             closed_segment(&settings).await;
             fs::write(folder.path().join("mine.ndjson.open"), text).unwrap();
             drop(reopen(&settings));
             assert_eq!(
-                fs::read_to_string(folder.path().join(".jetsink/orphans/mine.ndjson.open")).unwrap(),
+                fs::read_to_string(folder.path().join(".jetsink/orphans/mine.ndjson.open"))
+                    .unwrap(),
                 text
             );
         }

@@ -13,16 +13,27 @@ use crate::testing::conformance::DEADLINE;
 
 #[tokio::test]
 async fn segments_rotate_and_are_compressed() {
-    for (compression, ending) in [(Compression::Gzip, "ndjson.gz"), (Compression::Zstd, "ndjson.zst")] {
+    for (compression, ending) in [
+        (Compression::Gzip, "ndjson.gz"),
+        (Compression::Zstd, "ndjson.zst"),
+    ] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { rotate_bytes: ByteSize(2_000), compression, ..settings(folder.path()) };
+        let settings = FileSettings {
+            rotate_bytes: ByteSize(2_000),
+            compression,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         for start in (0..100).step_by(10) {
             write_ok(&sink, messages(start..start + 10)).await;
         }
         assert_eq!(sink.close(DEADLINE).await, Ok(()));
         let files = contents(folder.path());
-        assert!(files.len() >= 5 && files.keys().all(|name| name.ends_with(ending)), "{:?}", files.keys());
+        assert!(
+            files.len() >= 5 && files.keys().all(|name| name.ends_with(ending)),
+            "{:?}",
+            files.keys()
+        );
         assert_eq!(sequences(folder.path()), (0..100).collect::<Vec<_>>());
         drop(sink);
         let sink = reopen(&settings);
@@ -34,7 +45,10 @@ async fn segments_rotate_and_are_compressed() {
 #[tokio::test]
 async fn compression_goes_on_after_a_start_and_a_final_file_wins() {
     let folder = TempDir::new().unwrap();
-    let raw = FileSettings { rotate_bytes: ByteSize(1), ..settings(folder.path()) };
+    let raw = FileSettings {
+        rotate_bytes: ByteSize(1),
+        ..settings(folder.path())
+    };
     let sink = open(&raw);
     write_ok(&sink, messages(1..=3)).await;
     write_ok(&sink, messages(4..=6)).await;
@@ -44,10 +58,20 @@ async fn compression_goes_on_after_a_start_and_a_final_file_wins() {
     // The daemon died after it had compressed the first segment, and before it removed the raw file. The second segment is
     // half compressed.
     let text = fs::read(folder.path().join(&names[0])).unwrap();
-    fs::write(folder.path().join(format!("{}.zst", names[0])), zstd::encode_all(text.as_slice(), 1).unwrap())
-        .unwrap();
-    fs::write(folder.path().join(format!(".jetsink/{}.zst.tmp", names[1])), b"half").unwrap();
-    let sink = reopen(&FileSettings { compression: Compression::Zstd, ..raw });
+    fs::write(
+        folder.path().join(format!("{}.zst", names[0])),
+        zstd::encode_all(text.as_slice(), 1).unwrap(),
+    )
+    .unwrap();
+    fs::write(
+        folder.path().join(format!(".jetsink/{}.zst.tmp", names[1])),
+        b"half",
+    )
+    .unwrap();
+    let sink = reopen(&FileSettings {
+        compression: Compression::Zstd,
+        ..raw
+    });
     assert_eq!(sink.close(DEADLINE).await, Ok(()));
     let files = contents(folder.path());
     assert_eq!(
@@ -65,7 +89,11 @@ async fn an_old_segment_is_closed_without_traffic() {
     write_ok(&sink, messages(1..=3)).await;
     tokio::time::advance(settings.rotate_age.0).await;
     sink.note_ack_floor(0).await;
-    assert!(contents(folder.path()).into_keys().all(|name| name.ends_with(".ndjson")));
+    assert!(
+        contents(folder.path())
+            .into_keys()
+            .all(|name| name.ends_with(".ndjson"))
+    );
 }
 
 #[tokio::test]
@@ -81,9 +109,9 @@ async fn many_partitions_share_a_few_open_files() {
         let sink = open_any(&settings);
         let batch = || {
             let mut batch = messages(0..600);
-            batch
-                .iter_mut()
-                .for_each(|envelope| envelope.subject = format!("tenant.{}", envelope.stream_sequence % 300));
+            batch.iter_mut().for_each(|envelope| {
+                envelope.subject = format!("tenant.{}", envelope.stream_sequence % 300)
+            });
             batch
         };
         write_ok(&*sink, batch()).await;
@@ -92,7 +120,9 @@ async fn many_partitions_share_a_few_open_files() {
             let held = fs::read_dir("/proc/self/fd")
                 .unwrap()
                 .filter_map(|entry| fs::read_link(entry.unwrap().path()).ok())
-                .filter(|path| path.starts_with(folder.path()) && path.to_str().unwrap().contains("ORDERS-"))
+                .filter(|path| {
+                    path.starts_with(folder.path()) && path.to_str().unwrap().contains("ORDERS-")
+                })
                 .count();
             assert!((2..=8).contains(&held), "{held} files are open");
         }
@@ -112,7 +142,10 @@ async fn many_partitions_share_a_few_open_files() {
 #[tokio::test]
 async fn messages_are_partitioned_by_the_day_they_were_stored_on() {
     let folder = TempDir::new().unwrap();
-    let sink = open(&FileSettings { partition: Partition::parse("day").unwrap(), ..settings(folder.path()) });
+    let sink = open(&FileSettings {
+        partition: Partition::parse("day").unwrap(),
+        ..settings(folder.path())
+    });
     let mut late = message(2);
     late.stored_at = late.stored_at.plus(Duration::from_secs(86_400));
     write_ok(&sink, vec![message(1), late, message(3)]).await;
@@ -146,7 +179,10 @@ fn a_template_makes_a_bounded_number_of_folders() {
     }
     let refused = base.partition_or_new("c", 2).unwrap_err();
     let by = Partition::parse("{subject}").unwrap();
-    assert!(matches!(refused.fault_of_partition(&by, "c"), Fault::Refused(_)), "{refused}");
+    assert!(
+        matches!(refused.fault_of_partition(&by, "c"), Fault::Refused(_)),
+        "{refused}"
+    );
 }
 
 #[tokio::test]
@@ -184,12 +220,17 @@ async fn no_subject_leaves_the_directory() {
         let failed = write_now(&*sink, batch).await;
         let mut reasons = Vec::new();
         for (sequence, fault) in failed {
-            let Fault::Refused(refusal) = fault else { panic!("{fault:?}") };
+            let Fault::Refused(refusal) = fault else {
+                panic!("{fault:?}")
+            };
             reasons.push((sequence, refusal.reason));
         }
         reasons.sort_unstable();
         let refused = ReasonCode::SinkRefused;
-        assert_eq!(reasons, [(8, refused), (9, refused), (11, ReasonCode::NameTooLong)]);
+        assert_eq!(
+            reasons,
+            [(8, refused), (9, refused), (11, ReasonCode::NameTooLong)]
+        );
         assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
         assert_eq!(sequences(folder.path()).len(), 9);
@@ -219,7 +260,10 @@ async fn a_full_record_says_everything_about_a_message() {
     envelope.headers = headers;
     envelope.payload = Bytes::from_static(b"{\n \"n\": 1.10,\r\n \"big\": 18446744073709551615}\n");
     let mut omitted = message(8);
-    omitted.body = Body::Omitted { original_size: Some(70_000), malformed: false };
+    omitted.body = Body::Omitted {
+        original_size: Some(70_000),
+        malformed: false,
+    };
     omitted.payload = Bytes::new();
     write_ok(&sink, vec![envelope, omitted]).await;
     let files = contents(folder.path());
@@ -262,7 +306,11 @@ async fn any_payload_is_one_line_that_parses_alone() {
         (Record::Full, PayloadMode::BytesEnvelope),
     ] {
         let folder = TempDir::new().unwrap();
-        let sink = open(&FileSettings { record, payload_mode: mode, ..settings(folder.path()) });
+        let sink = open(&FileSettings {
+            record,
+            payload_mode: mode,
+            ..settings(folder.path())
+        });
         let mut batch = messages(0..10);
         for (envelope, payload) in batch.iter_mut().zip(payloads) {
             envelope.payload = Bytes::copy_from_slice(payload);
@@ -274,9 +322,16 @@ async fn any_payload_is_one_line_that_parses_alone() {
         assert_eq!(text.matches('\n').count(), 10);
         for (line, payload) in text.lines().zip(payloads) {
             let parsed: serde_json::Value = serde_json::from_str(line).unwrap();
-            let value = if record == Record::Full { &parsed["payload"] } else { &parsed };
+            let value = if record == Record::Full {
+                &parsed["payload"]
+            } else {
+                &parsed
+            };
             if let Some(facts) = value.get("_nats_sinks") {
-                assert_eq!(facts["size_bytes"].as_u64(), u64::try_from(payload.len()).ok());
+                assert_eq!(
+                    facts["size_bytes"].as_u64(),
+                    u64::try_from(payload.len()).ok()
+                );
                 assert_eq!(facts["sha256"].as_str().unwrap().len(), 64);
                 let mut hex = Vec::new();
                 crate::json::write_hex(&Sha256::digest(payload), &mut hex);
@@ -286,10 +341,18 @@ async fn any_payload_is_one_line_that_parses_alone() {
                     assert_eq!(text.as_bytes(), payload);
                 } else {
                     use base64::Engine as _;
-                    assert_eq!(base64::engine::general_purpose::STANDARD.decode(text).unwrap(), payload);
+                    assert_eq!(
+                        base64::engine::general_purpose::STANDARD
+                            .decode(text)
+                            .unwrap(),
+                        payload
+                    );
                 }
             } else {
-                assert_eq!(*value, serde_json::from_slice::<serde_json::Value>(payload).unwrap());
+                assert_eq!(
+                    *value,
+                    serde_json::from_slice::<serde_json::Value>(payload).unwrap()
+                );
             }
         }
     }

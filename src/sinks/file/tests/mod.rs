@@ -27,7 +27,10 @@ use crate::sinks::files::FilesSink;
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 pub(super) fn settings(directory: &Path) -> FileSettings {
-    FileSettings { directory: directory.into(), ..FileSettings::default() }
+    FileSettings {
+        directory: directory.into(),
+        ..FileSettings::default()
+    }
 }
 
 pub(super) fn open(settings: &FileSettings) -> FileSink {
@@ -41,7 +44,10 @@ pub(super) fn try_open(
     consumer: &str,
 ) -> Result<Box<dyn Sink>, OpenError> {
     let source = SourceNames::shared(stream, consumer);
-    let mut table = SinkTable { file: settings.clone(), ..SinkTable::default() };
+    let mut table = SinkTable {
+        file: settings.clone(),
+        ..SinkTable::default()
+    };
     if table.replace_old_settings().is_some() {
         Ok(Box::new(FilesSink::open(&table.files, &source)?))
     } else {
@@ -58,8 +64,10 @@ pub(super) fn open_any(settings: &FileSettings) -> Box<dyn Sink> {
 pub(in crate::sinks) fn contents(directory: &Path) -> BTreeMap<String, String> {
     loop {
         let names = record_files(directory);
-        let found: Option<BTreeMap<_, _>> =
-            names.iter().map(|name| Some((name.clone(), uncompressed(&directory.join(name))?))).collect();
+        let found: Option<BTreeMap<_, _>> = names
+            .iter()
+            .map(|name| Some((name.clone(), uncompressed(&directory.join(name))?)))
+            .collect();
         if let Some(found) = found.filter(|_| record_files(directory) == names) {
             return found;
         }
@@ -78,7 +86,13 @@ fn record_files(directory: &Path) -> Vec<String> {
             if path.is_dir() {
                 folders.push(path);
             } else {
-                names.push(path.strip_prefix(directory).unwrap().to_str().unwrap().into());
+                names.push(
+                    path.strip_prefix(directory)
+                        .unwrap()
+                        .to_str()
+                        .unwrap()
+                        .into(),
+                );
             }
         }
     }
@@ -95,7 +109,9 @@ fn uncompressed(path: &Path) -> Option<String> {
     let mut text = String::new();
     match path.extension().and_then(|ending| ending.to_str()) {
         Some("gz") => {
-            flate2::read::GzDecoder::new(raw.as_slice()).read_to_string(&mut text).unwrap();
+            flate2::read::GzDecoder::new(raw.as_slice())
+                .read_to_string(&mut text)
+                .unwrap();
         }
         Some("zst") => text = String::from_utf8(zstd::decode_all(raw.as_slice()).unwrap()).unwrap(),
         _ => text = String::from_utf8(raw).unwrap(),
@@ -107,7 +123,10 @@ fn uncompressed(path: &Path) -> Option<String> {
 pub(in crate::sinks) fn sequences(directory: &Path) -> Vec<u64> {
     let mut found = Vec::new();
     for (name, text) in contents(directory) {
-        assert!(text.is_empty() || text.ends_with('\n'), "{name} ends within a line");
+        assert!(
+            text.is_empty() || text.ends_with('\n'),
+            "{name} ends within a line"
+        );
         for line in text.lines() {
             let record: serde_json::Value = serde_json::from_str(line).unwrap();
             found.push(record["stream_sequence"].as_u64().unwrap());
@@ -128,7 +147,10 @@ pub(super) fn indexes(directory: &Path) -> Vec<PathBuf> {
 
 /// The one open segment.
 pub(super) fn open_segment(directory: &Path) -> PathBuf {
-    let mut open: Vec<_> = contents(directory).into_keys().filter(|name| name.ends_with(".open")).collect();
+    let mut open: Vec<_> = contents(directory)
+        .into_keys()
+        .filter(|name| name.ends_with(".open"))
+        .collect();
     assert_eq!(open.len(), 1, "{open:?}");
     directory.join(open.remove(0))
 }
@@ -142,7 +164,10 @@ async fn conforms(change: impl Fn(&mut FileSettings) + Send + Sync) {
         Rig {
             sink: Arc::new(open(&settings)),
             ordered: settings.partition == Partition::default(),
-            refused: Some(Envelope { payload: "{\"n\":3,\"n\":3}".into(), ..message(3) }),
+            refused: Some(Envelope {
+                payload: "{\"n\":3,\"n\":3}".into(),
+                ..message(3)
+            }),
             largest: large_message(2, 9 << 20),
             stored: Box::new(move || sequences(folder.path())),
         }
@@ -171,20 +196,35 @@ async fn a_second_daemon_waits_and_another_pipeline_is_refused() {
     let settings = settings(folder.path());
     let first = open(&settings);
     let again = |settings: &FileSettings, stream, consumer| try_open(settings, stream, consumer);
-    assert!(matches!(again(&settings, "ORDERS", "sink"), Err(OpenError::Locked(_))));
-    let payload = FileSettings { record: Record::Payload, ..settings.clone() };
-    let files = FileSettings { layout: Some(Layout::OneFilePerMessage), ..settings.clone() };
+    assert!(matches!(
+        again(&settings, "ORDERS", "sink"),
+        Err(OpenError::Locked(_))
+    ));
+    let payload = FileSettings {
+        record: Record::Payload,
+        ..settings.clone()
+    };
+    let files = FileSettings {
+        layout: Some(Layout::OneFilePerMessage),
+        ..settings.clone()
+    };
     for (settings, stream, consumer) in [
         (&settings, "OTHER", "sink"),
         (&settings, "ORDERS", "other"),
         (&payload, "ORDERS", "sink"),
         (&files, "ORDERS", "sink"),
     ] {
-        assert!(matches!(again(settings, stream, consumer), Err(OpenError::Refused(_))));
+        assert!(matches!(
+            again(settings, stream, consumer),
+            Err(OpenError::Refused(_))
+        ));
     }
     write_ok(&first, vec![message(1)]).await;
     drop(first);
-    assert!(matches!(again(&settings, "OTHER", "sink"), Err(OpenError::Refused(_))));
+    assert!(matches!(
+        again(&settings, "OTHER", "sink"),
+        Err(OpenError::Refused(_))
+    ));
     drop(reopen(&settings));
 }
 
@@ -227,7 +267,9 @@ pub(in crate::sinks) fn retry<S>(open: impl Fn() -> Result<S, OpenError>) -> S {
     loop {
         match open() {
             Ok(sink) => return sink,
-            Err(OpenError::Locked(_)) if tokio::time::Instant::now() < until => std::thread::yield_now(),
+            Err(OpenError::Locked(_)) if tokio::time::Instant::now() < until => {
+                std::thread::yield_now()
+            }
             Err(error) => panic!("{error}"),
         }
     }
@@ -241,7 +283,10 @@ pub(in crate::sinks) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>
 async fn what_is_written_is_known_after_a_restart() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { record, ..settings(folder.path()) };
+        let settings = FileSettings {
+            record,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=100)).await;
         drop(sink);
@@ -267,9 +312,9 @@ async fn an_old_sequence_of_a_recreated_stream_is_a_new_message() {
     let settings = settings(folder.path());
     let recreated = || {
         let mut batch = messages(1..=10);
-        batch
-            .iter_mut()
-            .for_each(|envelope| envelope.stored_at = envelope.stored_at.plus(Duration::from_secs(60)));
+        batch.iter_mut().for_each(|envelope| {
+            envelope.stored_at = envelope.stored_at.plus(Duration::from_secs(60))
+        });
         batch
     };
     let sink = open(&settings);
@@ -288,7 +333,10 @@ async fn an_old_sequence_of_a_recreated_stream_is_a_new_message() {
 #[tokio::test(start_paused = true)]
 async fn identities_age_out_after_the_ack_floor_passed_them() {
     let folder = TempDir::new().unwrap();
-    let settings = FileSettings { rotate_bytes: ByteSize(1), ..settings(folder.path()) };
+    let settings = FileSettings {
+        rotate_bytes: ByteSize(1),
+        ..settings(folder.path())
+    };
     let sink = open(&settings);
     write_ok(&sink, messages(1..=10)).await;
     write_ok(&sink, messages(11..=20)).await;

@@ -13,12 +13,19 @@ pub(super) fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
         let target = to.join(path.file_name().unwrap());
-        if path.is_dir() { copy(&path, &target) } else { fs::copy(&path, &target).map(|_| ()).unwrap() }
+        if path.is_dir() {
+            copy(&path, &target)
+        } else {
+            fs::copy(&path, &target).map(|_| ()).unwrap()
+        }
     }
 }
 
 pub(super) fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
 }
 
 /// A directory with one segment of three batches: 3, 1 and 4 messages. `ends` has the sizes of data and index and the last
@@ -37,7 +44,10 @@ fn scene() -> Scene {
 /// A scene with these settings, in a new directory. With `closed` the sink was closed normally.
 pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
     let folder = TempDir::new().unwrap();
-    let sink = open(&FileSettings { directory: folder.path().into(), ..settings.clone() });
+    let sink = open(&FileSettings {
+        directory: folder.path().into(),
+        ..settings.clone()
+    });
     let mut ends = vec![(0, 0, 0)];
     let mut last = 0;
     for batch in [1..=3, 4..=4, 5..=8] {
@@ -49,19 +59,35 @@ pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
     }
     assert_eq!(last, 8);
     if closed {
-        assert_eq!(runtime().block_on(sink.close(Duration::from_secs(10))), Ok(()));
+        assert_eq!(
+            runtime().block_on(sink.close(Duration::from_secs(10))),
+            Ok(())
+        );
     }
     let data = PathBuf::from(contents(folder.path()).into_keys().next().unwrap());
-    let index = indexes(folder.path())[0].strip_prefix(folder.path()).unwrap().to_path_buf();
+    let index = indexes(folder.path())[0]
+        .strip_prefix(folder.path())
+        .unwrap()
+        .to_path_buf();
     drop(sink);
-    Scene { folder, data, index, ends }
+    Scene {
+        folder,
+        data,
+        index,
+        ends,
+    }
 }
 
 /// Opens a damaged copy of the scene. The first `complete` records must be left, and the others can be written again.
 fn check(scene: &Scene, damage: impl Fn(&fs::File, &fs::File), complete: u64) {
     let folder = TempDir::new().unwrap();
     copy(scene.folder.path(), folder.path());
-    let file = |name: &Path| fs::OpenOptions::new().write(true).open(folder.path().join(name)).unwrap();
+    let file = |name: &Path| {
+        fs::OpenOptions::new()
+            .write(true)
+            .open(folder.path().join(name))
+            .unwrap()
+    };
     damage(&file(&scene.data), &file(&scene.index));
     let settings = settings(folder.path());
     let sink = open(&settings);
@@ -82,7 +108,11 @@ fn every_cut_of_data_or_index_leaves_the_whole_records() {
     for cut in (0..=data_end).step_by(7) {
         let kept = &text[..usize::try_from(cut).unwrap()];
         let whole = kept.iter().filter(|byte| **byte == b'\n').count();
-        check(&scene, |data, _| data.set_len(cut).unwrap(), u64::try_from(whole).unwrap());
+        check(
+            &scene,
+            |data, _| data.set_len(cut).unwrap(),
+            u64::try_from(whole).unwrap(),
+        );
     }
     for cut in 0..=index_end {
         check(&scene, |_, index| index.set_len(cut).unwrap(), 8);
@@ -92,23 +122,38 @@ fn every_cut_of_data_or_index_leaves_the_whole_records() {
 /// Payloads do not name their messages. If the index does not confirm a batch, the server delivers its messages again.
 #[test]
 fn of_payloads_every_cut_of_the_data_leaves_the_complete_batches() {
-    let settings = FileSettings { record: Record::Payload, ..settings(Path::new("")) };
+    let settings = FileSettings {
+        record: Record::Payload,
+        ..settings(Path::new(""))
+    };
     let scene = scene_of(&settings, false);
     for cut in (0..=scene.ends.last().unwrap().0).step_by(3) {
         let folder = TempDir::new().unwrap();
         copy(scene.folder.path(), folder.path());
-        let data = fs::OpenOptions::new().write(true).open(folder.path().join(&scene.data)).unwrap();
+        let data = fs::OpenOptions::new()
+            .write(true)
+            .open(folder.path().join(&scene.data))
+            .unwrap();
         data.set_len(cut).unwrap();
         let lost = scene.ends.iter().filter(|end| end.0 > cut).count();
-        let sink = open(&FileSettings { directory: folder.path().into(), ..settings.clone() });
+        let sink = open(&FileSettings {
+            directory: folder.path().into(),
+            ..settings.clone()
+        });
         runtime().block_on(write_ok(&sink, messages(1..=9)));
         let lines = contents(folder.path()).into_values().collect::<String>();
         for n in 1..=9 {
-            let count = lines.lines().filter(|line| *line == format!("{{\"n\":{n}}}")).count();
+            let count = lines
+                .lines()
+                .filter(|line| *line == format!("{{\"n\":{n}}}"))
+                .count();
             // A crash can damage only the last batch. jetsink removes the rest of this batch, and the server delivers
             // its messages again. If data of more batches is missing, the cause is no crash: then jetsink removes no
             // whole line, and a payload can be there twice.
-            assert!(count == 1 || count == 2 && lost > 1, "{n} of {cut}: {lines}");
+            assert!(
+                count == 1 || count == 2 && lost > 1,
+                "{n} of {cut}: {lines}"
+            );
         }
     }
 }
@@ -126,7 +171,11 @@ fn a_torn_tail_is_cut_whatever_it_is() {
     for tail in tails {
         let end = scene.ends.last().unwrap();
         check(&scene, |data, _| data.write_all_at(tail, end.0).unwrap(), 8);
-        check(&scene, |_, index| index.write_all_at(tail, end.1).unwrap(), 8);
+        check(
+            &scene,
+            |_, index| index.write_all_at(tail, end.1).unwrap(),
+            8,
+        );
     }
 }
 
@@ -179,7 +228,10 @@ async fn a_batch_that_was_cut_after_a_failed_sync_does_not_come_back() {
     let settings = settings(folder.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
-    let (segment, index) = (open_segment(folder.path()), indexes(folder.path())[0].clone());
+    let (segment, index) = (
+        open_segment(folder.path()),
+        indexes(folder.path())[0].clone(),
+    );
     write_ok(&sink, messages(4..=6)).await;
     let whole = (fs::read(&segment).unwrap(), fs::read(&index).unwrap());
     drop(sink);
@@ -261,11 +313,20 @@ async fn without_its_memory_a_directory_keeps_every_whole_line() {
     drop(reopen(&settings));
     let segment = open_segment(folder.path());
     let length = fs::metadata(&segment).unwrap().len();
-    fs::OpenOptions::new().write(true).open(&segment).unwrap().set_len(length - 4).unwrap();
+    fs::OpenOptions::new()
+        .write(true)
+        .open(&segment)
+        .unwrap()
+        .set_len(length - 4)
+        .unwrap();
     fs::remove_dir_all(folder.path().join(".jetsink")).unwrap();
     let _sink = reopen(&settings);
     assert_eq!(sequences(folder.path()), [1, 2]);
-    assert!(contents(folder.path()).into_keys().all(|name| name.ends_with(".ndjson")));
+    assert!(
+        contents(folder.path())
+            .into_keys()
+            .all(|name| name.ends_with(".ndjson"))
+    );
 }
 
 #[tokio::test]
@@ -291,7 +352,10 @@ async fn a_segment_of_which_one_name_is_missing_costs_and_doubles_no_record() {
 #[tokio::test]
 async fn payloads_without_an_index_are_put_aside() {
     let folder = TempDir::new().unwrap();
-    let settings = FileSettings { record: Record::Payload, ..settings(folder.path()) };
+    let settings = FileSettings {
+        record: Record::Payload,
+        ..settings(folder.path())
+    };
     for number in 0..3 {
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=3)).await;
@@ -304,6 +368,9 @@ async fn payloads_without_an_index_are_put_aside() {
         if number > 0 {
             name = format!("{name}.{number}");
         }
-        assert_eq!(fs::read(folder.path().join(".jetsink/orphans").join(name)).unwrap(), data);
+        assert_eq!(
+            fs::read(folder.path().join(".jetsink/orphans").join(name)).unwrap(),
+            data
+        );
     }
 }

@@ -28,10 +28,15 @@ impl SmallDisk {
 
     fn remount(&self, options: &str) {
         let mut mount = Command::new("mount");
-        mount.args(["-o", &format!("remount,{options}")]).arg(self.0.path());
+        mount
+            .args(["-o", &format!("remount,{options}")])
+            .arg(self.0.path());
         let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
         while !mount.status().unwrap().success() {
-            assert!(tokio::time::Instant::now() < deadline, "the disk can be remounted with {options}");
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "the disk can be remounted with {options}"
+            );
         }
     }
 }
@@ -45,8 +50,12 @@ impl Drop for SmallDisk {
 fn large(sequences: std::ops::Range<u64>) -> Vec<Envelope> {
     let mut batch = messages(sequences);
     for envelope in &mut batch {
-        envelope.payload =
-            format!("{{\"n\":{},\"x\":\"{}\"}}", envelope.stream_sequence, "x".repeat(1000)).into();
+        envelope.payload = format!(
+            "{{\"n\":{},\"x\":\"{}\"}}",
+            envelope.stream_sequence,
+            "x".repeat(1000)
+        )
+        .into();
     }
     batch
 }
@@ -61,9 +70,14 @@ fn is_down(failed: &[(u64, Fault)], text: &str) -> bool {
 #[tokio::test]
 async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let Some(disk) = SmallDisk::new("64k") else { return };
+        let Some(disk) = SmallDisk::new("64k") else {
+            return;
+        };
         let directory = disk.0.path().join(format!("{layout:?}"));
-        let settings = FileSettings { layout: Some(layout), ..settings(&directory) };
+        let settings = FileSettings {
+            layout: Some(layout),
+            ..settings(&directory)
+        };
         let sink = open_any(&settings);
         let step = if layout == Layout::Segments { 20 } else { 4 };
         let mut start = 0;
@@ -79,7 +93,10 @@ async fn a_full_disk_loses_nothing_and_shows_no_half_record() {
         assert_eq!(down.len(), usize::try_from(step).unwrap());
         for _ in 0..3 {
             assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
-            assert!(is_down(&write_now(&*sink, large(start..start + step)).await, "No space left"));
+            assert!(is_down(
+                &write_now(&*sink, large(start..start + step)).await,
+                "No space left"
+            ));
             assert_eq!(sequences(&directory), (0..start).collect::<Vec<_>>());
         }
         disk.remount("size=4m");
@@ -99,13 +116,22 @@ async fn a_directory_that_is_replaced_is_no_place_to_write_to() {
     let outer = TempDir::new().unwrap();
     let directory = outer.path().join("records");
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let sink = open_any(&FileSettings { layout: Some(layout), ..settings(&directory) });
+        let sink = open_any(&FileSettings {
+            layout: Some(layout),
+            ..settings(&directory)
+        });
         write_ok(&*sink, messages(1..=3)).await;
         let moved = outer.path().join("moved");
         fs::rename(&directory, &moved).unwrap();
-        assert!(is_down(&write_now(&*sink, messages(4..=5)).await, "records"));
+        assert!(is_down(
+            &write_now(&*sink, messages(4..=5)).await,
+            "records"
+        ));
         fs::create_dir(&directory).unwrap();
-        assert!(is_down(&write_now(&*sink, messages(4..=5)).await, "records"));
+        assert!(is_down(
+            &write_now(&*sink, messages(4..=5)).await,
+            "records"
+        ));
         assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
         fs::remove_dir(&directory).unwrap();
         fs::rename(&moved, &directory).unwrap();
@@ -123,7 +149,10 @@ async fn a_directory_that_is_replaced_is_no_place_to_write_to() {
 async fn an_open_segment_that_is_removed_is_written_again() {
     for record in [Record::Full, Record::Payload] {
         let folder = TempDir::new().unwrap();
-        let settings = FileSettings { record, ..settings(folder.path()) };
+        let settings = FileSettings {
+            record,
+            ..settings(folder.path())
+        };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
         let first = open_segment(folder.path());
@@ -139,7 +168,14 @@ async fn an_open_segment_that_is_removed_is_written_again() {
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=10)).await;
-        assert_eq!(contents(folder.path()).into_values().collect::<String>().lines().count(), 10);
+        assert_eq!(
+            contents(folder.path())
+                .into_values()
+                .collect::<String>()
+                .lines()
+                .count(),
+            10
+        );
     }
 }
 
@@ -175,20 +211,28 @@ async fn a_segment_that_is_replaced_is_kept_aside() {
     fs::rename(edited, &open).unwrap();
     write_ok(&sink, messages(4..=6)).await;
     assert_eq!(fs::read(open.with_extension("")).unwrap(), b"{}\n");
-    let aside = folder.path().join(".jetsink/orphans").join(open.with_extension("").file_name().unwrap());
+    let aside = folder
+        .path()
+        .join(".jetsink/orphans")
+        .join(open.with_extension("").file_name().unwrap());
     assert_eq!(fs::read(aside).unwrap(), text);
 }
 
 #[tokio::test]
 async fn a_removed_segment_for_which_there_is_no_room_costs_nothing_more() {
-    let Some(disk) = SmallDisk::new("1m") else { return };
+    let Some(disk) = SmallDisk::new("1m") else {
+        return;
+    };
     let sink = open(&settings(disk.0.path()));
     write_ok(&sink, large(0..400)).await;
     fs::write(disk.0.path().join(".ballast"), vec![1; 300_000]).unwrap();
     fs::remove_file(open_segment(disk.0.path())).unwrap();
     let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
     while is_down(&write_now(&sink, large(400..410)).await, "No space left") {
-        assert!(tokio::time::Instant::now() < deadline, "the sink frees the space of the removed segment");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "the sink frees the space of the removed segment"
+        );
     }
     assert_eq!(sequences(disk.0.path()), (400..410).collect::<Vec<_>>());
 }
@@ -219,7 +263,9 @@ async fn a_removed_partition_folder_is_made_again() {
 /// The disk has no room for the compressed copy. No acknowledged record is lost, and jetsink compresses the segment later.
 #[tokio::test]
 async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
-    let Some(disk) = SmallDisk::new("300k") else { return };
+    let Some(disk) = SmallDisk::new("300k") else {
+        return;
+    };
     let settings = FileSettings {
         compression: Compression::Gzip,
         rotate_bytes: ByteSize(80_000),
@@ -230,7 +276,9 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
     let mut noise = |sequences: std::ops::Range<u64>| {
         let mut batch = messages(sequences);
         for envelope in &mut batch {
-            let words = (0..100).map(|_| format!("{:016x}", random.next_u64())).collect::<String>();
+            let words = (0..100)
+                .map(|_| format!("{:016x}", random.next_u64()))
+                .collect::<String>();
             envelope.payload = format!("\"{words}\"").into();
         }
         batch
@@ -248,7 +296,11 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
     let sink = reopen(&settings);
     write_ok(&sink, noise(end..end + 10)).await;
     assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
-    assert!(contents(disk.0.path()).into_keys().all(|name| name.ends_with(".gz")));
+    assert!(
+        contents(disk.0.path())
+            .into_keys()
+            .all(|name| name.ends_with(".gz"))
+    );
     assert_eq!(sequences(disk.0.path()), (0..end + 10).collect::<Vec<_>>());
 }
 
@@ -257,10 +309,16 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
 async fn a_partition_may_be_on_another_disk() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
-        let Some(disk) = SmallDisk::new("1m") else { return };
+        let Some(disk) = SmallDisk::new("1m") else {
+            return;
+        };
         let partition = outer.path().join("2026-11-30");
         fs::create_dir(&partition).unwrap();
-        let bound = Command::new("mount").arg("--bind").arg(disk.0.path()).arg(&partition).status();
+        let bound = Command::new("mount")
+            .arg("--bind")
+            .arg(disk.0.path())
+            .arg(&partition)
+            .status();
         assert!(bound.unwrap().success());
         let _bound = Bound(partition.clone());
         let settings = FileSettings {
@@ -270,23 +328,33 @@ async fn a_partition_may_be_on_another_disk() {
             ..settings(outer.path())
         };
         for record in [Record::Full, Record::Payload] {
-            let settings = FileSettings { record, ..settings.clone() };
+            let settings = FileSettings {
+                record,
+                ..settings.clone()
+            };
             let sink = reopen_any(&settings);
             write_ok(&*sink, messages(1..=3)).await;
             assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
             write_ok(&*sink, messages(4..=6)).await;
             drop(sink);
             // To put a segment without an index aside, jetsink must copy it to another disk.
-            indexes(outer.path()).iter().for_each(|index| fs::remove_file(index).unwrap());
+            indexes(outer.path())
+                .iter()
+                .for_each(|index| fs::remove_file(index).unwrap());
             let sink = reopen_any(&settings);
             assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
             drop(sink);
             let names = record_files(&partition);
-            let expected =
-                if layout == Layout::Segments { 1 + usize::from(record == Record::Full) } else { 6 };
+            let expected = if layout == Layout::Segments {
+                1 + usize::from(record == Record::Full)
+            } else {
+                6
+            };
             assert_eq!(names.len(), expected, "{record:?} {names:?}");
             fs::remove_dir_all(outer.path().join(".jetsink")).unwrap();
-            names.iter().for_each(|name| fs::remove_file(partition.join(name)).unwrap());
+            names
+                .iter()
+                .for_each(|name| fs::remove_file(partition.join(name)).unwrap());
         }
     }
 }
@@ -296,10 +364,16 @@ async fn a_partition_may_be_on_another_disk() {
 async fn a_subject_whose_folder_cannot_be_written_stops_no_other() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
-        let Some(disk) = SmallDisk::new("64k") else { return };
+        let Some(disk) = SmallDisk::new("64k") else {
+            return;
+        };
         let partition = outer.path().join("tenant.1");
         fs::create_dir(&partition).unwrap();
-        let bound = Command::new("mount").arg("--bind").arg(disk.0.path()).arg(&partition).status();
+        let bound = Command::new("mount")
+            .arg("--bind")
+            .arg(disk.0.path())
+            .arg(&partition)
+            .status();
         assert!(bound.unwrap().success());
         let _bound = Bound(partition.clone());
         disk.remount("ro");
@@ -346,13 +420,19 @@ async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
     let folder = TempDir::new().unwrap();
     let sink = open(&settings(folder.path()));
     write_ok(&sink, messages(1..=3)).await;
-    let mounted = Command::new("mount").args(["-t", "tmpfs", "tmpfs"]).arg(folder.path()).status();
+    let mounted = Command::new("mount")
+        .args(["-t", "tmpfs", "tmpfs"])
+        .arg(folder.path())
+        .status();
     if !mounted.is_ok_and(|status| status.success()) {
         return skipped("this process is not allowed to mount a small file system");
     }
     let disk = Bound(folder.path().into());
     let failed = write_now(&sink, messages(4..=6)).await;
-    assert!(is_down(&failed, "cannot find the same disk at"), "{failed:?}");
+    assert!(
+        is_down(&failed, "cannot find the same disk at"),
+        "{failed:?}"
+    );
     drop(disk);
     assert_eq!(sink.probe().await, Ok(()));
     write_ok(&sink, messages(4..=6)).await;
@@ -361,13 +441,18 @@ async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
 
 #[tokio::test]
 async fn a_read_only_disk_is_down_for_everybody() {
-    let Some(disk) = SmallDisk::new("1m") else { return };
+    let Some(disk) = SmallDisk::new("1m") else {
+        return;
+    };
     let settings = settings(disk.0.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
     disk.remount("ro");
-    assert!(is_down(&write_now(&sink, messages(4..=6)).await, "Read-only"));
+    assert!(is_down(
+        &write_now(&sink, messages(4..=6)).await,
+        "Read-only"
+    ));
     assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
     disk.remount("rw");
     assert_eq!(sink.probe().await, Ok(()));
@@ -383,20 +468,28 @@ const LIMITED: &str = "JETSINK_TEST_LIMITED";
 fn passes_with(limit: &str, test: &str, directory: &Path) -> bool {
     let run = Command::new("sh")
         .arg("-c")
-        .arg(format!("trap '' XFSZ; ulimit {limit} && exec \"$1\" \"$2\" --exact"))
+        .arg(format!(
+            "trap '' XFSZ; ulimit {limit} && exec \"$1\" \"$2\" --exact"
+        ))
         .arg("sh")
         .arg(std::env::current_exe().unwrap())
         .arg(format!("sinks::file::tests::troubles::{test}"))
         .env(LIMITED, directory)
         .output()
         .unwrap();
-    print!("{}{}", String::from_utf8_lossy(&run.stdout), String::from_utf8_lossy(&run.stderr));
+    print!(
+        "{}{}",
+        String::from_utf8_lossy(&run.stdout),
+        String::from_utf8_lossy(&run.stderr)
+    );
     run.status.success()
 }
 
 fn tenants(count: u64) -> Vec<Envelope> {
     let mut batch = messages(0..count);
-    batch.iter_mut().for_each(|envelope| envelope.subject = format!("tenant.{}", envelope.stream_sequence));
+    batch
+        .iter_mut()
+        .for_each(|envelope| envelope.subject = format!("tenant.{}", envelope.stream_sequence));
     batch
 }
 
@@ -417,7 +510,11 @@ async fn hundreds_of_tenants_need_few_files() {
     let folder = TempDir::new().unwrap();
     // In the second run the folders exist already.
     for _ in 0..2 {
-        assert!(passes_with("-n 128", "hundreds_of_tenants_need_few_files", folder.path()));
+        assert!(passes_with(
+            "-n 128",
+            "hundreds_of_tenants_need_few_files",
+            folder.path()
+        ));
         assert_eq!(sequences(folder.path()).len(), 600);
     }
 }
@@ -434,9 +531,15 @@ async fn few_open_files_cost_time_and_nothing_else() {
         return;
     }
     let folder = TempDir::new().unwrap();
-    assert!(passes_with("-n 40", "few_open_files_cost_time_and_nothing_else", folder.path()));
-    let sink =
-        reopen(&FileSettings { partition: Partition::parse("subject").unwrap(), ..settings(folder.path()) });
+    assert!(passes_with(
+        "-n 40",
+        "few_open_files_cost_time_and_nothing_else",
+        folder.path()
+    ));
+    let sink = reopen(&FileSettings {
+        partition: Partition::parse("subject").unwrap(),
+        ..settings(folder.path())
+    });
     write_ok(&sink, tenants(100)).await;
     let mut found = sequences(folder.path());
     found.sort_unstable();
@@ -452,7 +555,10 @@ async fn a_short_write_is_cut_back_and_its_batch_goes_to_a_new_segment() {
             let failed = write_now(&sink, large(start..start + 20)).await;
             if !failed.is_empty() {
                 assert!(is_down(&failed, "File too large"), "{failed:?}");
-                assert_eq!(sequences(Path::new(&directory)), (0..start).collect::<Vec<_>>());
+                assert_eq!(
+                    sequences(Path::new(&directory)),
+                    (0..start).collect::<Vec<_>>()
+                );
                 down += 1;
                 write_ok(&sink, large(start..start + 20)).await;
             }
