@@ -1,49 +1,106 @@
 //! jetsink moves messages from NATS JetStream into permanent storage without losing one.
 //!
-//! It pulls batches from a durable consumer and checks each message: authenticity → size → pre-sink policy. It writes
-//! the messages that pass into a sink, and publishes a dead letter for each of the others. Only then it acknowledges
-//! them.
+//! It pulls batches from a durable consumer and checks each message. It writes the messages that
+//! pass into a sink and publishes a dead letter for each of the others. Only then does it
+//! acknowledge them.
+//!
+//! ```text
+//! nats ──▶ runner ──▶ stages ──▶ sinks ──────────▶ nats: ack
+//!            ▲          │          │ failed
+//!            │          │          ▼
+//!            └── retry ─┼──── disposition
+//!                       ▼          ▼
+//!                       dead_letter ─────────────▶ nats: ack or term
+//! ```
 //!
 //! # Map
-//! Start at [`delivery`]: the states of one delivery and the only ways between them. Then read [`runner`], which
-//! moves batches through these states. Around them are [`envelope`] (a delivered message), [`checks`] (the tests
-//! before the sink), [`disposition`] (what to do about a failure), [`dead_letter`] (the record of a rejected
-//! message), [`nats`] (the server), [`preflight`] (finds problems at the server), [`watch`] (notices changes there),
-//! [`record`] (what sinks store), [`sinks`] (the destinations), [`config`], [`telemetry`], and [`app`], which connects everything.
+//! Read [`delivery`] first, then [`runner`].
+//!
+//! | the way of a message | |
+//! |---|---|
+//! | [`nats`] | Talks to the server: connects, pulls, acknowledges, publishes. |
+//! | [`message`] | The envelope that the server delivered, and the record that a sink stores. |
+//! | [`delivery`] | The states of a delivery and the only transitions between them. |
+//! | [`runner`] | The loop that moves batches through these states. |
+//! | [`stages`] | What a message must pass before the sink: authenticity, size, policy. |
+//! | [`sinks`] | The destinations, and the [`kit`](sinks::kit) that they share. |
+//! | [`disposition`] | The reaction to a failed write: retry, wait, slow down or dead-letter. |
+//! | [`dead_letter`] | The format of a dead letter. |
+//!
+//! | around it | |
+//! |---|---|
+//! | [`cli`] | The commands. |
+//! | [`app`] | Puts the parts together and runs them as a process. |
+//! | [`config`] | Loads and validates the settings, which each module declares for itself. |
+//! | [`jetstream`] | Assesses the stream and its consumer, at the start and while jetsink runs. |
+//! | [`telemetry`] | Logs, metrics, traces and health. |
+//! | [`admin`] | Serves metrics, health and status over HTTP. |
+//! | [`base`] | Small building blocks: time, JSON, secrets, subjects, reason codes. |
+//! | `testing` | JetStream in memory, scripted sinks and builders; only with the feature `testing`. |
+//!
+//! # Example
+//! Load a configuration and run two messages through its stages. Neither step needs a server.
+//!
+//! ```
+//! use std::path::Path;
+//!
+//! use jetsink::base::reason::ReasonCode;
+//! use jetsink::config::{self, Environment};
+//! use jetsink::delivery::{Gate as _, Verdict};
+//! use jetsink::stages::Gate;
+//! use jetsink::testing::builders::envelope;
+//!
+//! let toml = r#"
+//!     nats.servers = ["nats://127.0.0.1:4222"]
+//!     consumer = { stream = "ORDERS", durable = "archive" }
+//!     size_policy.max_payload_bytes = "64 B"
+//!     sink.type = "stdout"
+//! "#;
+//! let loaded = config::parse(toml, Path::new("jetsink.toml"), &Environment::with([]))?;
+//! let gate = Gate::open(loaded.settings.gate)?;
+//!
+//! let small = envelope(1).payload(r#"{"id":1}"#).build();
+//! assert!(matches!(gate.judge(&small).verdict, Verdict::Permitted));
+//!
+//! let large = envelope(2).payload("x".repeat(65)).build();
+//! let Verdict::Rejected(rejection) = gate.judge(&large).verdict else {
+//!     panic!("65 bytes exceed the limit");
+//! };
+//! assert_eq!(rejection.reason, ReasonCode::PayloadTooLarge);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 //!
 //! # Invariants
-//! - jetsink acknowledges no message before the sink has stored its record, or its dead letter is confirmed.
-//! - Checks never do I/O and never read the clock. Sinks cannot settle messages.
+//! - A message is acknowledged only after the sink has stored it or its dead letter is confirmed.
+//! - Stages check a message without I/O and without the clock. Sinks cannot settle messages.
 //! - Only [`nats`] uses async-nats. Only its pull loop and the test model make deliveries.
-//! - All queues on the data path are bounded. `Drop` never sends. There is no global mutable state.
+//! - Every queue on the data path is bounded. `Drop` never sends. There is no global mutable state.
 
+pub mod admin;
 pub mod app;
-mod backpressure;
-pub mod checks;
+pub mod base;
 pub mod cli;
-pub mod clock;
-mod closed_set;
 pub mod config;
 pub mod dead_letter;
 pub mod delivery;
 pub mod disposition;
-pub mod envelope;
-#[cfg(feature = "testing")]
-pub mod failpoint;
-mod input;
 pub mod jetstream;
-pub mod json;
+pub mod message;
 pub mod nats;
-pub mod preflight;
-pub mod reason;
-pub mod record;
+mod old_paths;
 pub mod runner;
-pub mod secret;
-pub mod setting;
 pub mod sinks;
-pub mod subject;
+pub mod stages;
 pub mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod text;
-pub mod watch;
+
+#[doc(hidden)]
+pub use old_paths::root::*;
+
+// Temporary aliases, for the files in `NOT_YET_REWRITTEN` of tests/tidy/imports.rs.
+#[allow(unused_imports, reason = "temporary")]
+use {
+    base::{closed_set, input, text},
+    disposition::backpressure,
+};

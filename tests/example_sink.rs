@@ -11,12 +11,12 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
+use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::record::{PayloadMode, Record, RecordEncoder};
-use crate::setting::{Checks, is_not_set};
-use crate::sinks::driver::{self, Call, Grouping, Writer};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, Record, RecordEncoder};
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{OpenError, SinkSettings};
 
 /// `[sink.append]`.

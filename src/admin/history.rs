@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::metrics::Metrics;
+use crate::telemetry::Metrics;
 
 /// The time between two samples.
 pub(super) const EVERY: Duration = Duration::from_secs(10);

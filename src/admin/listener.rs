@@ -24,12 +24,14 @@ use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::health::Health;
 use super::history::History;
-use super::metrics::Metrics;
 use super::page::page;
 use super::status::{Pipeline, Status};
-use super::warning;
+use super::trends;
+use crate::telemetry::{Health, Metrics};
+
+/// Log filters name this target, so it does not follow the module path.
+const LOG_TARGET: &str = "jetsink::telemetry::admin";
 
 /// How many connections can be open at once. A further connection replaces the oldest.
 const MAX_CONNECTIONS: usize = 32;
@@ -68,7 +70,7 @@ impl Admin {
     /// Returns when the listener has ended, at most ten seconds after the request to shut down.
     pub async fn closed(self) {
         if let Err(error) = self.task.await.map_err(io::Error::from).flatten() {
-            tracing::warn!(%error, "the listener for metrics and health failed before this stop; after that nobody could read them");
+            tracing::warn!(target: LOG_TARGET, %error, "the listener for metrics and health failed before this stop; after that nobody could read them");
         }
     }
 }
@@ -123,7 +125,7 @@ pub async fn serve(
             () = history.keep(metrics) => Ok(()),
         }
     });
-    tracing::info!(%address, "admin listener started");
+    tracing::info!(target: LOG_TARGET, %address, "admin listener started");
     Ok(Admin { address, task })
 }
 
@@ -132,7 +134,7 @@ async fn show_metrics(State(shown): State<Shown>) -> Response {
     match shown.metrics.encode(&shown.health) {
         Ok(text) => answer(StatusCode::OK, prometheus::TEXT_FORMAT, text),
         Err(error) => {
-            tracing::error!(%error, "the metrics cannot be shown; jetsink still stores messages");
+            tracing::error!(target: LOG_TARGET, %error, "the metrics cannot be shown; jetsink still stores messages");
             plain(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "the metrics cannot be shown\n",
@@ -168,7 +170,7 @@ impl Shown {
 
     /// Every answer shows the warnings of this moment, so that all answers agree.
     fn look(&self) {
-        warning::look(&self.metrics, &self.history.samples(), &self.health);
+        trends::update_warnings(&self.metrics, &self.history.samples(), &self.health);
     }
 }
 
@@ -358,9 +360,8 @@ impl AsyncWrite for Connection {
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    use super::super::health::NotReady;
-    use super::super::warning::Warning;
     use super::*;
+    use crate::telemetry::{NotReady, Warning};
 
     async fn started() -> (Admin, Health, CancellationToken) {
         let health = Health::new();

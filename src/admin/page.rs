@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::status::{Series, Status};
-use crate::text::counted;
+use crate::base::text::counted;
 
 const STYLE: &str = include_str!("page.css");
 /// The height of a chart.

@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::build::VERSION;
-use super::health::{Health, NotReady, Standing};
 use super::history::{EVERY, History, RECENT, Sample, since};
-use super::metrics::Metrics;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
-use crate::text::counted;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::text::counted;
+use crate::telemetry::{Health, Metrics, NotReady, Standing, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -14,17 +14,17 @@ use serde_json::json;
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::app::{check_destination, plan};
-use crate::checks::authenticity::{Authenticity, KeySettings};
-use crate::checks::policy::{Policy, PolicyRule, PolicySettings};
-use crate::checks::{Gate, GateSettings};
+use crate::base::error::chain;
+use crate::base::text::counted;
 use crate::config::Settings;
+use crate::jetstream::preflight::{Code, Finding, For, Level, inspect, needed};
 use crate::nats::{
-    Connection, FactsReader, NatsError, advisory_subjects, chain, find_capturing_stream,
-    try_permissions,
+    Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
-use crate::preflight::{Code, Finding, For, Level, inspect, needed};
 use crate::sinks::DestinationCheck;
-use crate::text::counted;
+use crate::stages::authenticity::{Authenticity, KeySettings};
+use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
+use crate::stages::{Gate, GateSettings};
 
 /// There are warnings, and no refusals.
 const EXIT_WARNINGS: u8 = 2;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::{Done, one_of, output, refuse_input};
-use crate::checks::authenticity::{Algorithm, KeyError, SigningKey};
+use crate::stages::authenticity::{Algorithm, KeyError, SigningKey};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

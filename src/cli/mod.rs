@@ -32,10 +32,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use crate::base::error::chain;
+use crate::base::text::counted;
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
-use crate::nats::{Connection, NatsError, Observer, apply_context, chain};
+use crate::nats::{Connection, NatsError, Observer, apply_context};
 use crate::telemetry::VERSION;
-use crate::text::counted;
 
 /// `EX_CONFIG` of sysexits.
 pub const EXIT_CONFIG: u8 = 78;

@@ -4,8 +4,9 @@ use clap::Args;
 
 use super::{ConfigFile, Done, one_of, output};
 use crate::app::plan;
-use crate::nats::{apply_context, chain};
-use crate::preflight::{For, block, needed};
+use crate::base::error::chain;
+use crate::jetstream::preflight::{For, block, needed};
+use crate::nats::apply_context;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use super::message::{MessageArguments, WithoutPayload};
 use super::signing::{self, KeyArguments, RuleArguments, SignError, SignWith};
 use super::{Done, fail, output, refuse_input};
-use crate::checks::explain::{Finding, explain};
-use crate::envelope::SourceNames;
+use crate::message::envelope::SourceNames;
+use crate::stages::explain::{Finding, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["subject", "message"]))]

@@ -8,18 +8,18 @@ use serde::{Deserialize, Deserializer};
 
 use super::message::Message;
 use super::{ConfigFile, fail, one_of};
-use crate::checks::GateSettings;
-use crate::checks::authenticity::{
+use crate::base::input::expand_home;
+use crate::base::reason::ReasonCode;
+use crate::base::secret::{SecretError, SecretSource};
+use crate::base::subject::SubjectPattern;
+use crate::config::Settings;
+use crate::message::envelope::{Envelope, Metadata, SourceNames};
+use crate::stages::GateSettings;
+use crate::stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, KeyError,
     KeySettings, SignatureRule, SignedField, SigningInput, SigningKey, signed_bytes as bytes_of,
 };
-use crate::checks::explain::read_metadata;
-use crate::config::Settings;
-use crate::envelope::{Envelope, Metadata, SourceNames};
-use crate::input::expand_home;
-use crate::reason::ReasonCode;
-use crate::secret::{SecretError, SecretSource};
-use crate::subject::SubjectPattern;
+use crate::stages::explain::read_metadata;
 
 /// Where the key is read from. It is never on the command line itself.
 #[derive(Clone, Debug, Args)]

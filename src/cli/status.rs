@@ -10,8 +10,8 @@ use clap::Args;
 
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE};
-use crate::telemetry::{Pipeline, Status};
-use crate::text::counted;
+use crate::admin::{Pipeline, Status};
+use crate::base::text::counted;
 
 /// The daemon answers at once, or it hangs.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -111,7 +111,7 @@ impl Target {
 }
 
 fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
-    crate::setting::address::parse(text)
+    crate::base::value::address::parse(text)
         .ok_or("it is not an address and a port, such as 127.0.0.1:9464")
 }
 

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::settings::Sections;
 use super::written::Places;
-use crate::checks::SizeLimits;
+use crate::base::value::{ByteSize, Defaulted, Span};
 use crate::nats::ConsumerSettings;
 use crate::runner::{DeliverySettings, Order, TemporaryFailureAction};
-use crate::setting::{ByteSize, Defaulted, Span};
+use crate::stages::SizeLimits;
 
 /// The ack wait that the server uses if the durable sets none.
 const SERVERS_ACK_WAIT: Duration = Duration::from_secs(30);

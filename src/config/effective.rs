@@ -11,9 +11,9 @@ use super::keys::{self, Kind, Table};
 use super::problem::Place;
 use super::settings::Sections;
 use super::written::{Written, insert};
+use crate::base::secret::{REDACTED, Secret, SecretSource, kind_of, names_credential, server_url};
+use crate::base::value::{Form, Url};
 use crate::dead_letter::Redaction;
-use crate::secret::{REDACTED, Secret, SecretSource, kind_of, names_credential, server_url};
-use crate::setting::{Form, Url};
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]

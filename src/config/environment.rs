@@ -12,7 +12,7 @@ use super::keys::{self, Kind, Table};
 use super::nearest;
 use super::problem::{Place, printable};
 use super::written::{Findings, Written};
-use crate::setting::Wrong;
+use crate::base::value::Wrong;
 
 const PREFIX: &str = "JETSINK_";
 const INSTANCE: &str = "JETSINK_INSTANCE";

@@ -12,9 +12,9 @@ use super::keys::{self, Key, Kind, Table, join};
 use super::problem::printable;
 use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
-use crate::record::{FieldPath, Template};
-use crate::secret::kind_of;
-use crate::setting::{Form, Wrong, size};
+use crate::base::secret::kind_of;
+use crate::base::value::{Form, Wrong, size};
+use crate::message::record::{FieldPath, Template};
 
 /// Checks what is written. `file` is named in messages about values without a place.
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {

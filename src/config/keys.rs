@@ -8,7 +8,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value};
 
 use super::settings::Sections;
-use crate::setting::Form;
+use crate::base::value::Form;
 
 /// The keys of one table, by name.
 pub(super) type Table = BTreeMap<String, Key>;

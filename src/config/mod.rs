@@ -42,13 +42,13 @@ pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
 pub(crate) use written::insert;
 
-use crate::input::Input;
-use crate::secret::Secret;
+use crate::base::input::Input;
+use crate::base::secret::Secret;
 use settings::Sections;
 use written::{Findings, Written};
 
-pub use crate::setting::duration::parse as parse_duration;
-pub use crate::setting::size::parse as parse_size;
+pub use crate::base::value::duration::parse as parse_duration;
+pub use crate::base::value::size::parse as parse_size;
 
 /// A configuration that is valid.
 #[derive(Debug)]

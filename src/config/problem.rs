@@ -6,7 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::secret::{REDACTED, kind_of};
+use crate::base::secret::{REDACTED, kind_of};
 
 /// Where a value is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

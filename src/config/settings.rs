@@ -3,14 +3,14 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::checks::authenticity::AuthenticityTable;
-use crate::checks::metadata::{MetadataSettings, SecurityLabelTable};
-use crate::checks::policy::PolicyTable;
-use crate::checks::{GateSettings, SizeLimits};
+use crate::base::value::Defaulted;
 use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
 use crate::runner::{DeliverySettings, RejectionSettings};
-use crate::setting::Defaulted;
 use crate::sinks::SinkTable;
+use crate::stages::authenticity::AuthenticityTable;
+use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
+use crate::stages::policy::PolicyTable;
+use crate::stages::{GateSettings, SizeLimits};
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
 /// The checked configuration. Only [`super::load`] makes it.

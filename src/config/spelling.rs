@@ -7,10 +7,10 @@ use jiff::civil::DateTime;
 use serde_json::{Number, Value};
 
 use super::keys::Kind;
-use crate::clock::Timestamp;
-use crate::input::expand_home;
-use crate::secret::server_url;
-use crate::setting::{Form, address};
+use crate::base::clock::Timestamp;
+use crate::base::input::expand_home;
+use crate::base::secret::server_url;
+use crate::base::value::{Form, address};
 
 /// Rewrites one value, but not the values in it. Returns a warning if that needed an assumption.
 pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {

@@ -6,15 +6,15 @@ use super::defaults::{ack_wait, defaulted};
 use super::keys::join;
 use super::settings::{Sections, Settings};
 use super::written::{Findings, Places, place_of};
-use crate::checks::GateSettings;
-use crate::checks::authenticity::{Authenticity, SignedField};
-use crate::checks::metadata::MetadataSettings;
-use crate::checks::policy::Policy;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::{ByteSize, Checks, Mistake};
 use crate::dead_letter::Redaction;
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
-use crate::setting::{ByteSize, Checks, Mistake};
 use crate::sinks::SinkTable;
-use crate::subject::SubjectPattern;
+use crate::stages::GateSettings;
+use crate::stages::authenticity::{Authenticity, SignedField};
+use crate::stages::metadata::MetadataSettings;
+use crate::stages::policy::Policy;
 
 /// Checks everything. The settings are valid only if `findings` has no problem afterwards.
 pub(super) fn validate(

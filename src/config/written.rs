@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::keys::{self, Table};
 use super::problem::{Place, Problem};
-use crate::setting::Wrong;
+use crate::base::value::Wrong;
 
 /// Places by path: of keys, of tables, and of list members (`nats.servers[0]`).
 pub(super) type Places = BTreeMap<String, Place>;

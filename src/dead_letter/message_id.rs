@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// Usual length of an id: two names of about twenty bytes, a sequence and a time.
 const USUAL_LENGTH: usize = 112;
@@ -70,7 +70,7 @@ pub(super) fn push_escaped(id: &mut String, name: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
 
     #[test]
     fn an_id_tells_stream_durable_message_and_part() {

@@ -33,9 +33,9 @@ pub use settings::{Format, RecordSettings, Redaction, SubjectToken};
 pub use subject::LetterSubject;
 
 use self::record::Record;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::Rejection;
-use crate::envelope::{Envelope, TRACEPARENT, TraceParent};
+use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
 
 /// The `schema` of the record.
 pub const SCHEMA: &str = "jetsink.dead_letter.v1";

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::record::Record;
 use super::{NEXT_SHA256, Part, PartNumber, SCHEMA, common_headers, text};
-use crate::envelope::Headers;
+use crate::message::envelope::Headers;
 
 /// The dead letter in one message: `Jetsink-Original-Headers` holds the original's header block in base64.
 pub(super) fn whole(record: &Record<'_>) -> Vec<Part> {

@@ -14,8 +14,8 @@ use serde_json::{Map, Value};
 
 use super::text::part_sha256;
 use super::{MOST_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA};
-use crate::clock::Timestamp;
-use crate::envelope::Headers;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Headers;
 
 /// What the schemas of all versions begin with.
 const ANY_SCHEMA: &str = "jetsink.dead_letter.";

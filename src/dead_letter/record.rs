@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, common_headers, text};
 use crate::delivery::Rejection;
-use crate::envelope::{Body, Headers};
+use crate::message::envelope::{Body, Headers};
 
 /// Why a piece of the original is missing: it does not fit.
 const TOO_LARGE: &str = "exceeds_max_payload";

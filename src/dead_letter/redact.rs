@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::settings::Redaction;
-use crate::envelope::Headers;
+use crate::message::envelope::Headers;
 
 /// The mark that replaces a secret value.
 pub const REDACTED: &str = "[redacted by jetsink]";

@@ -2,9 +2,9 @@
 
 use super::message_id::push_escaped;
 use super::settings::SubjectToken;
+use crate::base::reason::{ReasonCode, Stage};
+use crate::base::subject::{SubjectError, SubjectPattern};
 use crate::delivery::Rejection;
-use crate::reason::{ReasonCode, Stage};
-use crate::subject::{SubjectError, SubjectPattern};
 
 /// The subjects of the dead letters of one durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl LetterSubject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reason::ErrorType;
+    use crate::base::reason::ErrorType;
 
     #[test]
     fn facts_become_tokens_in_the_order_of_the_setting() {

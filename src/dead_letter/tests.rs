@@ -13,8 +13,8 @@ use serde_json::value::RawValue;
 
 use super::text::sha256_hex;
 use super::*;
-use crate::envelope::{Body, Headers, Metadata, SharedMetadata, SourceNames};
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Body, Headers, Metadata, SharedMetadata, SourceNames};
 
 const KEEPS: SizeBudget = SizeBudget {
     max_payload: 1 << 20,

@@ -11,9 +11,9 @@ use super::received::Received;
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Settlement, SettlementKind};
 use super::turn::Turn;
-use crate::backpressure::Pacing;
+use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, Identity};
+use crate::message::envelope::{Envelope, Identity};
 
 /// A delivery that passed the gate and can be written.
 #[derive(Debug)]

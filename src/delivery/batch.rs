@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::admitted::Admitted;
-use crate::backpressure::Pacing;
+use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Quote, Refusal};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// The records of one write. A sink sees only the envelopes. It cannot settle the messages.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use super::received::Received;
 use super::rejected::Rejection;
 use super::settlement::{Lease, Settlement};
 use super::turn::Turn;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, LeftBehind};
-use crate::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
+use crate::message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
 
 /// A boxed future. It costs one allocation for each batch, not for each message.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

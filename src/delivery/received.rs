@@ -8,7 +8,7 @@ use super::admitted::{Admitted, Committed};
 use super::ports::{Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
-use crate::envelope::{Envelope, Identity, Incarnation};
+use crate::message::envelope::{Envelope, Identity, Incarnation};
 
 /// A delivery that no check has judged yet.
 #[derive(Debug)]

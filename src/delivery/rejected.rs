@@ -3,10 +3,10 @@
 use super::ports::{DeadLetterError, DeadLetterPublisher, PublishReceipt};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::disposition::{Quote, Refusal};
-use crate::envelope::{Envelope, Identity};
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Envelope, Identity};
 
 /// Why a message was rejected, as its dead letter says it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::envelope::{Identity, Incarnation};
-use crate::reason::ReasonCode;
+use crate::base::reason::ReasonCode;
+use crate::message::envelope::{Identity, Incarnation};
 
 /// The single-use right to settle one delivery. Neither `Clone` nor `Default`; dropping it sends nothing.
 #[derive(Debug)]

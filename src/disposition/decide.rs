@@ -109,7 +109,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::reason::ReasonCode;
+    use crate::base::reason::ReasonCode;
 
     const WITNESSES: [Witness; 3] = [
         Witness::AnotherCommitted,

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
-use crate::reason::ReasonCode;
+use crate::base::reason::ReasonCode;
 
 /// Why one record was not committed. A sink reports only what it knows: an error that it cannot classify is
 /// [`Transient`](Self::Transient), and jetsink finds out whether the record or the destination is to blame.

@@ -1,6 +1,9 @@
-//! Decides what to do about a record that was not committed. It does no I/O and reads no clock. The runner carries
-//! the decisions out.
+//! Decides how to react to a failed write: retry, wait for the sink, slow down or dead-letter.
+//!
+//! [`decide`] does no I/O and reads no clock; the runner carries its decisions out. `backpressure`
+//! paces the requests to a destination that throttles, for example with HTTP 429.
 
+pub(crate) mod backpressure;
 mod decide;
 mod evidence;
 mod fault;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::setting::Span;
+use crate::base::value::Span;
 
 /// Delays between tries (`[delivery.retry]`).
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, JsonSchema)]

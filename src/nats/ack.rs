@@ -307,7 +307,7 @@ fn around_backoff(delay: Duration, backoff: &[u64], reply: &Bytes) -> Duration {
 
 /// Servers below 2.10.4 confirm a term with a reason and ignore it (measured with 2.9).
 fn knows_term_reasons(version: &str) -> bool {
-    crate::jetstream::version(version).is_none_or(|version| version >= (2, 10, 4))
+    crate::jetstream::api::version(version).is_none_or(|version| version >= (2, 10, 4))
 }
 
 impl Acker for NatsAcker {

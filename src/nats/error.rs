@@ -1,8 +1,8 @@
 //! Errors of connections and requests.
 
-use crate::jetstream::Failure;
-use crate::preflight::NO_JETSTREAM_REMEDY;
-use crate::secret::SecretError;
+use crate::base::secret::SecretError;
+use crate::jetstream::api::Failure;
+use crate::jetstream::preflight::NO_JETSTREAM_REMEDY;
 
 /// Why connecting, binding or reading failed.
 #[derive(Debug, thiserror::Error)]
@@ -132,20 +132,4 @@ pub enum ApiError {
         /// The cause.
         source: serde_json::Error,
     },
-}
-
-/// The text of an error with its causes, in one line.
-#[must_use]
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text.push_str(": ");
-            text.push_str(&inner_text);
-        }
-        cause = inner.source();
-    }
-    text
 }

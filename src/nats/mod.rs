@@ -13,7 +13,7 @@
 //! | `advisories` | dead-letters messages that exceeded `max_deliver` |
 //! | `dead_letters` | verifies the dead-letter stream, and publishes to it |
 //! | `streams` | reads and creates streams without a consumer |
-//! | `look` | reads the facts for `preflight` |
+//! | `probe` | fetches the state and tests the permissions that [`preflight`](crate::jetstream::preflight) assesses |
 
 mod ack;
 mod advisories;
@@ -22,7 +22,7 @@ mod dead_letters;
 mod durable;
 mod error;
 mod isolation;
-mod look;
+mod probe;
 mod pulls;
 mod reply;
 mod settings;
@@ -46,11 +46,11 @@ pub(crate) use durable::fields::named_fields;
 pub use durable::plan::{ConsumerPlan, FieldPlan, Verdict};
 pub(crate) use durable::reconcile::Outcome;
 pub use durable::reconcile::{Applied, Reconciler};
-pub use error::{ApiError, NatsError, chain};
+pub use error::{ApiError, NatsError};
 pub use isolation::quarantine::Quarantine;
 pub use isolation::source::IsolatingSource;
-pub use look::read::FactsReader;
-pub use look::trials::try_permissions;
+pub use probe::facts::FactsReader;
+pub use probe::permissions::try_permissions;
 pub use pulls::pull::PullSettings;
 pub use settings::{
     AckPolicy, AdvisorySettings, BindMode, ConnectionSettings, ConsumerSettings, ConsumerStorage,
@@ -61,6 +61,5 @@ pub use streams::replay::replayed;
 pub use streams::setup::{create_stream, stream_configuration};
 pub use streams::stored::{StreamMessage, StreamReader};
 
-// The path of version 0.1.0.
 #[doc(hidden)]
-pub use crate::telemetry::AdvisoryOutcome;
+pub use crate::old_paths::nats::*;

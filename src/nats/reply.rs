@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::clock::Timestamp;
-use crate::envelope::SourceNames;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::SourceNames;
 
 pub(super) const ACK: Bytes = Bytes::from_static(b"+ACK");
 pub(super) const IN_PROGRESS: Bytes = Bytes::from_static(b"+WPI");

@@ -7,10 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use super::client::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::subject::{SubjectError, SubjectPattern};
+use crate::base::value::{Checks, JsonTexts, Name, Span};
 use crate::dead_letter::{LetterSubject, RecordSettings, SubjectToken};
-use crate::setting::{Checks, JsonTexts, Name, Span};
-use crate::subject::{SubjectError, SubjectPattern};
 
 /// The stream and its durable consumer. Keys that are not set are not compared when a durable is bound, and take the
 /// server's default when one is created.

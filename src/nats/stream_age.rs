@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Connection;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, Sink, StreamAge, StreamEnd};
-use crate::jetstream::{ConsumerInfo, StreamInfo, nanoseconds};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 
 /// The clocks of the servers of a cluster can differ by this time.
 const SKEW: Duration = Duration::from_secs(2);

@@ -1,12 +1,10 @@
 //! Sinks: where jetsink stores records.
 //!
-//! A sink is a folder here and one line in the list below. No other file of jetsink names it. docs/guides/writing-a-sink.md
-//! builds one.
+//! A sink is a folder here and one line in the list below. No other file of jetsink names it.
+//! [`kit`] is not a sink: it holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
 
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
-mod disk;
-mod driver;
 /// The sink that docs/guides/writing-a-sink.md builds.
 #[cfg(test)]
 #[path = "../../tests/example_sink.rs"]
@@ -18,6 +16,7 @@ pub mod files;
 mod frozen_sinks;
 #[cfg(feature = "http")]
 pub mod http;
+pub mod kit;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 pub mod nats;
@@ -30,42 +29,25 @@ mod settings;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
-#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
-pub mod table;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "http",
-    feature = "mqtt",
-    feature = "object_store",
-    feature = "otlp",
-    feature = "postgres"
-))]
-pub mod tls;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "http",
-    feature = "mqtt",
-    feature = "object_store",
-    feature = "postgres"
-))]
-mod url;
 mod version_0_1;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "http",
-    feature = "object_store",
-    feature = "otlp"
-))]
-mod web;
 
-pub use disk::Partition;
-pub use settings::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
-pub(crate) use web::plain_client;
+pub(crate) use kit::web::plain_client;
+pub use settings::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
-// Paths of version 0.1.0.
 #[doc(hidden)]
-pub use crate::record::{PayloadMode, Record};
+pub use crate::old_paths::sinks::*;
+
+// Temporary aliases, for the database sinks that still use the old paths.
+#[allow(unused_imports, reason = "temporary")]
+use kit::driver;
+#[cfg(any(feature = "clickhouse", feature = "postgres"))]
+#[allow(unused_imports, reason = "temporary")]
+use kit::url;
+#[cfg(feature = "clickhouse")]
+#[allow(unused_imports, reason = "temporary")]
+use kit::web;
 
 registry::sinks! {
     file: file::FileSettings,

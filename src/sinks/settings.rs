@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
+use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::message::envelope::{Envelope, SourceNames};
 use crate::nats::ConnectionSettings;
-use crate::preflight::{Code, Finding, Past};
-use crate::setting::{ByteSize, Checks, Span};
 
 /// The settings of one sink.
 ///

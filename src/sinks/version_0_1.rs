@@ -1,7 +1,7 @@
 //! Settings of version 0.1.0 that have moved since. Every configuration of that version still starts.
 
-use super::disk::Layout;
 use super::files::FilesSettings;
+use super::kit::disk::Layout;
 use super::{SinkTable, SinkType};
 
 impl SinkTable {

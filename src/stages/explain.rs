@@ -8,10 +8,10 @@ use super::authenticity::{Authenticity, AuthenticitySettings};
 use super::metadata::{MetadataReader, MetadataSettings, MetadataValues};
 use super::policy::{Policy, PolicyRule, PolicySettings};
 use super::{Gate, GateError, GateSettings, SizeLimits};
+use crate::base::reason::Stage;
+use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Judgement, Rejection, Verdict};
-use crate::envelope::{Envelope, SharedMetadata};
-use crate::reason::Stage;
-use crate::subject::SubjectPattern;
+use crate::message::envelope::{Envelope, SharedMetadata};
 
 /// Limits that no message exceeds.
 const UNLIMITED: SizeLimits = SizeLimits {
@@ -306,11 +306,11 @@ fn origin<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checks::authenticity::{
+    use crate::base::reason::ReasonCode;
+    use crate::base::secret::{Secret, SecretSource};
+    use crate::stages::authenticity::{
         Algorithm, AuthenticityHeaders, AuthenticityRule, KeySettings, SignatureRule, SignedField,
     };
-    use crate::reason::ReasonCode;
-    use crate::secret::{Secret, SecretSource};
     use crate::testing::builders;
 
     fn pattern(text: &str) -> SubjectPattern {

@@ -20,7 +20,7 @@ use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::metadata::{MetadataReader, Reading};
 use self::policy::{PolicyCheck, PolicyError};
 use crate::delivery::{self, Judgement, Rejection, Verdict};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// The checks that [`crate::delivery::Received::admit`] runs.
 #[derive(Debug)]

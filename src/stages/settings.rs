@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::authenticity::Authenticity;
 use super::metadata::MetadataSettings;
 use super::policy::Policy;
-use crate::setting::{ByteSize, Checks};
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::{ByteSize, Checks};
 
 /// Limits of sizes. A value above its limit is a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

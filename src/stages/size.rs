@@ -8,10 +8,10 @@ use bytes::Bytes;
 use super::authenticity::Authentic;
 use super::metadata::MetadataHeaders;
 use super::settings::SizeLimits;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::{Body, Envelope, Metadata, SharedMetadata};
-use crate::reason::{ErrorType, ReasonCode, Stage};
-use crate::record::{PayloadMode, Record, RecordEncoder};
+use crate::message::envelope::{Body, Envelope, Metadata, SharedMetadata};
+use crate::message::record::{PayloadMode, Record, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a payload.
 const FIXED: usize = 1024;
@@ -217,8 +217,8 @@ mod tests {
     use super::super::authenticity::{Authenticity, AuthenticityCheck};
     use super::super::metadata::{MetadataReader, MetadataSettings};
     use super::*;
-    use crate::clock::Timestamp;
-    use crate::envelope::{Headers, SourceNames};
+    use crate::base::clock::Timestamp;
+    use crate::message::envelope::{Headers, SourceNames};
 
     fn envelope(payload: &[u8], lines: &[(&str, &str)]) -> Envelope {
         let mut headers = Headers::new();

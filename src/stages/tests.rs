@@ -1,10 +1,10 @@
 //! The gate as a whole.
 
 use super::*;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
 use crate::delivery::Gate as _;
-use crate::envelope::{Body, Headers, SharedMetadata, SourceNames};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Body, Headers, SharedMetadata, SourceNames};
 
 fn envelope(payload: Vec<u8>, headers: Headers) -> Envelope {
     Envelope {
@@ -61,7 +61,8 @@ fn an_empty_body_is_data() {
 fn new_checks_replace_all_old_ones_or_none() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("schema.json");
-    let mut rule = policy::PolicyRule::new(crate::subject::SubjectPattern::parse(">").unwrap());
+    let mut rule =
+        policy::PolicyRule::new(crate::base::subject::SubjectPattern::parse(">").unwrap());
     rule.json_schema = Some(path.clone());
     let rules = policy::PolicySettings {
         only_warns: false,

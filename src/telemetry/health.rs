@@ -10,8 +10,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::warning::Warning;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
-use crate::closed_set::closed_set;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::closed_set::closed_set;
 
 /// The most changes that `/status` shows.
 const MOST_CHANGES: usize = 30;
@@ -109,9 +109,9 @@ pub struct Health {
 
 /// The details of a reason or of a warning.
 #[derive(Clone, Debug)]
-pub(super) struct Standing {
-    pub(super) detail: String,
-    pub(super) since: Timestamp,
+pub(crate) struct Standing {
+    pub(crate) detail: String,
+    pub(crate) since: Timestamp,
 }
 
 #[derive(Debug)]
@@ -242,7 +242,7 @@ impl Health {
     }
 
     /// The reasons with the time since when each one stands.
-    pub(super) fn standing(&self) -> BTreeMap<NotReady, Standing> {
+    pub(crate) fn standing(&self) -> BTreeMap<NotReady, Standing> {
         let mut reasons = self.lock().clone();
         if let Some(since) = self.stands_still_since() {
             // The loop would say the rest.
@@ -253,13 +253,13 @@ impl Health {
     }
 
     /// Since when the daemon is ready, or not ready.
-    pub(super) fn since(&self) -> Timestamp {
+    pub(crate) fn since(&self) -> Timestamp {
         let stands_still = self.stands_still_since().filter(|_| self.lock().is_empty());
         stands_still.unwrap_or_else(|| *self.shared.since.lock())
     }
 
     /// What changed and when, the oldest first.
-    pub(super) fn changes(&self) -> Vec<(Timestamp, String)> {
+    pub(crate) fn changes(&self) -> Vec<(Timestamp, String)> {
         self.shared.changes.lock().iter().cloned().collect()
     }
 
@@ -282,7 +282,7 @@ impl Health {
     }
 
     /// The warnings that stand.
-    pub(super) fn warnings(&self) -> BTreeMap<Warning, Standing> {
+    pub(crate) fn warnings(&self) -> BTreeMap<Warning, Standing> {
         let mut warnings = self.shared.warnings.lock();
         warnings.retain(|_, (_, until)| *until > Instant::now());
         warnings

@@ -3,8 +3,8 @@
 use super::health::NotReady;
 use super::measures::Label;
 use super::warning::Warning;
-use crate::closed_set::closed_set;
-use crate::reason::{ReasonCode, Stage};
+use crate::base::closed_set::closed_set;
+use crate::base::reason::{ReasonCode, Stage};
 
 closed_set! {
     /// Why a dead letter is not confirmed.

@@ -98,7 +98,7 @@ impl<L: Label> CounterBy<L> {
     }
 
     /// The counts above zero by the value of one label, whatever the others are.
-    pub(super) fn counts_by(&self, name: &str) -> BTreeMap<String, u64> {
+    pub(crate) fn counts_by(&self, name: &str) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         for family in self.0.collect() {
             for metric in family.get_metric() {

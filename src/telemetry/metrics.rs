@@ -12,7 +12,7 @@ use super::measures::{
     Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram,
 };
 use super::warning::Warning;
-use crate::reason::{ReasonCode, Stage};
+use crate::base::reason::{ReasonCode, Stage};
 
 /// Why the metrics could not be set up or shown.
 #[derive(Debug, thiserror::Error)]

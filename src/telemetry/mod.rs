@@ -1,22 +1,19 @@
 //! Logs, metrics and health: what others can learn about this daemon. Nothing here has a payload, a header value or a secret, and
 //! metric labels come only from closed sets.
 
-pub mod admin;
 mod build;
 mod health;
-mod history;
 mod labels;
 mod log_writer;
 pub mod logs;
 mod measures;
 mod metrics;
-mod page;
 mod settings;
 mod spans;
-mod status;
 mod warning;
 
 pub use build::VERSION;
+pub(crate) use health::Standing;
 pub use health::{Health, NotReady};
 pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
@@ -27,5 +24,8 @@ pub use measures::{
 pub use metrics::{Metrics, MetricsError};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
-pub use status::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
+pub(crate) use warning::NEWS;
 pub use warning::Warning;
+
+#[doc(hidden)]
+pub use crate::old_paths::telemetry::*;

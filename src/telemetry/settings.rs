@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::setting::{Address, Checks};
+use crate::base::value::{Address, Checks};
 
 /// Logs, on standard error.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]

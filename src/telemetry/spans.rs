@@ -3,9 +3,9 @@
 use tokio::sync::mpsc;
 
 use super::measures::Counter;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
-use crate::envelope::{Envelope, SpanIds, TraceParent};
-use crate::reason::ReasonCode;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::reason::ReasonCode;
+use crate::message::envelope::{Envelope, SpanIds, TraceParent};
 
 /// The largest number of spans that wait for the collector. jetsink drops and counts further ones.
 const WAITING: usize = 2048;

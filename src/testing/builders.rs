@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Admitted, Gate, Judgement, Received, Rejection, Verdict};
-use crate::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
 
 /// Builds one envelope; every part has a plain value until it is set.
 #[derive(Clone, Debug)]

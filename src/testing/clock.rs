@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use crate::clock::{Clock, Timestamp};
+use crate::base::clock::{Clock, Timestamp};
 
 /// 2026-01-01 UTC.
 const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000_000);

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use crate::base::reason::ReasonCode;
 use crate::delivery::SettlementKind;
-use crate::envelope::{Identity, Incarnation};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Identity, Incarnation};
 
 /// One event.
 #[derive(Clone, Debug, PartialEq)]

@@ -15,10 +15,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::journal::{Journal, Step};
+use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Fault, Refusal, Rng};
-use crate::envelope::{Envelope, Identity};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Envelope, Identity};
 
 /// How the whole sink behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

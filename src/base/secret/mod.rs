@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::input::{Input, InputError, expand_home};
+use crate::base::input::{Input, InputError, expand_home};
 
 mod kind;
 pub(crate) mod server_url;

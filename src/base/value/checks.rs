@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{Wrong, duration, instance, is_not_set};
-use crate::input::expand_home;
+use crate::base::input::expand_home;
 
 /// Collects what is wrong in one section. Keys are those of the section, without its name.
 #[derive(Debug, Default)]

@@ -9,11 +9,11 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer};
 
 use super::{ByteSize, Span, Url, duration, size};
-use crate::clock::Timestamp;
-use crate::closed_set::closed_set;
-use crate::json;
-use crate::secret::server_url;
-use crate::subject::SubjectPattern;
+use crate::base::clock::Timestamp;
+use crate::base::closed_set::closed_set;
+use crate::base::json;
+use crate::base::secret::server_url;
+use crate::base::subject::SubjectPattern;
 
 closed_set! {
     /// The form of a text. Its name is the `format` in the schema.

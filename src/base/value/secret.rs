@@ -1,6 +1,6 @@
 //! Settings that name the place of a secret. The secret itself is never in the configuration.
 
-use crate::secret::SecretSource;
+use crate::base::secret::SecretSource;
 
 /// Declares the three settings that name the place of one secret. Put the type into the settings of a section with
 /// `#[serde(flatten)]`. `config` checks that at most one of the three is written:
@@ -18,23 +18,23 @@ macro_rules! secret_setting {
         $visibility struct $name {
             #[doc = concat!("File that holds ", $what, ".")]
             #[serde(rename = $file, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::setting::FilePath")]
+            #[schemars(with = "crate::base::value::FilePath")]
             file: Option<String>,
             #[doc = concat!("Environment variable that holds ", $what, ".")]
             #[serde(rename = $environment, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::setting::VariableName")]
+            #[schemars(with = "crate::base::value::VariableName")]
             environment: Option<String>,
             #[doc = concat!("systemd credential that holds ", $what, ".")]
             #[serde(rename = $credential, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::setting::CredentialName")]
+            #[schemars(with = "crate::base::value::CredentialName")]
             credential: Option<String>,
         }
 
         impl $name {
             /// The place. `None`: it is not set.
             #[must_use]
-            $visibility fn source(&self) -> Option<$crate::secret::SecretSource> {
-                $crate::setting::secret::source([&self.file, &self.environment, &self.credential])
+            $visibility fn source(&self) -> Option<$crate::base::secret::SecretSource> {
+                $crate::base::value::secret::source([&self.file, &self.environment, &self.credential])
             }
         }
 

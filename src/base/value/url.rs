@@ -7,7 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize, Serializer};
 
 pub(crate) use self::postgres::PostgresUrl;
-use crate::secret::REDACTED;
+use crate::base::secret::REDACTED;
 
 /// The schemes whose path is a folder of a bucket.
 const BUCKETS: [&str; 3] = ["s3", "gs", "az"];

@@ -17,9 +17,9 @@ use serde_json::{Map, Value, json};
 
 use self::translate::{Translation, translate};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, fail, output, report};
+use crate::base::input::{Input, SMALL_FILE};
+use crate::base::json;
 use crate::config::{self, ConfigError, Environment};
-use crate::input::{Input, SMALL_FILE};
-use crate::json;
 
 /// What to do with the configuration of another program.
 #[derive(Debug, Subcommand)]

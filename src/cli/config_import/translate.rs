@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 
 use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
 use super::protections::{encrypts, rules_that_relied_on_encryption};
+use crate::base::secret::server_url::{self, UserInfo};
+use crate::base::value::{duration, size};
 use crate::config::insert;
-use crate::secret::server_url::{self, UserInfo};
-use crate::setting::{duration, size};
 
 type Table = Map<String, Value>;
 

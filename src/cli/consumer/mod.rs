@@ -17,9 +17,10 @@ use self::print::{print_plan, print_standing};
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, output};
 use crate::app::{self, wanted_ack_pending};
+use crate::base::error::chain;
 use crate::config::Settings;
-use crate::nats::{ApiError, Applied, FactsReader, NatsError, Outcome, Reconciler, chain};
-use crate::preflight::refused_dry_run;
+use crate::jetstream::preflight::refused_dry_run;
+use crate::nats::{ApiError, Applied, FactsReader, NatsError, Outcome, Reconciler};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;

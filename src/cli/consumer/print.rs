@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
+use crate::base::text::counted;
 use crate::cli::output::{self, Format};
 use crate::nats::{
     Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
 };
-use crate::text::counted;
 
 /// Shows the plan or, once it is carried out, the result. JSON has both.
 pub(super) fn print_plan(

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use super::Failure;
 use super::streams::StreamPlan;
-use crate::jetstream::{AccountInfo, StreamConfig};
-use crate::nats::{ApiError, Connection, NatsError, chain, create_stream};
+use crate::base::error::chain;
+use crate::jetstream::api::{AccountInfo, StreamConfig};
+use crate::nats::{ApiError, Connection, NatsError, create_stream};
 
 /// The size of a stream that should have no limit, where the account requires one.
 const REQUIRED_SIZE: u64 = 1 << 30;

@@ -17,8 +17,8 @@ use super::letters::{Letter, Letters};
 use super::print::{json_line, object};
 use super::selection::{Change, ask};
 use super::session::{Session, Target};
-use crate::clock::{Clock as _, SystemClock};
-use crate::input::expand_home;
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::input::expand_home;
 use crate::nats::Requests;
 
 /// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.

@@ -17,9 +17,9 @@ use super::durables::Durables;
 use super::letters::{Letters, Tally};
 use super::selection::Chosen;
 use super::session::{Session, Target};
-use crate::input::expand_home;
+use crate::base::input::expand_home;
+use crate::base::text::counted;
 use crate::nats::StreamMessage;
-use crate::text::counted;
 
 /// The `schema` of a line.
 const SCHEMA: &str = "jetsink.dlq_export.v1";

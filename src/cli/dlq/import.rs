@@ -13,15 +13,15 @@ use super::durables::Durables;
 use super::export::Line;
 use super::redrive::literal_subject;
 use super::session::{Session, Target};
+use crate::base::clock::Timestamp;
+use crate::base::input::{Input, InputError, Lines};
+use crate::base::json;
+use crate::base::subject::{SubjectPattern, is_service};
+use crate::base::text::counted;
 use crate::cli::output;
-use crate::clock::Timestamp;
 use crate::dead_letter::{Form, ParseError, is_newer, summarise};
-use crate::envelope::{Headers, is_command};
-use crate::input::{Input, InputError, Lines};
-use crate::json;
+use crate::message::envelope::{Headers, is_command};
 use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
-use crate::subject::{SubjectPattern, is_service};
-use crate::text::counted;
 
 /// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
 const LONGEST_LINE: u64 = 192 << 20;

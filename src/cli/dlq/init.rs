@@ -10,14 +10,15 @@ use super::Failure;
 use super::creation::create;
 use super::session::{Target, captured};
 use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
+use crate::base::error::chain;
+use crate::base::subject::SubjectPattern;
 use crate::cli::output;
 use crate::config::{Settings, parse_duration, parse_size};
-use crate::jetstream::AccountInfo;
+use crate::jetstream::api::AccountInfo;
 use crate::nats::{
-    Connection, FactsReader, NatsError, advisory_durable, advisory_durable_configuration, chain,
+    Connection, FactsReader, NatsError, advisory_durable, advisory_durable_configuration,
     create_advisory_durable, find_capturing_stream, stream_configuration,
 };
-use crate::subject::SubjectPattern;
 
 /// How long a restart of the daemon may take.
 const RESTART: Duration = Duration::from_secs(60);

@@ -11,12 +11,12 @@ use super::Failure;
 use super::print::Console;
 use super::selection::{Chosen, Selection};
 use super::session::Session;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::text::counted;
 use crate::dead_letter::{
     Form, ParseError, PartId, Recovered, Summary, is_newer, parse, part, part_number, summarise,
 };
 use crate::nats::StreamMessage;
-use crate::text::counted;
 
 /// How many dead letters may wait for their next part. A daemon publishes 256 letters side by side. jetsink gives up the letter
 /// that has waited longest.
@@ -588,7 +588,7 @@ pub(super) async fn at(session: &mut Session, sequence: u64) -> Result<Found, Fa
 mod tests {
     use super::*;
     use crate::dead_letter::{Letter as Record, Part, RecordSettings, SizeBudget, chain, render};
-    use crate::envelope::Headers;
+    use crate::message::envelope::Headers;
     use crate::testing::builders::{envelope, too_large};
 
     /// The parts of one dead letter, stored one after the other.

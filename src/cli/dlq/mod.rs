@@ -44,7 +44,8 @@ use clap::Subcommand;
 
 pub(super) use self::original::{carried, original};
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail};
-use crate::nats::{NatsError, SendError, chain};
+use crate::base::error::chain;
+use crate::nats::{NatsError, SendError};
 
 /// What to do with dead letters.
 #[derive(Debug, Subcommand)]

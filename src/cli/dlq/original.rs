@@ -4,8 +4,8 @@
 use super::Failure;
 use super::letters::at;
 use super::session::Session;
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::cli::message::Message;
-use crate::clock::{Clock as _, SystemClock};
 use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, StreamReader};
 
@@ -183,7 +183,7 @@ pub(in crate::cli) fn carried(letter: &Recovered, body_only: bool) -> Result<Mes
 mod tests {
     use super::*;
     use crate::dead_letter::Summary;
-    use crate::envelope::Headers;
+    use crate::message::envelope::Headers;
 
     fn letter(change: impl FnOnce(&mut Recovered)) -> Recovered {
         let mut headers = Headers::new();

@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::letters::Letter;
+use crate::base::clock::Timestamp;
 pub(super) use crate::cli::output::on_one_line as visible;
 use crate::cli::output::{Format, json_for_terminal, to_stderr};
-use crate::clock::Timestamp;
 
 /// Work that takes less time shows no progress.
 const SOON: Duration = Duration::from_secs(1);

@@ -11,14 +11,14 @@ use super::Failure;
 use super::durables::Durables;
 use super::letters::Letters;
 use super::session::Session;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::reason::{ReasonCode, Stage};
+use crate::base::subject::SubjectPattern;
+use crate::base::text::counted;
 use crate::cli::output;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
 use crate::config::{nearest, parse_duration};
 use crate::dead_letter::Summary;
-use crate::envelope::Headers;
-use crate::reason::{ReasonCode, Stage};
-use crate::subject::SubjectPattern;
-use crate::text::counted;
+use crate::message::envelope::Headers;
 
 /// How far the clock of a daemon may be ahead of the clocks of the servers.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(300);

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use super::Failure;
 use super::print::Console;
+use crate::base::secret::SecretSource;
+use crate::base::subject::SubjectPattern;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
 use crate::config::Settings;
 use crate::nats::{
@@ -17,8 +19,6 @@ use crate::nats::{
     Refused, Requests, SignIn, StreamPages, StreamState, Ticket, TlsSettings, apply_context,
     apply_urls, find_capturing_stream,
 };
-use crate::secret::SecretSource;
-use crate::subject::SubjectPattern;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const CLOSE: Duration = Duration::from_secs(2);

@@ -10,10 +10,10 @@ use super::Failure;
 use super::letters::{Letter, at};
 use super::print::{object, visible};
 use super::session::Target;
+use crate::base::json::strict;
+use crate::base::text::counted;
 use crate::dead_letter::Recovered;
-use crate::envelope::Headers;
-use crate::json::strict;
-use crate::text::counted;
+use crate::message::envelope::Headers;
 
 /// Bytes of a body that are shown. `--raw` writes all of them.
 const SHOWN: usize = 4 << 10;

@@ -9,9 +9,9 @@ use super::letters::{Letter, Letters, Tally};
 use super::print::{json_line, seconds, visible};
 use super::selection::Selection;
 use super::session::Target;
+use crate::base::clock::Timestamp;
+use crate::base::text::counted;
 use crate::cli::output::Format;
-use crate::clock::Timestamp;
-use crate::text::counted;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {

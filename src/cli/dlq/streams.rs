@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::base::subject::SubjectPattern;
 use crate::cli::output::quoted;
 use crate::nats::{advisory_stream, advisory_subjects};
-use crate::subject::SubjectPattern;
 
 /// What a dead-letter stream must have to be suitable.
 pub(super) const DEAD_LETTERS_NEED: [&str; 11] = [

@@ -12,7 +12,7 @@ use super::print::{Console, Layout, visible};
 use super::selection::Selection;
 use super::session::{Session, Target};
 use crate::cli::output::Format;
-use crate::jetstream::nanoseconds;
+use crate::jetstream::api::nanoseconds;
 use crate::nats::NatsError;
 
 const EVERY: Duration = Duration::from_millis(250);

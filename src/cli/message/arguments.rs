@@ -6,8 +6,8 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::{Document, HeaderLines, Message, MessageError, check_subject, read_bytes};
-use crate::clock::{Clock as _, SystemClock, Timestamp};
-use crate::envelope::Headers;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::message::envelope::Headers;
 
 /// A message by its parts, or in one file. Commands put `subject` and `message` into a group of which one is required.
 #[derive(Debug, Args)]

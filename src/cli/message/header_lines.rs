@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::MessageError;
-use crate::envelope::Headers;
+use crate::message::envelope::Headers;
 
 /// Appends `Name: value`. As in NATS, white space around the value is not part of it.
 fn append_whole(headers: &mut Headers, line: &str) -> Result<(), MessageError> {

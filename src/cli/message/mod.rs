@@ -15,12 +15,14 @@ use serde::Deserialize;
 pub(super) use arguments::{MessageArguments, WithoutPayload};
 pub(super) use header_lines::HeaderLines;
 
-use crate::clock::{Clock as _, SystemClock, Timestamp};
-use crate::envelope::{Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames};
-use crate::input::{Input, InputError};
-use crate::json;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::input::{Input, InputError};
+use crate::base::json;
+use crate::base::subject::{SubjectError, SubjectPattern};
+use crate::message::envelope::{
+    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
+};
 use crate::nats::StreamMessage;
-use crate::subject::{SubjectError, SubjectPattern};
 
 /// The largest file that is read. No server accepts a larger message.
 const LARGEST: u64 = 64 << 20;

@@ -7,10 +7,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
 
+use crate::base::input::expand_home;
+use crate::base::reason::{ReasonCode, Stage};
 use crate::cli::message::{Document, HeaderLines, Message, MessageError, read_bytes, read_text};
 use crate::cli::signing::SignWith;
-use crate::input::expand_home;
-use crate::reason::{ReasonCode, Stage};
 
 /// One case: a message, and the expected result of the checks.
 #[derive(Debug)]

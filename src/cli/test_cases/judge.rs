@@ -6,16 +6,16 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::cases::Case;
-use crate::checks::authenticity::Authenticity;
-use crate::checks::explain::for_subject;
-use crate::checks::{Gate, GateError, GateSettings};
+use crate::base::error::chain;
 use crate::cli::explain::finding::FindingReport;
 use crate::cli::output::on_one_line;
 use crate::cli::signing;
 use crate::config::Settings;
 use crate::delivery::{Gate as _, Judgement, Verdict};
-use crate::envelope::{Envelope, SourceNames};
-use crate::nats::chain;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::stages::authenticity::Authenticity;
+use crate::stages::explain::for_subject;
+use crate::stages::{Gate, GateError, GateSettings};
 
 /// The checks of a configuration, with or without keys.
 pub(super) struct Judge<'a> {

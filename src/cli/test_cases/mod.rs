@@ -14,8 +14,8 @@ use self::judge::{CaseResult, Judge};
 use super::explain::finding::FindingReport;
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse_input};
-use crate::nats::chain;
-use crate::text::counted;
+use crate::base::error::chain;
+use crate::base::text::counted;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

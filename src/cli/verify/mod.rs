@@ -15,10 +15,10 @@ use super::message::{Message, MessageArguments};
 use super::output::{self, Format};
 use super::signing::{self, KeyArguments, RuleArguments, Rules, SignWith};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, fail};
-use crate::checks::authenticity::Authenticity;
-use crate::checks::explain::{SignatureRuleFound, explain};
-use crate::envelope::{Headers, SourceNames};
-use crate::nats::chain;
+use crate::base::error::chain;
+use crate::message::envelope::{Headers, SourceNames};
+use crate::stages::authenticity::Authenticity;
+use crate::stages::explain::{SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true)

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::Arguments;
+use crate::base::input::Input;
 use crate::cli::dlq::{self, Failure, carried};
 use crate::cli::message::{Message, MessageError, WithoutPayload, read_text};
 use crate::cli::{block_on, connect};
 use crate::config::Settings;
 use crate::dead_letter::{self, ParseError, Part};
-use crate::envelope::HeaderBlockError;
-use crate::input::Input;
+use crate::message::envelope::HeaderBlockError;
 use crate::nats::{Connection, NatsError, StreamReader};
 
 const CLOSE: Duration = Duration::from_secs(2);

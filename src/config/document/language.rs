@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::setting::Wrong;
+use crate::base::value::Wrong;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Language {

@@ -9,8 +9,8 @@ use std::path::Path;
 use self::language::Language;
 use super::problem::{ConfigError, Place, Problem, printable};
 use super::written::{Findings, Written};
-use crate::input::{Input, InputError, SMALL_FILE};
-use crate::setting::Wrong;
+use crate::base::input::{Input, InputError, SMALL_FILE};
+use crate::base::value::Wrong;
 
 /// The text of the file.
 ///

@@ -11,9 +11,9 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 use serde_json::{Map, Value};
 
 use super::Document;
+use crate::base::json;
+use crate::base::value::Wrong;
 use crate::config::keys::join;
-use crate::json;
-use crate::setting::Wrong;
 
 /// The most bytes of paths and strings in a document. YAML aliases can multiply a small file.
 const EXPANDED_BYTES: usize = 4 << 20;

@@ -1,20 +1,20 @@
 //! The sections of the gate: their rules, and what must go together.
 
 use super::{Environment, MINIMAL, load_text, problems};
-use crate::checks::authenticity::{
-    Algorithm, Authenticity, AuthenticityRule, AuthenticitySettings, KeySettings, SignatureRule,
-    SignedField,
-};
-use crate::checks::metadata::{
-    MetadataRule, MetadataValues, SecurityLabelRule, SecurityLabelSettings,
-};
-use crate::checks::policy::{Policy, PolicyRule, PolicySettings};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::secret::SecretSource;
+use crate::base::subject::SubjectPattern;
 use crate::config::{Loaded, Settings};
 use crate::dead_letter::SubjectToken;
 use crate::runner::BreakerSettings;
-use crate::secret::SecretSource;
-use crate::subject::SubjectPattern;
+use crate::stages::authenticity::{
+    Algorithm, Authenticity, AuthenticityRule, AuthenticitySettings, KeySettings, SignatureRule,
+    SignedField,
+};
+use crate::stages::metadata::{
+    MetadataRule, MetadataValues, SecurityLabelRule, SecurityLabelSettings,
+};
+use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
 
 /// The minimal file and these lines.
 fn load(lines: &str) -> Result<Loaded, crate::config::ConfigError> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{problems, with};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::secret::{Secret, SecretSource};
 use crate::nats::{ConsumerStorage, DeliverPolicy, SignIn};
-use crate::secret::{Secret, SecretSource};
 
 /// Overrides that must give exactly one problem, the key of this problem, and a word of its text.
 type Case<'text> = (&'text [(&'text str, &'text str)], &'text str, &'text str);

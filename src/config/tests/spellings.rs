@@ -75,7 +75,7 @@ fn a_time_without_an_offset_is_utc_with_a_warning() {
         let lines =
             format!("consumer.deliver_policy = 'start_time'\nconsumer.start_time = {typed}");
         let start = with_lines(&lines).unwrap().settings.consumer.start_time;
-        assert_eq!(start, crate::clock::Timestamp::from_rfc3339(utc));
+        assert_eq!(start, crate::base::clock::Timestamp::from_rfc3339(utc));
         assert!(warnings(&lines).contains(&format!(
             "consumer.start_time: has no offset and is read as {utc}"
         )));

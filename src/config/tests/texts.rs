@@ -4,15 +4,15 @@ use proptest::prelude::{any, prop_assert, proptest};
 
 use super::super::keys;
 use super::{ConfigError, Environment, MINIMAL, load_text, problems, problems_if_any, with};
-use crate::checks::GateSettings;
 use crate::dead_letter::RecordSettings;
+use crate::message::record::Record;
 use crate::nats::SignIn;
-use crate::record::Record;
 use crate::runner::DeliverySettings;
 use crate::sinks::Partition;
 use crate::sinks::file::FileSettings;
 use crate::sinks::files::FilesSettings;
 use crate::sinks::stdout::StdoutSettings;
+use crate::stages::GateSettings;
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
 #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Number, Value};
 
 use super::stream::ClusterInfo;
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
 
 /// What the server takes when a request does not set it (docs/internals/nats.md#requests).
 const DEFAULT_ACK_WAIT: u64 = 30_000_000_000;

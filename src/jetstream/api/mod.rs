@@ -1,16 +1,16 @@
-//! The answers of the JetStream API, as the server writes them: streams, consumers, accounts, publishes.
+//! The responses of the JetStream API: streams, consumers, accounts, publishes.
 //!
-//! The names are the server's. Answers are read leniently: a field that is missing has its default value, and an unknown field is
-//! ignored. Durations are in nanoseconds, times are RFC 3339 texts.
+//! The names are the server's. Parsing is lenient: a missing field has its default value, and an
+//! unknown field is ignored. Durations are in nanoseconds, times are RFC 3339 strings.
 
 mod account;
-mod answer;
 mod consumer;
+mod response;
 mod stream;
 
 pub use account::{AccountInfo, AccountLimits};
-pub use answer::{ConsumerList, Failure, Look, PubAck, StreamNames};
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
+pub use response::{ConsumerList, Failure, Look, PubAck, StreamNames};
 pub use stream::{
     ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };

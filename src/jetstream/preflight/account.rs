@@ -3,7 +3,7 @@
 use super::facts::{Facts, NEARLY_FULL, NoJetStream, Seen, percent};
 use super::finding::{Code, Finding};
 use super::plan::Plan;
-use crate::jetstream::AccountInfo;
+use crate::jetstream::api::AccountInfo;
 
 /// What to do when JetStream is off.
 pub const NO_JETSTREAM_REMEDY: &str =

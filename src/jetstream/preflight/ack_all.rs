@@ -4,7 +4,7 @@
 use super::facts::Facts;
 use super::finding::{Code, Finding};
 use super::plan::Plan;
-use crate::jetstream::{ConsumerConfig, OWN_API, StreamConfig, version};
+use crate::jetstream::api::{ConsumerConfig, OWN_API, StreamConfig, version};
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if plan.resets && plan.api != OWN_API {

@@ -6,7 +6,7 @@ use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, overlaps, time};
-use crate::jetstream::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.
 const SHORT_ACK_WAIT: Duration = Duration::from_secs(1);

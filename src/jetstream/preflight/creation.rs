@@ -3,8 +3,8 @@
 use super::facts::{Facts, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, time};
-use crate::jetstream::{StreamInfo, limit};
-use crate::text::counted;
+use crate::base::text::counted;
+use crate::jetstream::api::{StreamInfo, limit};
 
 pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if let Some(why) = &facts.cannot_make {

@@ -6,8 +6,8 @@ use super::facts::{Facts, NEARLY_FULL, Seen, percent};
 use super::finding::{Code, Finding};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
-use crate::jetstream::{ConsumerConfig, StreamConfig, StreamInfo, limit};
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::{ConsumerConfig, StreamConfig, StreamInfo, limit};
 
 /// The time that a restart can take.
 const RESTART: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use super::permissions::Permission;
 use super::plan::Plan;
-use crate::jetstream::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamInfo};
+use crate::jetstream::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamInfo};
 
 /// The result of a request.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::closed_set::closed_set;
+use crate::base::closed_set::closed_set;
 
 closed_set! {
     /// How serious a finding is.

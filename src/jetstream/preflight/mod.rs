@@ -41,12 +41,8 @@ pub use plan::{LeftOut, LetterPlan, Past, Plan};
 pub use retention::removed_schedule;
 pub use target::{forgets, refuses};
 
-// Paths of version 0.1.0.
 #[doc(hidden)]
-pub use crate::jetstream::{
-    AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer,
-    nanoseconds, version,
-};
+pub use crate::old_paths::preflight::*;
 
 /// Why the server would refuse the durable that is to be created or changed.
 #[must_use]

@@ -4,8 +4,8 @@ use self::Need::{Informs, Required, TellsMore};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::Plan;
-use crate::closed_set::closed_set;
-use crate::jetstream::OWN_API;
+use crate::base::closed_set::closed_set;
+use crate::jetstream::api::OWN_API;
 
 closed_set! {
     /// Publish or subscribe.

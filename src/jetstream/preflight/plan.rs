@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::setting::Defaulted;
+use crate::base::value::Defaulted;
 
 /// What the configuration asks for.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,7 @@ pub(super) fn time(nanoseconds: u64) -> String {
 
 /// Whether a subject can match both patterns.
 pub(super) fn overlaps(left: &str, right: &str) -> bool {
-    use crate::subject::SubjectPattern;
+    use crate::base::subject::SubjectPattern;
     match (SubjectPattern::parse(left), SubjectPattern::parse(right)) {
         (Ok(left), Ok(right)) => left.overlaps(&right),
         (Err(_), _) | (_, Err(_)) => false,
@@ -124,7 +124,7 @@ pub(super) fn overlaps(left: &str, right: &str) -> bool {
 
 /// Whether one of the patterns matches every subject that `inner` matches.
 pub(super) fn covered(inner: &str, outer: &[String]) -> bool {
-    use crate::subject::SubjectPattern;
+    use crate::base::subject::SubjectPattern;
     let Ok(inner) = SubjectPattern::parse(inner) else {
         return true;
     };

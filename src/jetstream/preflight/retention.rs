@@ -5,9 +5,9 @@ use super::facts::{Exhausted, Facts, Seen, percent};
 use super::finding::{Code, Finding};
 use super::plan::{Plan, covered, overlaps};
 use super::stalled::stalled;
-use crate::jetstream::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
-use crate::subject::SubjectPattern;
-use crate::text::counted;
+use crate::base::subject::SubjectPattern;
+use crate::base::text::counted;
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
 
 /// For this time after its creation a durable counts as new.
 const A_DAY: i64 = 24 * 3600 * 1_000_000_000;

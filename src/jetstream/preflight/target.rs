@@ -1,9 +1,9 @@
 //! Whether a stream will store a message, as far as its configuration shows.
 
 use super::facts::Seen;
-use crate::jetstream::limit;
-use crate::jetstream::{ConsumerInfo, StreamInfo};
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::limit;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 
 /// Why the stream would refuse a message with this subject and size (with headers); `None` if nothing is known against it.
 #[must_use]

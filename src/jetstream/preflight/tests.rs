@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::jetstream::{
+use crate::jetstream::api::{
     ConsumerConfig, ConsumerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
 
@@ -769,7 +769,7 @@ fn denied_permissions_are_named() {
 
 #[test]
 fn the_page_explains_every_code_and_no_other() {
-    let page = include_str!("../../docs/reference/findings.md");
+    let page = include_str!("../../../docs/reference/findings.md");
     let shown: Vec<_> = page
         .lines()
         .filter_map(|line| {

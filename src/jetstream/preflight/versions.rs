@@ -6,7 +6,7 @@
 
 use super::facts::Facts;
 use super::finding::{Code, Finding};
-use crate::jetstream::{StreamInfo, Version, version};
+use crate::jetstream::api::{StreamInfo, Version, version};
 
 /// A fault of some server versions.
 struct Mistake {

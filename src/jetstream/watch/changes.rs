@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{Look, Notice, Report};
-use crate::jetstream::{ConsumerConfig, ConsumerInfo};
-use crate::preflight::percent;
+use crate::base::text::counted;
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
+use crate::jetstream::preflight::percent;
 use crate::telemetry::Warning;
-use crate::text::counted;
 
 /// A limit is reported once at each of these percentages.
 const STEPS: [u64; 3] = [80, 90, 100];

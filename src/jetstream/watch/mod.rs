@@ -8,9 +8,9 @@ mod tests;
 
 use std::time::Duration;
 
-// Public since version 0.1.0 had it here.
+// Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 #[doc(hidden)]
-pub use crate::jetstream::Look;
+pub use crate::jetstream::api::Look;
 use crate::telemetry::Warning;
 
 /// A line for the log.

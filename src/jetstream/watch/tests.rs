@@ -332,7 +332,7 @@ fn the_ack_floors_age_counts_only_while_something_is_open() {
 #[test]
 fn what_changed_is_said_once() {
     let lead = |name: &str| {
-        Some(crate::jetstream::ClusterInfo {
+        Some(crate::jetstream::api::ClusterInfo {
             leader: name.into(),
             ..Default::default()
         })

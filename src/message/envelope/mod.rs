@@ -23,7 +23,7 @@ pub use mqtt::{Mqtt, Qos, subject_to_topic};
 pub use origin::{ORIGIN_HEADERS, Origin};
 pub use trace::{SpanIds, TRACEPARENT, TraceParent};
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 
 /// One message, with what the server says about its delivery.
 #[derive(Clone)]

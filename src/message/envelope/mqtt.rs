@@ -151,8 +151,8 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::clock::Timestamp;
-    use crate::envelope::{Body, Headers, SharedMetadata, SourceNames};
+    use crate::base::clock::Timestamp;
+    use crate::message::envelope::{Body, Headers, SharedMetadata, SourceNames};
 
     /// Topics and their subjects, as nats-server 2.15.1 makes them.
     const PAIRS: [(&str, &str); 16] = [

@@ -1,7 +1,7 @@
 //! The original place of a message that jetsink has published again. Records repeat it.
 
 use super::{COPY_ID, Headers, REDRIVE_ID};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
 pub const ORIGIN_HEADERS: [&str; 3] = [

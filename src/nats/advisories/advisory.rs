@@ -2,10 +2,10 @@
 
 use serde::Deserialize;
 
-use crate::clock::Timestamp;
-use crate::envelope::SourceNames;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
+use crate::message::envelope::SourceNames;
 use crate::nats::advisories::names::advisory_subjects;
-use crate::reason::ReasonCode;
 
 /// The longest advisory that jetsink reads. Most have a few hundred bytes, but a client can terminate a message with a reason as long as
 /// a message, and the server repeats the reason.

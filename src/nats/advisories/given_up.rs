@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Received, Rejection};
-use crate::envelope::{Body, Envelope, Headers, Incarnation, SourceNames};
+use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SourceNames};
 use crate::nats::advisories::advisory::{Advisory, Kind};
 use crate::nats::streams::stored::StreamMessage;
-use crate::reason::{ErrorType, ReasonCode, Stage};
 
 /// The delivery of a message that is still stored.
 pub(super) fn given_up(

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::nats::advisories::advisory::{Advisory, Kind};
 
 /// The clocks of the servers of a cluster can differ by this time.

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn the_filter_covers_the_subjects() {
-        let filter = crate::subject::SubjectPattern::parse(&advisory_filter("S", "c")).unwrap();
+        let filter =
+            crate::base::subject::SubjectPattern::parse(&advisory_filter("S", "c")).unwrap();
         for subject in advisory_subjects("S", "c") {
             assert!(filter.matches(&subject));
         }

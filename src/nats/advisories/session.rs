@@ -7,9 +7,9 @@ use bytes::Bytes;
 use tokio::time::{Instant, interval, timeout};
 use tracing::{debug, info, warn};
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::{Budget, Received, Source, SourceError};
-use crate::jetstream::nanoseconds;
+use crate::jetstream::api::nanoseconds;
 use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
 use crate::nats::advisories::given_up::{given_up, lost};
 use crate::nats::advisories::judge::{Belief, Facts, believe, believe_message};

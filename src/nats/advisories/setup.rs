@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::base::subject::SubjectPattern;
 use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory_subjects};
 use crate::nats::advisories::reader::{AdvisoryReader, EXPIRES};
 use crate::nats::client::connect::Connection;
@@ -13,7 +14,6 @@ use crate::nats::durable::fields::to_nanoseconds;
 use crate::nats::durable::limits::send_within_limits;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
-use crate::subject::SubjectPattern;
 
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
 const ACK_WAIT: Duration = Duration::from_secs(30);

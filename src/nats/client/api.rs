@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::jetstream::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
+use crate::jetstream::api::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::error::ApiError;

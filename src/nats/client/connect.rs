@@ -12,7 +12,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use crate::jetstream::StreamInfo;
+use crate::base::error::chain;
+use crate::base::secret::server_url;
+use crate::jetstream::api::StreamInfo;
 use crate::nats::client::api::Api;
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
@@ -20,10 +22,9 @@ use crate::nats::client::reconnect::ReconnectDelay;
 use crate::nats::client::sign_in::sign;
 use crate::nats::client::tls_files;
 use crate::nats::client::trouble::{Rounds, explained, key_of_sign_in, without_advice};
-use crate::nats::error::{ApiError, NatsError, chain};
+use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
 use crate::nats::streams::leaf::LeafReads;
-use crate::secret::server_url;
 use crate::telemetry::{Metrics, NotReady};
 
 /// Learns what happens on the connection. The daemon shows it in metrics and readiness. The tools mostly ignore it, so each

@@ -8,13 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
-use crate::input::Input;
-use crate::json;
+use crate::base::input::Input;
+use crate::base::json;
+use crate::base::secret::server_url::{self, ServerError};
+use crate::base::secret::{Secret, SecretSource, kind_of};
+use crate::base::subject::SubjectPattern;
 use crate::nats::error::NatsError;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
-use crate::secret::server_url::{self, ServerError};
-use crate::secret::{Secret, SecretSource, kind_of};
-use crate::subject::SubjectPattern;
 
 /// A context file. Every key is optional, and an empty text means that it is not set. Keys that are missing here do not matter to
 /// jetsink.

@@ -14,8 +14,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::envelope::Headers;
-use crate::jetstream::PubAck;
+use crate::jetstream::api::PubAck;
+use crate::message::envelope::Headers;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::NatsError;
 

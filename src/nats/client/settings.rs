@@ -7,12 +7,12 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
-use crate::jetstream::OWN_API;
-use crate::secret::SecretSource;
-use crate::secret::server_url::{self, UserInfo};
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, FilePath, Name, Password, Server, Span};
-use crate::subject::SubjectPattern;
+use crate::base::secret::SecretSource;
+use crate::base::secret::server_url::{self, UserInfo};
+use crate::base::subject::SubjectPattern;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, FilePath, Name, Password, Server, Span};
+use crate::jetstream::api::OWN_API;
 
 /// How to reach and sign in to the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]

@@ -6,9 +6,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use serde::Deserialize;
 
+use crate::base::secret::SecretSource;
 use crate::nats::error::NatsError;
 use crate::nats::settings::SignIn;
-use crate::secret::SecretSource;
 
 /// Reads the secrets and signs the nonce of the server.
 pub(super) fn sign(sign_in: &SignIn, nonce: &[u8]) -> Result<Auth, NatsError> {
@@ -121,7 +121,7 @@ fn decorated<'a>(text: &'a str, label: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret::Secret;
+    use crate::base::secret::Secret;
 
     fn inline(text: &str) -> SecretSource {
         SecretSource::Inline(Secret::new(text.into()))

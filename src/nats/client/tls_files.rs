@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use crate::input::{CERTIFICATES, Input, InputError};
+use crate::base::input::{CERTIFICATES, Input, InputError};
+use crate::base::secret::SecretSource;
 use crate::nats::error::NatsError;
 use crate::nats::settings::TlsSettings;
-use crate::secret::SecretSource;
 
 /// Reads the files of `[nats.tls]`.
 ///

@@ -7,11 +7,11 @@ use async_nats::Server;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::clock::{Clock as _, SystemClock};
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::secret::{SecretSource, server_url};
 use crate::nats::client::connect::Observer;
 use crate::nats::client::sign_in;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
-use crate::secret::{SecretSource, server_url};
 use crate::telemetry::NotReady;
 
 const UNRESOLVED: &str = "a host name in nats.servers cannot be resolved";
@@ -305,7 +305,7 @@ impl Rounds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret::Secret;
+    use crate::base::secret::Secret;
 
     fn settings(sign_in: SignIn) -> ConnectionSettings {
         ConnectionSettings {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 
 /// Each dead letter waits this long on its stream.
 const WAIT: Duration = Duration::from_secs(60);

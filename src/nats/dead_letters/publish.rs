@@ -10,19 +10,19 @@ use parking_lot::RwLock;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::Stage;
 use crate::dead_letter::{
     Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth, render,
 };
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
-use crate::envelope::Envelope;
-use crate::jetstream::PubAck;
+use crate::jetstream::api::PubAck;
+use crate::message::envelope::Envelope;
 use crate::nats::dead_letters::allowance::Allowance;
 use crate::nats::dead_letters::stream::DeadLetterStream;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::NatsError;
 use crate::nats::settings::PublisherSettings;
-use crate::reason::Stage;
 
 /// Publishes the dead letters of one durable.
 ///

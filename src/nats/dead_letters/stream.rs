@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use crate::jetstream::{StreamConfig, StreamInfo};
-use crate::nats::client::connect::Connection;
-use crate::nats::dead_letters::publish::NatsPublisher;
-use crate::nats::error::{ApiError, NatsError};
-use crate::preflight::{
+use crate::jetstream::api::{StreamConfig, StreamInfo};
+use crate::jetstream::preflight::{
     Finding, LettersStream, Level, captured_elsewhere, judge_dead_letter_stream, limits_in_words,
     missing_dead_letter_stream, percent,
 };
+use crate::nats::client::connect::Connection;
+use crate::nats::dead_letters::publish::NatsPublisher;
+use crate::nats::error::{ApiError, NatsError};
 use crate::telemetry::StreamLimit;
 
 /// The stream that keeps dead letters.

@@ -3,8 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::envelope::{Incarnation, SourceNames};
-use crate::jetstream::{ConsumerInfo, StreamInfo, nanoseconds, version};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds, version};
+use crate::jetstream::preflight::{
+    IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
+    vanished_durable, waiting_work_queue,
+};
+use crate::message::envelope::{Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::{new_configuration, server_policy};
@@ -17,10 +21,6 @@ use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::settings::{BindMode, ConsumerSettings};
-use crate::preflight::{
-    IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
-    vanished_durable, waiting_work_queue,
-};
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
 #[derive(Clone, Debug)]

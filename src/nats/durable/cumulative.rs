@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::delivery::{Settlement, SettlementKind};
-use crate::envelope::Identity;
-use crate::jetstream::{ConsumerInfo, SequenceInfo};
+use crate::jetstream::api::{ConsumerInfo, SequenceInfo};
+use crate::message::envelope::Identity;
 use crate::nats::reply::DeliveryFacts;
 
 /// The deliveries of one binding that are not acknowledged. The source and the acker share it.
@@ -271,7 +271,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
     use crate::delivery::Received;
     use crate::testing::builders;
 

@@ -1,6 +1,6 @@
 //! Compares an existing durable with the configuration.
 
-use crate::jetstream::ConsumerConfig;
+use crate::jetstream::api::ConsumerConfig;
 use crate::nats::durable::fields::{Field, PINNED_CLIENT, compare};
 use crate::nats::settings::{ConsumerSettings, HeadersOnly};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::clock::Timestamp;
-use crate::jetstream::{ConsumerConfig, nanoseconds};
+use crate::base::clock::Timestamp;
+use crate::jetstream::api::{ConsumerConfig, nanoseconds};
 use crate::nats::settings::{ConsumerSettings, ConsumerStorage, DeliverPolicy, HeadersOnly};
 
 /// The only supported policy: one client receives everything.

@@ -1,14 +1,14 @@
 //! Whether the filters of an existing durable can change without skipping a message. The server does not tell, so jetsink reads the
 //! stream.
 
-use crate::jetstream::ConsumerInfo;
+use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::is_old;
 use crate::nats::durable::plan::Verdict;
 use crate::nats::error::ApiError;
 use crate::nats::settings::ConsumerSettings;
 use crate::nats::streams::stored::StreamReader;
-use crate::subject::SubjectPattern;
 
 /// The most messages that are read for one filter. Those that the old and the new filters both match prove nothing.
 const MOST_READ: usize = 100;

@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::delivery::SourceError;
-use crate::envelope::{Identity, Incarnation, SourceNames};
-use crate::jetstream::{ConsumerConfig, ConsumerInfo, nanoseconds};
+use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds};
+use crate::message::envelope::{Identity, Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::cumulative::Cumulative;
 use crate::nats::durable::past::Past;

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
-use crate::jetstream::Failure;
+use crate::jetstream::api::Failure;
 use crate::nats::client::api::Api;
 use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::fields::new_configuration;

@@ -4,10 +4,10 @@
 //! domains of one account, every server with such a durable receives the acknowledgement, and settles its own message with it
 //! (measured with 2.15.1). That message would be lost.
 
+use crate::jetstream::preflight::namesake;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::NatsError;
 use crate::nats::settings::ConsumerSettings;
-use crate::preflight::namesake;
 
 /// Refuses to bind where the domain of the connected server has such a durable.
 pub(super) async fn refuse_namesake(

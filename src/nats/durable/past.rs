@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::envelope::Identity;
-use crate::jetstream::SequenceInfo;
+use crate::jetstream::api::SequenceInfo;
+use crate::message::envelope::Identity;
 use crate::nats::reply::DeliveryFacts;
 use crate::nats::streams::stored::StreamReader;
 
@@ -74,7 +74,7 @@ impl Past {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
 
     #[test]
     fn a_durable_that_is_behind_in_either_count_was_set_back() {

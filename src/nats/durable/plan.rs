@@ -5,13 +5,13 @@
 
 use serde_json::{Map, Value};
 
-use crate::closed_set::closed_set;
-use crate::jetstream::WholeConsumer;
+use crate::base::closed_set::closed_set;
+use crate::jetstream::api::WholeConsumer;
+use crate::jetstream::preflight::Finding;
 use crate::nats::durable::bind::is_old;
 use crate::nats::durable::drift::unusable;
 use crate::nats::durable::fields::{Field, compare, in_words, new_configuration};
 use crate::nats::settings::{ConsumerSettings, ConsumerStorage};
-use crate::preflight::Finding;
 
 closed_set! {
     /// What happens with a field. The refusals stand first: one of them refuses the whole plan.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::jetstream::ClusterInfo;
+use crate::jetstream::api::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
@@ -101,7 +101,7 @@ fn without_quorum(cluster: &ClusterInfo) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jetstream::PeerInfo;
+    use crate::jetstream::api::PeerInfo;
 
     fn cluster(active: &[(u64, bool)]) -> ClusterInfo {
         let replicas = active

@@ -7,8 +7,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
-use crate::closed_set::closed_set;
-use crate::jetstream::{ConsumerInfo, WholeConsumer};
+use crate::base::closed_set::closed_set;
+use crate::jetstream::api::{ConsumerInfo, WholeConsumer};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::{
     create, refuse_imposed_threshold, refuse_waiting_work_queue, refuse_what_old_server_ignores,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::jetstream::ConsumerInfo;
+use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::NatsError;
 use crate::nats::settings::ConsumerSettings;

@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
-use crate::envelope::{Identity, SourceNames};
-use crate::jetstream::{AccountInfo, Look, StreamInfo};
+use crate::jetstream::api::{AccountInfo, Look, StreamInfo};
+use crate::jetstream::preflight::judge_ack_all;
+use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::client::api::in_memory;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::durable::guard::Lost;
 use crate::nats::error::ApiError;
 use crate::nats::streams::stored::StreamReader;
-use crate::preflight::judge_ack_all;
 
 /// Deadline for reading messages of the stream.
 const ANSWERS: Duration = Duration::from_secs(5);

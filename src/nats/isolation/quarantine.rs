@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::arrived::Arrived;
 use crate::delivery::{Received, Settlement, SettlementKind};
-use crate::envelope::Incarnation;
-use crate::jetstream::ConsumerInfo;
+use crate::jetstream::api::ConsumerInfo;
+use crate::message::envelope::Incarnation;
 
 /// After this number of lost connections without progress jetsink reads the unsettled messages, also if the server ended the
 /// connections.
@@ -298,7 +298,7 @@ impl fmt::Debug for Quarantine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jetstream::SequenceInfo;
+    use crate::jetstream::api::SequenceInfo;
 
     fn at(floor: u64, delivered: u64, deliveries: u64, pending: u64) -> ConsumerInfo {
         let place = |consumer_seq, stream_seq| SequenceInfo {

@@ -10,13 +10,13 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;
 
 use super::quarantine::Quarantine;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::Headers;
+use crate::message::envelope::Headers;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, IN_PROGRESS};
 use crate::nats::streams::stored::{StreamMessage, StreamReader};
-use crate::reason::{ErrorType, ReasonCode, Stage};
 
 /// The most messages that one search reads.
 const WINDOW: u64 = 10_000;

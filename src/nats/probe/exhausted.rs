@@ -5,10 +5,10 @@ use std::future::ready;
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::jetstream::{ConsumerInfo, StreamInfo};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::preflight::{Exhausted, Seen};
 use crate::nats::client::connect::Connection;
 use crate::nats::streams::stored::{SCHEDULE, StreamMessage, StreamReader};
-use crate::preflight::{Exhausted, Seen};
 
 /// The most stored messages that are read.
 const LOOKED_AT: usize = 1000;

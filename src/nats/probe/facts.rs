@@ -9,8 +9,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout};
 
-use crate::jetstream::{
+use crate::jetstream::api::{
     AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames,
+};
+use crate::jetstream::preflight::{
+    DeadLetterFacts, Facts, Finding, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial,
+    refused_by_server,
 };
 use crate::nats::advisories::names::advisory_subjects;
 use crate::nats::client::connect::Connection;
@@ -22,13 +26,9 @@ use crate::nats::durable::namesake::has_namesake;
 use crate::nats::durable::plan::{ConsumerPlan, FieldPlan};
 use crate::nats::durable::reconcile::Reconciler;
 use crate::nats::error::ApiError;
-use crate::nats::look::exhausted::{exhausted, oldest};
-use crate::nats::look::filtered;
+use crate::nats::probe::exhausted::{exhausted, oldest};
+use crate::nats::probe::filtered;
 use crate::nats::settings::ConsumerSettings;
-use crate::preflight::{
-    DeadLetterFacts, Facts, Finding, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial,
-    refused_by_server,
-};
 
 /// The most consumers that are read.
 const CONSUMERS: usize = 2000;

@@ -6,10 +6,10 @@ use std::pin::pin;
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::jetstream::preflight::{Facts, Plan};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 use crate::nats::streams::stored::{SCHEDULE, StreamReader};
-use crate::preflight::{Facts, Plan};
 
 /// The most messages that are searched for a schedule. A later one stops the daemon when it is delivered.
 const LOOKED_AT: usize = 100;

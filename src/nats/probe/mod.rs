@@ -1,6 +1,7 @@
-//! Reads facts for `preflight` and tests permissions, without changing anything at the server.
+//! Probes the server without changing anything there: fetches the state of streams and consumers,
+//! and tests permissions. [`preflight`](crate::jetstream::preflight) assesses the results.
 
 mod exhausted;
+pub(in crate::nats) mod facts;
 mod filtered;
-pub(in crate::nats) mod read;
-pub(in crate::nats) mod trials;
+pub(in crate::nats) mod permissions;

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use crate::jetstream::preflight::{Direction, Outcome, Permission, Plan, Trial};
 use crate::nats::advisories::names::advisory_filter;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::create::create_operations;
-use crate::preflight::{Direction, Outcome, Permission, Plan, Trial};
 
 /// Where the user may not receive answers, a denial of the request arrives within this time.
 const WITHOUT_ANSWERS: Duration = Duration::from_millis(500);

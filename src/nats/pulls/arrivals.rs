@@ -10,9 +10,9 @@ use tracing::warn;
 use super::inbox::Frame;
 use super::pull::PullSource;
 use crate::delivery::{Received, SourceError};
-use crate::envelope::{Body, Envelope, Headers, SharedMetadata};
+use crate::jetstream::preflight::removed_schedule;
+use crate::message::envelope::{Body, Envelope, Headers, SharedMetadata};
 use crate::nats::streams::stored::SCHEDULE;
-use crate::preflight::removed_schedule;
 use crate::telemetry::PullStatus;
 
 /// The most deliveries that the loop gets at once.

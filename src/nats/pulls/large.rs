@@ -6,9 +6,9 @@
 
 use super::open_pulls::Ask;
 use super::pull::PullSource;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Budget, Rejection};
 use crate::nats::client::api::in_memory;
-use crate::reason::{ErrorType, ReasonCode, Stage};
 
 /// The size of the header that a pinned durable adds after it has measured the message.
 const PIN_HEADER: usize = 64;

@@ -11,7 +11,7 @@ use super::open_pulls::End;
 use super::pin::GroupPin;
 use super::pull::PullSource;
 use crate::delivery::SourceError;
-use crate::envelope::Headers;
+use crate::message::envelope::Headers;
 use crate::telemetry::PullStatus;
 
 /// If pulls stay open for less time than this, jetsink waits after each pull that has brought no message.

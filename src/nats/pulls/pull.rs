@@ -16,14 +16,14 @@ use super::pin::GroupPin;
 use super::throughput::Throughput;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
 use crate::disposition::Rng;
-use crate::jetstream::ConsumerInfo;
+use crate::jetstream::api::ConsumerInfo;
+use crate::jetstream::preflight::answered_once;
 use crate::nats::client::alarm::Alarm;
 use crate::nats::client::api::in_memory;
 use crate::nats::client::connect::SEND;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::durable::guard::Lost;
 use crate::nats::error::NatsError;
-use crate::preflight::answered_once;
 use crate::telemetry::NotReady;
 
 /// A pull that stays open for less time than this asks for no idle heartbeat: it ends before a heartbeat could be missed.

@@ -5,7 +5,7 @@
 
 use futures_util::StreamExt as _;
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::streams::stored::{StreamMessage, StreamReader, found};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::delivery::Received;
-use crate::envelope::{Envelope, Incarnation};
+use crate::message::envelope::{Envelope, Incarnation};
 
 /// A delivery that can be checked and written, and not settled: its reply subject is empty, and it belongs to no durable.
 pub fn replayed(envelope: Envelope) -> Received {

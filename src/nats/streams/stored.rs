@@ -15,9 +15,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::leaf::Read;
-use crate::clock::Timestamp;
-use crate::envelope::{Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames};
-use crate::jetstream::{Failure, nanoseconds};
+use crate::base::clock::Timestamp;
+use crate::jetstream::api::{Failure, nanoseconds};
+use crate::message::envelope::{
+    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
+};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 

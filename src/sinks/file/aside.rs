@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::compare::holds_same;
 use super::settings::Compression;
-use crate::sinks::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 
 const FOLDER: &str = "orphans";
 /// How many files with the same name are kept.

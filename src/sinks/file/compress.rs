@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use super::compare::holds_same;
 use super::segment::final_name;
 use super::settings::Compression;
-use crate::sinks::disk::{FileFailure, Folder, Lock, temporary_name};
+use crate::sinks::kit::disk::{FileFailure, Folder, Lock, temporary_name};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const ZSTD_LEVEL: i32 = 3;
@@ -212,7 +212,7 @@ impl Work {
                 return Ok(());
             }
             #[cfg(feature = "testing")]
-            crate::failpoint::hit("file.before_rename");
+            crate::base::failpoint::hit("file.before_rename");
             // An operator is perhaps compressing or moving this segment at the moment.
             let named = if is_as_before() && compressed() == others {
                 folder.rename_new(&temporary, &folder, &target)

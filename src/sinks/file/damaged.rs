@@ -6,7 +6,7 @@ use super::compress::Closed;
 use super::indexed::Ends;
 use super::memory::{SegmentKey, index_name};
 use super::segment::{SegmentFiles, open_name};
-use crate::sinks::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// A segment whose write or sync failed. It is cut to the end of its last synced batch and never written again.
 #[derive(Debug)]

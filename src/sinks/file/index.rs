@@ -12,8 +12,8 @@
 //! An incomplete frame ends the index: a batch counts only if both its frame and its data are complete. The close frame says
 //! that every batch was synced. So if the file of a closed segment is missing, an operator moved it away.
 
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
 
 pub(super) const MAGIC: &[u8; 8] = b"JSINDEX1";
 

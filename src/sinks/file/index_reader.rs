@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use super::index::{Frame, Header, MAGIC, decode_frame};
-use crate::sinks::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// The largest frame that the reader accepts. The largest batch needs less.
 const MAX_FRAME_BYTES: u64 = 64 << 20;

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use super::index::Frame;
 use super::index_reader::open_index;
 use super::memory::index_name;
-use crate::sinks::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{FileFailure, Folder};
 
 const CHUNK_BYTES: u64 = 256 << 10;
 

@@ -9,8 +9,8 @@ use std::os::unix::fs::FileExt as _;
 use serde::Deserialize;
 
 use super::index;
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
 
 /// The size of the largest batch. No line that jetsink writes is longer.
 const MAX_LINE_BYTES: u64 = 256 << 20;

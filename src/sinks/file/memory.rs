@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::index::Frame;
 use super::index_reader::open_index;
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
-use crate::sinks::disk::{FileFailure, Folder};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// After this many new sequences jetsink compresses the bitmap again.
 const INSERTS_PER_ROUND: u64 = 1 << 18;

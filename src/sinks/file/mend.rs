@@ -21,7 +21,7 @@ use super::indexed::{Ends, Indexed, write_again};
 use super::lines::{Lines, copy_without, whole_lines_end};
 use super::memory::index_name;
 use super::segment::{final_name, open_name};
-use crate::sinks::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 
 /// A segment to repair.
 pub(super) struct Unfinished<'a> {

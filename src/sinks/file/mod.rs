@@ -33,17 +33,17 @@ use std::time::Duration;
 pub use settings::{Compression, FileSettings};
 
 use super::OpenError;
-use super::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
-use crate::envelope::{Identity, SourceNames};
+use crate::message::envelope::{Identity, SourceNames};
+use crate::sinks::kit::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
 use segments::SegmentStore;
 
-// Paths of version 0.1.0.
+// Paths of earlier releases. They are not in `old_paths`, since `disk` is private to the sinks.
 #[doc(hidden)]
 pub use crate::{
-    record::Record,
-    sinks::disk::{Layout, Partition},
+    message::record::Record,
+    sinks::kit::disk::{Layout, Partition},
 };
 
 type FileSink = DiskSink<SegmentStore>;

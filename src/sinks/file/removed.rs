@@ -14,7 +14,7 @@ use super::aside::put_ranges_aside;
 use super::compress::Closed;
 use super::lines::copy_without;
 use super::segment::{Segment, final_name, open_name};
-use crate::sinks::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 
 impl Segment {
     /// Whether somebody removed the data file while it had its open name.

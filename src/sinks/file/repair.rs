@@ -19,8 +19,8 @@ use super::memory::{Memory, SegmentKey, index_name};
 use super::mend::{Mended, Unfinished};
 use super::segment::{final_name, open_name};
 use super::strays::Indexes;
-use crate::clock::Timestamp;
-use crate::sinks::disk::{FileFailure, Folder, side_by_side, with_parents};
+use crate::base::clock::Timestamp;
+use crate::sinks::kit::disk::{FileFailure, Folder, side_by_side, with_parents};
 
 /// What was found and repaired.
 #[derive(Debug, Default)]

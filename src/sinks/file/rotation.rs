@@ -12,7 +12,7 @@ use super::segment::{Segment, give_final_name};
 use super::segments::SegmentStore;
 use super::settings::Compression;
 use crate::disposition::Fault;
-use crate::sinks::disk::{FileFailure, Folder, side_by_side};
+use crate::sinks::kit::disk::{FileFailure, Folder, side_by_side};
 
 /// How many segments jetsink closes before it checks the deadline again.
 const CLOSED_AT_ONCE: usize = 256;
@@ -97,7 +97,7 @@ impl SegmentStore {
         let (base, state) = (&self.base, &self.state);
         side_by_side(&segments, |segment| end(segment, base, state));
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.before_rename");
+        crate::base::failpoint::hit("file.before_rename");
         self.name_segments(
             segments
                 .into_iter()

@@ -13,10 +13,10 @@ use super::compare::begins_with;
 use super::index::{self, Cut, Header};
 use super::indexed::Ends;
 use super::memory::{SegmentKey, index_name};
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
-use crate::record::Record;
-use crate::sinks::disk::{FileFailure, Folder, Job, Part};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::message::record::Record;
+use crate::sinks::kit::disk::{FileFailure, Folder, Job, Part};
 
 /// The name of a segment that can still grow.
 pub(super) fn open_name(stem: &str) -> String {
@@ -255,14 +255,14 @@ struct Target {
 impl Target {
     fn write_data(&self, file: &File, data: &[u8], at: u64) -> Result<(), FileFailure> {
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.before_write");
+        crate::base::failpoint::hit("file.before_write");
         self.write(file, data, at)?;
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.between_write_and_sync");
+        crate::base::failpoint::hit("file.between_write_and_sync");
         file.sync_data()
             .map_err(|cause| self.failure("sync", cause))?;
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.after_data_sync");
+        crate::base::failpoint::hit("file.after_data_sync");
         let length = file
             .metadata()
             .map_err(|cause| self.failure("inspect", cause))?
@@ -282,7 +282,7 @@ impl Target {
         file.sync_data()
             .map_err(|cause| self.failure("sync", cause))?;
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.after_index_sync");
+        crate::base::failpoint::hit("file.after_index_sync");
         self.check_is_in_place(file)
     }
 

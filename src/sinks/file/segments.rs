@@ -21,11 +21,11 @@ use super::repair::{Found, OpenSegment, Repair};
 use super::rotation::Unnamed;
 use super::segment::{Segment, SegmentFiles, final_name, open_name};
 use super::settings::{Compression, FileSettings};
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::Fault;
-use crate::envelope::Identity;
-use crate::record::Record;
-use crate::sinks::disk::{
+use crate::message::envelope::Identity;
+use crate::message::record::Record;
+use crate::sinks::kit::disk::{
     Crew, EncodedBatch, FileFailure, Folder, Job, Lock, Opened, Outcome, Part, Trouble, stem,
     with_parents,
 };

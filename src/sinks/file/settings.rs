@@ -8,12 +8,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FileSink;
+use crate::base::value::{ByteSize, Checks, Span, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
-use crate::record::{PayloadMode, Record};
-use crate::setting::{ByteSize, Checks, Span, is_not_set};
-use crate::sinks::disk::{self, Directory, Layout, Partition};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, Record};
+use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.

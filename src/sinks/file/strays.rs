@@ -11,8 +11,8 @@ use super::lines::{Lines, whole_lines_end};
 use super::memory::index_name;
 use super::repair::Repair;
 use super::segment::give_final_name;
-use crate::clock::Timestamp;
-use crate::sinks::disk::{FileFailure, Folder};
+use crate::base::clock::Timestamp;
+use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// The indexes of a directory.
 #[derive(Debug, Default)]

@@ -10,10 +10,10 @@ use rustix::io::Errno;
 use serde::de::IgnoredAny;
 
 use super::settings::FilesSettings;
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
-use crate::record::Record;
-use crate::sinks::disk::{FileFailure, Folder, Partition, message_file, stream_part};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::message::record::Record;
+use crate::sinks::kit::disk::{FileFailure, Folder, Partition, message_file, stream_part};
 
 /// Names the files of messages, and finds them again.
 #[derive(Debug)]

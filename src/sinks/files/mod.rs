@@ -16,9 +16,9 @@ use std::ops::RangeInclusive;
 pub use settings::FilesSettings;
 
 use super::OpenError;
-use super::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
-use crate::clock::Timestamp;
-use crate::envelope::{Identity, SourceNames};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::{Identity, SourceNames};
+use crate::sinks::kit::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
 use store::FilesStore;
 
 pub(super) type FilesSink = DiskSink<FilesStore>;

@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FilesSink;
+use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
-use crate::record::{PayloadMode, Record};
-use crate::setting::{Checks, is_not_set};
-use crate::sinks::disk::{self, Directory, Layout, Partition};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, Record};
+use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
 
 /// `[sink.files]`.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::memory::{Memory, readable};
 use super::settings::FilesSettings;
-use crate::sinks::disk::{
+use crate::sinks::kit::disk::{
     Crew, EncodedBatch, FileFailure, Folder, Job, Line, Lock, Opened, Outcome, Part, Partition,
     Trouble, side_by_side, temporary_name,
 };
@@ -157,7 +157,7 @@ impl FilesStore {
             return Err(failure);
         }
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.before_rename");
+        crate::base::failpoint::hit("file.before_rename");
         let mut named = files
             .iter()
             .try_for_each(|file| workshop.rename(&temporary_name(&file.name), folder, &file.name));
@@ -214,7 +214,7 @@ struct Content {
 impl Content {
     fn write(&self, data: &[u8], workshop: &Folder) -> Result<(), FileFailure> {
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.before_write");
+        crate::base::failpoint::hit("file.before_write");
         let name = temporary_name(&self.name);
         let path = workshop.path().join(&name);
         workshop.remove(&name)?;
@@ -223,11 +223,11 @@ impl Content {
         file.write_all_at(bytes, 0)
             .map_err(|cause| FileFailure::new("write", &path, cause))?;
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.between_write_and_sync");
+        crate::base::failpoint::hit("file.between_write_and_sync");
         file.sync_data()
             .map_err(|cause| FileFailure::new("sync", &path, cause))?;
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("file.after_data_sync");
+        crate::base::failpoint::hit("file.after_data_sync");
         Ok(())
     }
 }

@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::delivery::Sink as _;
-use crate::envelope::Envelope;
-use crate::record::{PayloadMode, Record};
-use crate::sinks::disk::Partition;
+use crate::message::envelope::Envelope;
+use crate::message::record::{PayloadMode, Record};
 use crate::sinks::file::tests::{contents, retry, sequences, write_ok};
+use crate::sinks::kit::disk::Partition;
 use crate::testing::conformance::{self, Rig, large_message, message, messages};
 
 fn settings(directory: &Path) -> FilesSettings {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::response::Meaning;
-use crate::setting::Checks;
+use crate::base::value::Checks;
 
 /// `[sink.http.response]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

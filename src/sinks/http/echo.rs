@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use crate::secret::REDACTED;
+use crate::base::secret::REDACTED;
 
 /// A path segment or query value of this length may be a token. Shorter ones are common words and numbers, which also occur in
 /// useful explanations.

@@ -26,11 +26,11 @@ use self::request::{Draft, Request};
 use self::response::Classifier;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
-use super::driver::{self, Call, Grouping, Writer};
-use super::web;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+use crate::sinks::kit::web;
 
 struct HttpSink {
     settings: HttpSettings,

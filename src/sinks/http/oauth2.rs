@@ -13,12 +13,12 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::response::retry_after;
+use crate::base::error::chain;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Url};
 use crate::disposition::Fault;
-use crate::nats::chain;
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, Url};
-use crate::sinks::tls::TlsFiles;
-use crate::sinks::web;
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::kit::web;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A token is renewed this long before it expires, or after half of its life if that is later.

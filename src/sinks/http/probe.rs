@@ -8,8 +8,9 @@ use tokio::time::timeout;
 use super::response::{redirect, tls_mistake};
 use super::{HttpSink, Sender};
 use crate::disposition::Fault;
-use crate::preflight::{Code, Finding};
-use crate::sinks::{DestinationCheck, web};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::sinks::DestinationCheck;
+use crate::sinks::kit::web;
 
 /// Longer than it can take to connect.
 const TIMEOUT: Duration = web::CONNECT_TIMEOUT.saturating_add(Duration::from_secs(1));

@@ -16,11 +16,11 @@ use sha2::{Digest as _, Sha256};
 use super::secrets::Secrets;
 use super::settings::{self, Batching, Compression, HttpSettings};
 use super::url::UrlTemplate;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, TRACEPARENT, TraceParent};
-use crate::reason::ReasonCode;
-use crate::record::{Record, RecordEncoder, Template};
+use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
+use crate::message::record::{Record, RecordEncoder, Template};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

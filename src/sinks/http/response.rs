@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use super::echo::without_secrets_of;
 use super::settings::HttpSettings;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Quote, Refusal};
-use crate::reason::ReasonCode;
-use crate::sinks::driver::Call;
-use crate::sinks::web;
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::web;
 
 /// How long jetsink reads the body after a success, only to keep the connection. Some endpoints leave the body open.
 const DRAIN: Duration = Duration::from_millis(250);

@@ -9,8 +9,8 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use sha2::Sha256;
 
 use super::settings::HttpSettings;
-use crate::nats::chain;
-use crate::secret::{SecretError, SecretSource};
+use crate::base::error::chain;
+use crate::base::secret::{SecretError, SecretSource};
 
 const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,

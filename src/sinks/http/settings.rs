@@ -13,14 +13,14 @@ use super::oauth2::OAuth2Settings;
 use super::request::Draft;
 use super::response::Meaning;
 use super::url::UrlTemplate;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::record::{PayloadMode, Record, Template};
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, Url};
-use crate::sinks::tls::TlsFiles;
-use crate::sinks::url::{UrlSettings, UrlSource};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, Record, Template};
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// `[sink.http]`.

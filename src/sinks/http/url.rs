@@ -2,10 +2,10 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::envelope::Envelope;
-use crate::reason::ReasonCode;
-use crate::record::{Template, TemplateError};
+use crate::message::envelope::Envelope;
+use crate::message::record::{Template, TemplateError};
 
 /// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC

@@ -22,9 +22,9 @@ use rustls::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::input::{CERTIFICATES, Input};
-use crate::secret::SecretSource;
-use crate::setting::{Checks, FilePath};
+use crate::base::input::{CERTIFICATES, Input};
+use crate::base::secret::SecretSource;
+use crate::base::value::{Checks, FilePath};
 
 /// The files for TLS. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

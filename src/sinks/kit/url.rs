@@ -1,9 +1,9 @@
 //! The URL of a sink: written as `url`, or kept like a password in `url_file`, `url_env` or `url_credential`.
 
-use crate::nats::chain;
-use crate::secret::SecretSource;
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, Mistake, Url, Wrong};
+use crate::base::error::chain;
+use crate::base::secret::SecretSource;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Mistake, Url, Wrong};
 
 secret_setting! {
     pub(in crate::sinks) UrlSource, "the URL, instead of `url`": "url_file", "url_env", "url_credential"

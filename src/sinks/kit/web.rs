@@ -6,8 +6,8 @@ use std::time::Duration;
 use reqwest::{Client, Proxy, Response, redirect};
 
 use super::tls::{Proof, TlsFiles};
+use crate::base::value::{Checks, Url};
 use crate::disposition::Fault;
-use crate::setting::{Checks, Url};
 
 pub(in crate::sinks) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Many servers close an idle connection after 5 s.

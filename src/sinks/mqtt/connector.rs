@@ -9,8 +9,8 @@ use super::link::Link;
 use super::packet::Protocol;
 use super::reason::Reason;
 use super::settings::{MqttSettings, MqttVersion};
-use crate::envelope::SourceNames;
-use crate::sinks::url::UrlSettings as _;
+use crate::message::envelope::SourceNames;
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// The deadline of one attempt to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

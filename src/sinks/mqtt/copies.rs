@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::suspects::Suspects;
-use crate::envelope::{Envelope, Identity};
+use crate::message::envelope::{Envelope, Identity};
 
 const MOST_COPIES: usize = 16;
 /// A message that has not come back within this time is perhaps settled, or with another daemon.

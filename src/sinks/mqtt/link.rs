@@ -13,8 +13,8 @@ use super::properties::Properties;
 use super::reason::Reason;
 use super::settings::MqttSettings;
 use super::transport::Transport;
-use crate::envelope::Envelope;
-use crate::nats::chain;
+use crate::base::error::chain;
+use crate::message::envelope::Envelope;
 
 /// How long a connection may be silent before jetsink sends a ping, unless the broker demands less.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(10);

@@ -33,11 +33,11 @@ use self::connector::Connector;
 use self::publishing::Publishing;
 use self::session::{BrokerFacts, Session};
 use self::topic::Topics;
-use super::driver::{self, Call, Grouping, Writer};
+use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct MqttSink {
     topics: Topics,

@@ -7,8 +7,8 @@ use bytes::BufMut as _;
 use super::packet::put_text;
 use super::settings::MqttSettings;
 use super::topic::is_not_allowed;
-use crate::envelope::{Envelope, is_command};
-use crate::secret::names_credential;
+use crate::base::secret::names_credential;
+use crate::message::envelope::{Envelope, is_command};
 
 const MESSAGE_EXPIRY: u8 = 0x02;
 const CONTENT_TYPE: u8 = 0x03;
@@ -107,7 +107,7 @@ fn as_mqtt_text(bytes: &[u8]) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::setting::Span;
+    use crate::base::value::Span;
     use crate::testing::builders::envelope;
 
     fn encoded(settings: &MqttSettings, envelope: &Envelope) -> String {

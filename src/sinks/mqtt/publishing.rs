@@ -13,8 +13,8 @@ use super::reason::{Cause, Reason};
 use super::refusal;
 use super::session::Session;
 use crate::disposition::Fault;
-use crate::envelope::Envelope;
-use crate::sinks::driver::Call;
+use crate::message::envelope::Envelope;
+use crate::sinks::kit::driver::Call;
 
 /// The most suspects that are tried before the next witness.
 const SUSPECTS_PER_ROUND: usize = 16;

@@ -18,7 +18,7 @@ use super::settings::MqttVersion;
 use super::suspects::Suspects;
 use super::unrouted::Unrouted;
 use crate::disposition::{Destination, Fault};
-use crate::sinks::url::UrlSettings as _;
+use crate::sinks::kit::url::UrlSettings as _;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a lost connection one message is in flight, and one more for each so many that are stored. The next hang-up then repeats

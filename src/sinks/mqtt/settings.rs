@@ -12,15 +12,15 @@ use super::connector::Connector;
 use super::error::LinkError;
 use super::reason::Reason;
 use super::topic::{Topics, fault_of};
+use crate::base::secret::server_url;
+use crate::base::value::{Checks, Password, Span, Url};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
-use crate::preflight::{Code, Finding};
-use crate::record::Template;
-use crate::secret::server_url;
-use crate::setting::{Checks, Password, Span, Url};
-use crate::sinks::tls::TlsFiles;
-use crate::sinks::url::{UrlSettings, UrlSource};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Template;
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
 /// The default client id, without the instance at its end.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// Confirmed hang-ups after which the next one refuses the message.
 const CONFIRMATIONS: u32 = 4;
@@ -126,7 +126,7 @@ impl Suspects {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
     use crate::disposition::Rng;
 
     fn message(sequence: u64) -> Identity {

@@ -1,10 +1,10 @@
 //! The topic of a message, and the messages that jetsink refuses before it sends them.
 
 use super::settings::MqttSettings;
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Refusal};
-use crate::envelope::{Envelope, subject_to_topic};
-use crate::reason::ReasonCode;
-use crate::record::Template;
+use crate::message::envelope::{Envelope, subject_to_topic};
+use crate::message::record::Template;
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const LONGEST: usize = 65_535;

@@ -14,8 +14,8 @@ use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
 use super::error::LinkError;
 use super::settings::{Broker, MqttSettings};
-use crate::sinks::tls::Proof;
-use crate::sinks::url::UrlSettings as _;
+use crate::sinks::kit::tls::Proof;
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// The largest WebSocket frame that jetsink sends. Brokers and proxies limit frames, and a packet may span several.
 const LARGEST_FRAME: usize = 64 << 10;

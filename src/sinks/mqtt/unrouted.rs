@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// The least time between two warnings.
 const INTERVAL: Duration = Duration::from_secs(60);

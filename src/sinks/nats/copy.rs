@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 
+use crate::base::reason::ReasonCode;
+use crate::base::subject::{LONGEST_SUBJECT, SubjectPattern, is_service};
 use crate::disposition::Refusal;
-use crate::envelope::{
+use crate::message::envelope::{
     COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, SourceNames, is_command,
 };
-use crate::reason::ReasonCode;
-use crate::record::Template;
-use crate::subject::{LONGEST_SUBJECT, SubjectPattern, is_service};
+use crate::message::record::Template;
 
 /// How many nats sinks the message has passed.
 const COPIES: &str = "Jetsink-Copies";

@@ -18,15 +18,15 @@ pub use settings::NatsSettings;
 
 use self::copy::{Copies, Copy, refusal};
 use self::target::Target;
-use super::driver::{self, Call, Grouping, Writer};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
+use crate::message::record::Template;
 use crate::nats::{
     Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored,
     Ticket,
 };
-use crate::record::Template;
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// The most copies without a confirmation. With 4,000 the same server stored fewer messages a second (docs/internals/nats.md#publishing).
 const WINDOW: usize = 500;

@@ -9,20 +9,20 @@ use tracing::warn;
 
 use super::copy::Copies;
 use super::{NatsSink, target};
+use crate::base::secret::server_url;
+use crate::base::subject::{SubjectPattern, is_service};
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Template;
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
-use crate::preflight::{Code, Finding};
-use crate::record::Template;
-use crate::secret::server_url;
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, Name, Server};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
-use crate::subject::{SubjectPattern, is_service};
 
 /// `[sink.nats]`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

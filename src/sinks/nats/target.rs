@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::jetstream::StreamInfo;
+use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::StreamInfo;
+use crate::jetstream::preflight::{Code, Finding, Past, loses_messages, may_forget};
 use crate::nats::ApiError;
-use crate::preflight::{Code, Finding, Past, loses_messages, may_forget};
 use crate::sinks::DestinationCheck;
-use crate::subject::SubjectPattern;
 
 /// Findings about the stream `name`, which must capture `pattern`.
 pub(super) fn check(
@@ -146,8 +146,8 @@ const LEAST_COPY: u64 = 200;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jetstream::StreamConfig;
-    use crate::preflight::Level;
+    use crate::jetstream::api::StreamConfig;
+    use crate::jetstream::preflight::Level;
 
     fn stream(config: StreamConfig) -> StreamInfo {
         let subjects = vec!["archive.>".into()];

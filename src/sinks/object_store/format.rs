@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::parquet::Columns;
 use super::settings::ObjectStoreSettings;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, Identity};
-use crate::record::{BYTES_PER_RECORD, Record, RecordEncoder};
+use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

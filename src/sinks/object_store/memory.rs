@@ -18,9 +18,9 @@ use tracing::warn;
 use super::fault::{fault, is_archived};
 use super::format::{Entry, ReadError, read};
 use super::name::{Name, StreamTag};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// The most objects whose messages are remembered.
 const MOST: usize = 1000;

@@ -34,11 +34,11 @@ use self::name::{Name, StreamTag};
 use self::store::Store;
 use self::trial::Access;
 use self::writer::BatchWriter;
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::Fault;
-use crate::envelope::{Identity, SourceNames};
-use crate::sinks::driver;
+use crate::message::envelope::{Identity, SourceNames};
+use crate::sinks::kit::driver;
 
 /// Messages that are reported as lost are mostly younger than this, in nanoseconds.
 const RECENT: i64 = 24 * 3600 * 1_000_000_000;

@@ -4,8 +4,8 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::clock::Timestamp;
-use crate::envelope::Identity;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
 
 /// A stream, told from others of the same name. Objects with the same tag are from the same stream. Those with another tag can
 /// be too, since some servers change the creation time of a stream.

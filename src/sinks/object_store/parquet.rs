@@ -21,11 +21,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::format::Entry;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::envelope::{Body, Envelope, Identity};
-use crate::reason::ReasonCode;
-use crate::record::{FieldPath, PayloadMode, Record, RecordEncoder};
+use crate::message::envelope::{Body, Envelope, Identity};
+use crate::message::record::{FieldPath, PayloadMode, Record, RecordEncoder};
 
 /// The columns that each object begins with. Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \

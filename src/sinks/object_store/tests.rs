@@ -7,9 +7,9 @@ use object_store::{ObjectStore, ObjectStoreExt as _};
 
 use super::format::read;
 use super::*;
-use crate::envelope::Envelope;
-use crate::reason::ReasonCode;
-use crate::setting::Checks;
+use crate::base::reason::ReasonCode;
+use crate::base::value::Checks;
+use crate::message::envelope::Envelope;
 use crate::sinks::SinkSettings as _;
 use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};
 
@@ -323,7 +323,7 @@ async fn an_unreadable_object_stops_only_messages_that_it_can_have() {
     let name =
         "archive/00000000000000000009-00000000000000000001-00000000-0000000000000000.parquet";
     store.put(&name.into(), "damaged".into()).await.unwrap();
-    let now = crate::clock::Clock::now(&crate::clock::SystemClock);
+    let now = crate::base::clock::Clock::now(&crate::base::clock::SystemClock);
     let sink = bucket(&store, "partition = 'none'");
     let failed = write_now(
         &sink,

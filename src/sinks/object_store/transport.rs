@@ -16,8 +16,8 @@ use reqwest::{Client, StatusCode, redirect};
 use super::listing::without_invalid_keys;
 use super::settings::ObjectStoreSettings;
 use crate::delivery::BoxFuture;
-use crate::sinks::tls::Proof;
-use crate::sinks::web;
+use crate::sinks::kit::tls::Proof;
+use crate::sinks::kit::web;
 
 /// The credential service of a machine is on its own link. Outside a cloud nothing responds at that address.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

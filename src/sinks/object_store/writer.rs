@@ -15,8 +15,8 @@ use super::name::Name;
 use super::settings::ObjectStoreSettings;
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, Identity};
-use crate::sinks::driver::{Call, Grouping, Writer};
+use crate::message::envelope::{Envelope, Identity};
+use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 /// Uploads at the same time, over all batches.
 const UPLOADS: usize = 24;
@@ -81,7 +81,7 @@ impl<'a> BatchWriter<'a> {
             .folder(&upload.folder)
             .join(format!("{name}.{}", self.settings.format.extension()));
         #[cfg(feature = "testing")]
-        crate::failpoint::hit("object_store.before_upload");
+        crate::base::failpoint::hit("object_store.before_upload");
         store.put(&path, bytes.into()).await?;
         self.bucket
             .memory

@@ -14,11 +14,11 @@ use std::time::Duration;
 pub use settings::StdoutSettings;
 use tokio::sync::{Mutex, oneshot};
 
-use super::driver::{self, Call, Grouping, Writer};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::Envelope;
-use crate::record::RecordEncoder;
+use crate::message::envelope::Envelope;
+use crate::message::record::RecordEncoder;
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// Writes lines to standard output.
 pub struct StdoutSink {
@@ -167,7 +167,7 @@ mod tests {
     use std::sync::Mutex as StdMutex;
 
     use super::*;
-    use crate::record::{PayloadMode, Record};
+    use crate::message::record::{PayloadMode, Record};
     use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
     /// A pipe that takes a number of bytes and then breaks, until the test gives it more room.

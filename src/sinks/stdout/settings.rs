@@ -6,11 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::StdoutSink;
+use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, SourceNames};
-use crate::record::{PayloadMode, Record, RecordEncoder};
-use crate::setting::Checks;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, Record, RecordEncoder};
 use crate::sinks::{OpenError, SinkSettings};
 
 /// `[sink.stdout]`.

@@ -4,8 +4,8 @@
 use sha2::{Digest as _, Sha256};
 
 use super::settings::{Algorithm, SignedField};
-use crate::envelope::Metadata;
-use crate::json::{write_canonical_string, write_hex};
+use crate::base::json::{write_canonical_string, write_hex};
+use crate::message::envelope::Metadata;
 
 /// The parts of a message that a signature can cover.
 #[derive(Clone, Copy, Debug)]

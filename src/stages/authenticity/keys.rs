@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 
 use super::canonical::opening;
 use super::settings::{Algorithm, AuthenticitySettings, KeySettings};
-use crate::clock::Timestamp;
-use crate::secret::{Secret, SecretError};
+use crate::base::clock::Timestamp;
+use crate::base::secret::{Secret, SecretError};
 
 /// The shortest and the longest key of `hmac-sha256`, in bytes.
 const HMAC_KEY: std::ops::RangeInclusive<usize> = 32..=1024;

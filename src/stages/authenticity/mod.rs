@@ -20,7 +20,7 @@ pub use signer::{Signature, SigningKey};
 pub(super) use verify::AuthenticityCheck;
 
 use super::metadata::Reading;
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// A message that passed the first check. Only [`AuthenticityCheck::check`] makes one.
 #[derive(Debug)]

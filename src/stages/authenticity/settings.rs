@@ -5,14 +5,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::checks::UnmatchedSubjectAction;
-use crate::checks::settings::warn_of_unreachable;
-use crate::clock::Timestamp;
-use crate::closed_set::closed_set;
-use crate::secret::SecretSource;
-use crate::setting::secret::secret_setting;
-use crate::setting::{Checks, HeaderName};
-use crate::subject::SubjectPattern;
+use crate::base::clock::Timestamp;
+use crate::base::closed_set::closed_set;
+use crate::base::secret::SecretSource;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, HeaderName};
+use crate::stages::UnmatchedSubjectAction;
+use crate::stages::settings::warn_of_unreachable;
 
 /// Whether messages need signatures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

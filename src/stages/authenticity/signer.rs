@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use super::canonical::{SigningInput, signed_bytes};
 use super::keys::{self, KeyError};
 use super::settings::{Algorithm, AuthenticityHeaders, SignedField};
-use crate::secret::Secret;
+use crate::base::secret::Secret;
 
 /// Bytes of a new key: the shortest key of `hmac-sha256`, and the seed of `ed25519`.
 const GENERATED: usize = 32;

@@ -5,13 +5,13 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
-use crate::checks::metadata::{MetadataReader, MetadataSettings};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::base::secret::{Secret, SecretSource};
+use crate::base::subject::SubjectPattern;
 use crate::delivery::Rejection;
-use crate::envelope::{Body, Metadata};
-use crate::reason::{ErrorType, ReasonCode, Stage};
-use crate::secret::{Secret, SecretSource};
-use crate::subject::SubjectPattern;
+use crate::message::envelope::{Body, Metadata};
+use crate::stages::metadata::{MetadataReader, MetadataSettings};
 use crate::testing::builders;
 
 mod keys;
@@ -51,7 +51,7 @@ impl Message {
     fn envelope(&self) -> Envelope {
         let mut envelope = builders::envelope(1).build();
         envelope.subject = self.subject.clone();
-        envelope.headers = crate::envelope::Headers::new();
+        envelope.headers = crate::message::envelope::Headers::new();
         for (name, value) in &self.headers {
             envelope.headers.append(name.clone(), value.clone());
         }

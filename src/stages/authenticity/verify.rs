@@ -9,17 +9,17 @@ use super::keys::{KeyRing, KeyRingError};
 use super::settings::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticitySettings, SignatureRule, SignedField,
 };
-use crate::checks::metadata::{MetadataSettings, Reading};
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
+use crate::stages::metadata::{MetadataSettings, Reading};
 
 /// Replaces a header value that is not text. It equals no algorithm and no key id, and is not base64.
 const NOT_TEXT: &str = "\u{fffd}";
 
 /// The check: the rules with their keys.
 #[derive(Debug)]
-pub(in crate::checks) struct AuthenticityCheck {
+pub(in crate::stages) struct AuthenticityCheck {
     settings: AuthenticitySettings,
     /// What each rule asks for; `None` for an exemption.
     asked: Vec<Option<Asked>>,
@@ -37,7 +37,7 @@ struct Asked {
 
 impl AuthenticityCheck {
     /// Opens the check and reads the keys. `metadata` names the headers of the signed fields.
-    pub(in crate::checks) fn open(
+    pub(in crate::stages) fn open(
         authenticity: Authenticity,
         metadata: &MetadataSettings,
     ) -> Result<Self, KeyRingError> {
@@ -66,24 +66,24 @@ impl AuthenticityCheck {
     }
 
     /// Whether no message needs a signature.
-    pub(in crate::checks) const fn is_off(&self) -> bool {
+    pub(in crate::stages) const fn is_off(&self) -> bool {
         self.settings.rules.is_empty() && self.settings.allow_unmatched
     }
 
     /// The ids of the keys in use, each once.
-    pub(in crate::checks) fn key_ids(&self) -> Vec<String> {
+    pub(in crate::stages) fn key_ids(&self) -> Vec<String> {
         self.keys.ids()
     }
 
     /// Whether a rule requires a public-key signature.
-    pub(in crate::checks) fn is_heavy(&self) -> bool {
+    pub(in crate::stages) fn is_heavy(&self) -> bool {
         self.asked
             .iter()
             .flatten()
             .any(|asked| asked.algorithm == Algorithm::Ed25519)
     }
 
-    pub(in crate::checks) fn check<'a>(
+    pub(in crate::stages) fn check<'a>(
         &self,
         envelope: &'a Envelope,
         reading: &'a Reading,

@@ -1,7 +1,7 @@
 //! Mission metadata: one JSON object within limits.
 
 use super::settings::{MAX_DOCUMENT_BYTES, MetadataError};
-use crate::json::{JsonError, Object};
+use crate::base::json::{JsonError, Object};
 
 /// The canonical text of a value. A blank value means that there is none.
 pub(super) fn read(value: &[u8]) -> Result<Option<String>, MetadataError> {

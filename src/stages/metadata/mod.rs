@@ -18,9 +18,9 @@ pub use settings::{
 };
 
 use self::security_labels::Profile;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::{Envelope, Headers, Metadata, SharedMetadata};
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
 
 const SECURITY_LABELS: &str = "security labels";
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::labels;
 use super::mission::document;
 use super::settings::{AllowedLabels, MetadataError};
-use crate::envelope::Metadata;
-use crate::json::Object;
+use crate::base::json::Object;
+use crate::message::envelope::Metadata;
 
 /// The value of the field `profile` in security labels.
 const PROFILE: &str = "nats-sinks.security-label.v1";

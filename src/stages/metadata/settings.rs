@@ -6,10 +6,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::labels;
 use super::mission;
 use super::security_labels::Profile;
-use crate::checks::settings::warn_of_unreachable;
-use crate::json::JsonError;
-use crate::setting::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing};
-use crate::subject::SubjectPattern;
+use crate::base::json::JsonError;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing};
+use crate::stages::settings::warn_of_unreachable;
 
 /// Bytes of mission metadata, and by default of security labels, as they are received.
 pub const MAX_DOCUMENT_BYTES: usize = 8192;

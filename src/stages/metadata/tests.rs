@@ -6,7 +6,7 @@ use proptest::prelude::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
 use crate::testing::builders::{self, EnvelopeBuilder};
 
 fn pattern(text: &str) -> SubjectPattern {

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::json;
+use crate::base::json;
 
 const FIELD: &str = "_nats_sinks_encryption";
 const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";

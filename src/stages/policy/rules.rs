@@ -12,10 +12,10 @@ use super::encrypted;
 use super::error::PolicyError;
 use super::schema::Schema;
 use super::settings::{PolicyRule, PolicySettings};
+use crate::base::json;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::{Body, Envelope, Metadata, Qos};
-use crate::json;
-use crate::reason::{ErrorType, ReasonCode, Stage};
+use crate::message::envelope::{Body, Envelope, Metadata, Qos};
 
 #[derive(Debug)]
 pub(super) struct Rules {

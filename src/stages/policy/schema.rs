@@ -15,8 +15,8 @@ use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
 use super::branching::doubling;
-use crate::input::{Input, InputError, SMALL_FILE, expand_home};
-use crate::json;
+use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
+use crate::base::json;
 
 /// Bytes of an error message about a schema. Such a message quotes the schema.
 const MAX_REASON: usize = 300;

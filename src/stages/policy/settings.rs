@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::checks::UnmatchedSubjectAction;
-use crate::setting::{ByteSize, Checks};
-use crate::subject::SubjectPattern;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::{ByteSize, Checks};
+use crate::stages::UnmatchedSubjectAction;
 
 /// Whether there is a policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use proptest::prelude::{any, prop, prop_assert, proptest};
 
 use super::*;
-use crate::checks::{Gate, GateError, GateSettings};
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Verdict};
-use crate::envelope::{Body, Envelope, Metadata};
-use crate::reason::{ErrorType, ReasonCode, Stage};
-use crate::subject::SubjectPattern;
+use crate::message::envelope::{Body, Envelope, Metadata};
+use crate::stages::{Gate, GateError, GateSettings};
 use crate::testing::builders;
 
 const FIELDS: &str = "the body is not an object with exactly the fields of the envelope";
@@ -557,7 +557,7 @@ fn within_a_rule_the_order_is_that_of_the_format() {
         |own, _| own.mission_metadata = Some("{\"a\":1}".into()),
         |_, envelope| envelope.payload = format!(" {}", encrypted("", None)).into(),
         |_, envelope| envelope.payload = encrypted("", None).into(),
-        |_, envelope| envelope.headers = crate::envelope::Headers::new(),
+        |_, envelope| envelope.headers = crate::message::envelope::Headers::new(),
     ];
     let mut reasons = Vec::new();
     for mend in mends {

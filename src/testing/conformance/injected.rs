@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::blame::{Behaviour, Misbehave};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Fault, Rng};
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 pub(super) struct Injected {
     sink: Arc<dyn Sink>,

@@ -20,12 +20,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::builders::OpenGate;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::{
     Admitted, BatchOrder, Guarantee, Received, Sink, Turn, TurnQueue, WriteOutcome, write,
 };
 use crate::disposition::Fault;
-use crate::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
+use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
 
 /// When the message of sequence 0 was stored. Each next message is 50 µs later.
 pub const EPOCH: i64 = 1_796_078_187_322_511_484;

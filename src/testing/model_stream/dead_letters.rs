@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{ConnectionId, ModelServer, State};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
-use crate::envelope::{Envelope, Identity};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Envelope, Identity};
 use crate::testing::journal::Step;
 
 /// Deadline of one confirmation.

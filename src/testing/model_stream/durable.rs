@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::ConnectionId;
 use super::stream::Stream;
 use crate::delivery::ConsumerFacts;
-use crate::envelope::Incarnation;
+use crate::message::envelope::Incarnation;
 
 /// A durable's configuration.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use super::source::{ModelSource, ModelWatch};
 use super::state::{Link, State};
 use super::{ConnectionId, ModelServer};
 use crate::delivery::{Acker, ConsumerWatch, DeadLetterPublisher, Source};
-use crate::envelope::Incarnation;
+use crate::message::envelope::Incarnation;
 
 /// One daemon's connection to the server.
 #[derive(Clone, Debug)]

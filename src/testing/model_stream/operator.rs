@@ -10,7 +10,7 @@ use super::state::{Frame, State};
 use super::stream::{Retention, StoredMessage, Stream};
 use super::{ConnectionId, ModelServer, Network};
 use crate::delivery::ConsumerFacts;
-use crate::envelope::{Headers, Identity, Incarnation};
+use crate::message::envelope::{Headers, Identity, Incarnation};
 use crate::testing::journal::Step;
 
 /// A copy of the stream and its durable, to which an operator can roll back.

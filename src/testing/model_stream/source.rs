@@ -10,7 +10,7 @@ use super::{ConnectionId, ModelServer};
 use crate::delivery::{
     BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
 };
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 use crate::testing::builders;
 use crate::testing::journal::Step;
 

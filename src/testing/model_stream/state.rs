@@ -10,9 +10,11 @@ use super::dead_letters::DeadLetterStream;
 use super::durable::{Durable, DurableConfig, Next};
 use super::stream::{Retention, StoredMessage, Stream, StreamConfig};
 use super::{ConnectionId, Network};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::Rng;
-use crate::envelope::{Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames};
+use crate::message::envelope::{
+    Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames,
+};
 use crate::testing::builders::reply_subject;
 use crate::testing::clock::ModelClock;
 use crate::testing::journal::{Journal, Step};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::clock::Timestamp;
-use crate::envelope::{Headers, Identity};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::{Headers, Identity};
 
 /// How long a stream keeps a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(super) struct StoredMessage {
 }
 
 impl StoredMessage {
-    /// The size of its delivery, as [`Envelope::weight`](crate::envelope::Envelope::weight) counts it.
+    /// The size of its delivery, as [`Envelope::weight`](crate::message::envelope::Envelope::weight) counts it.
     pub(super) fn weight(&self) -> usize {
         self.subject.len() + self.headers.total_bytes() + self.payload.len()
     }

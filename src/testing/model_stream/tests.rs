@@ -1,11 +1,11 @@
 use std::time::Duration;
 
 use super::*;
+use crate::base::reason::ReasonCode;
 use crate::delivery::{
     Budget, Confirm, Received, Settled, Source, SourceError, WriteOutcome, write,
 };
-use crate::envelope::Headers;
-use crate::reason::ReasonCode;
+use crate::message::envelope::Headers;
 use crate::testing::builders::{HeaderGate, OpenGate, too_large};
 use crate::testing::journal::Step;
 use crate::testing::scripted_sink::Warehouse;
@@ -457,7 +457,7 @@ async fn dead_letters_are_confirmed_once_and_refused_as_told() {
     let envelope = crate::testing::builders::envelope(7)
         .header(HeaderGate::HEADER, "1")
         .build();
-    let at = crate::clock::Timestamp(0);
+    let at = crate::base::clock::Timestamp(0);
     for conduct in [
         DeadLetterConduct::Missing,
         DeadLetterConduct::Full,

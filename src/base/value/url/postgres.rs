@@ -2,7 +2,7 @@
 //! password. So jetsink splits them itself, and the crate parses each host.
 
 use super::{Shown, address, may_be_credentials};
-use crate::secret::REDACTED;
+use crate::base::secret::REDACTED;
 
 /// The parts of `postgres://user:password@host,host/database?query`, as they are written.
 #[derive(Clone, Copy)]

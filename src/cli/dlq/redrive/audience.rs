@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use crate::cli::dlq::print::visible;
 use crate::cli::dlq::session::Session;
 use crate::dead_letter::Summary;
-use crate::jetstream::ConsumerInfo;
+use crate::jetstream::api::ConsumerInfo;
+use crate::jetstream::preflight::Seen;
 use crate::nats::FactsReader;
-use crate::preflight::Seen;
 
 /// The most streams whose consumers are listed.
 const STREAMS: usize = 64;

@@ -7,15 +7,15 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::message::{COUNT, MESSAGE_ID, Plan};
+use crate::base::subject::SubjectPattern;
 use crate::cli::dlq::print::visible;
 use crate::cli::message::Message;
 use crate::dead_letter::Summary;
-use crate::jetstream::{ConsumerInfo, StreamInfo};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::preflight::{Seen, forgets, refuses};
 use crate::nats::{
     ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration,
 };
-use crate::preflight::{Seen, forgets, refuses};
-use crate::subject::SubjectPattern;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
 const FRESH: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 //!
 //! The original's headers are repeated, except for commands to the server (`Nats-*`, `Nmqtt-*`). Those could delete messages, or
 //! the duplicate window of the stream could drop the message for its old `Nats-Msg-Id`. They get another name instead. The old id
-//! stays the message's own id under that name ([`message_id`](crate::envelope::Envelope::message_id)). `Nats-Sinks-*` and
+//! stays the message's own id under that name ([`message_id`](crate::message::envelope::Envelope::message_id)). `Nats-Sinks-*` and
 //! `Nats-Message-Id` are not commands. A message that has another meaning without its command is not sent.
 //!
 //! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`. If it first occurs within a line, they miss the id
@@ -14,13 +14,13 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::literal_subject;
+use crate::base::clock::Timestamp;
+use crate::base::subject::{LONGEST_SUBJECT, is_service};
 use crate::cli::message::Message;
-use crate::clock::Timestamp;
 use crate::config::parse_duration;
-use crate::envelope::{
+use crate::message::envelope::{
     Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_ID, is_command, is_id_of_jetsink,
 };
-use crate::subject::{LONGEST_SUBJECT, is_service};
 
 /// How often a message was redriven.
 pub(super) const COUNT: &str = "Jetsink-Redrive-Count";

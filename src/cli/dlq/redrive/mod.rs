@@ -30,10 +30,10 @@ use super::letters::{Found, Letter, Letters};
 use super::print::{json_line, visible};
 use super::selection::{Change, ask};
 use super::session::{Session, Target, without_wildcard};
+use crate::base::subject::is_service;
 use crate::cli::output::Format;
 use crate::config::parse_duration;
 use crate::nats::Requests;
-use crate::subject::is_service;
 
 /// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
 const SOON: Duration = Duration::from_secs(1);

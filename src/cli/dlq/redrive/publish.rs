@@ -8,17 +8,17 @@ use super::destinations::{Addressed, Captured, Destinations};
 use super::message::{COUNT, Plan, Source, rebuild};
 use super::verdicts::Verdicts;
 use super::{Confirmed, Destination, Pass, Taken};
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::subject::SubjectPattern;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::{Found, Letter};
 use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::print::visible;
 use crate::cli::dlq::session::Session;
 use crate::cli::message::Message;
-use crate::clock::{Clock as _, SystemClock};
 use crate::dead_letter::Summary;
-use crate::envelope::Origin;
+use crate::message::envelope::Origin;
 use crate::nats::{Answer, Refused, Requests, Stored, Ticket};
-use crate::subject::SubjectPattern;
 
 /// How many dead letters may be published and not yet deleted.
 const UNDER_WAY: usize = 256;

@@ -9,14 +9,14 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use crate::base::subject::SubjectPattern;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::Letters;
 use crate::cli::dlq::selection::Selection;
 use crate::cli::dlq::session::{Session, captured};
-use crate::jetstream::ConsumerConfig;
+use crate::jetstream::api::ConsumerConfig;
+use crate::jetstream::preflight::Seen;
 use crate::nats::{FactsReader, Stored};
-use crate::preflight::Seen;
-use crate::subject::SubjectPattern;
 
 /// How often the durable is read.
 const EVERY: Duration = Duration::from_millis(250);

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::nats::settings::{BindMode, DeliverPolicy};
 
 const NEW: &str = "2.15.1";

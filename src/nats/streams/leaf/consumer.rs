@@ -4,7 +4,7 @@ use async_nats::Message;
 use serde_json::{Value, json};
 
 use super::{Read, Response, largest_by_api, request};
-use crate::jetstream::ConsumerInfo;
+use crate::jetstream::api::ConsumerInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 use crate::nats::pulls::read_headers;

@@ -4,8 +4,8 @@ use async_nats::{Message, StatusCode};
 use serde_json::Value;
 
 use super::{ENVELOPE, Read, Response, largest_by_api, request};
-use crate::clock::Timestamp;
-use crate::jetstream::nanoseconds;
+use crate::base::clock::Timestamp;
+use crate::jetstream::api::nanoseconds;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;
 use crate::nats::pulls::read_headers;

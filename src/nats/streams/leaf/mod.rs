@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::stored::{Query, StreamMessage};
-use crate::jetstream::{Failure, StreamConfig, limit};
+use crate::jetstream::api::{Failure, StreamConfig, limit};
 use crate::nats::client::api::in_memory;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::ApiError;

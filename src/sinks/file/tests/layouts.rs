@@ -6,9 +6,9 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
-use crate::envelope::{Body, Headers};
-use crate::reason::ReasonCode;
-use crate::sinks::disk::Folder;
+use crate::base::reason::ReasonCode;
+use crate::message::envelope::{Body, Headers};
+use crate::sinks::kit::disk::Folder;
 use crate::testing::conformance::DEADLINE;
 
 #[tokio::test]
@@ -334,7 +334,7 @@ async fn any_payload_is_one_line_that_parses_alone() {
                 );
                 assert_eq!(facts["sha256"].as_str().unwrap().len(), 64);
                 let mut hex = Vec::new();
-                crate::json::write_hex(&Sha256::digest(payload), &mut hex);
+                crate::base::json::write_hex(&Sha256::digest(payload), &mut hex);
                 assert_eq!(facts["sha256"].as_str().unwrap().as_bytes(), hex);
                 let text = value["payload"].as_str().unwrap();
                 if facts["payload_encoding"] == "utf-8" {

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::*;
+use crate::base::value::ByteSize;
 use crate::delivery::Sink;
-use crate::envelope::Envelope;
-use crate::record::PayloadMode;
-use crate::setting::ByteSize;
+use crate::message::envelope::Envelope;
+use crate::message::record::PayloadMode;
 use crate::sinks::SinkTable;
 use crate::sinks::files::FilesSink;
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::{Directory, Layout};
 use crate::disposition::{Destination, Refusal};
-use crate::envelope::{Envelope, Identity};
-use crate::record::{BYTES_PER_RECORD, RecordEncoder};
+use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::{BYTES_PER_RECORD, RecordEncoder};
 
 /// The records of one partition.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use super::Partition;
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
-use crate::reason::ReasonCode;
 use crate::sinks::OpenError;
 
 /// A failed system call.

@@ -15,8 +15,8 @@ use super::fault::FileFailure;
 use super::folder::Folder;
 use super::name::STATE_FOLDER;
 use super::{Directory, Layout};
-use crate::envelope::SourceNames;
-use crate::record::Record;
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
 use crate::sinks::OpenError;
 
 const NAME: &str = "lock";

@@ -24,34 +24,34 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(super) use crew::{Crew, Job, side_by_side};
-pub(super) use encode::{EncodedBatch, Line, Part};
-pub(super) use fault::FileFailure;
-pub(super) use folder::{Folder, temporary_name, with_parents};
-pub(super) use lock::Lock;
-pub(super) use name::{message_file, stem, stream_part};
-pub(super) use outcome::Outcome;
+pub(in crate::sinks) use crew::{Crew, Job, side_by_side};
+pub(in crate::sinks) use encode::{EncodedBatch, Line, Part};
+pub(in crate::sinks) use fault::FileFailure;
+pub(in crate::sinks) use folder::{Folder, temporary_name, with_parents};
+pub(in crate::sinks) use lock::Lock;
+pub(in crate::sinks) use name::{message_file, stem, stream_part};
+pub(in crate::sinks) use outcome::Outcome;
 pub use partition::Partition;
-pub(super) use sink::{DiskSink, Opened, Store, check_directory, open};
-pub(super) use trouble::Trouble;
+pub(in crate::sinks) use sink::{DiskSink, Opened, Store, check_directory, open};
+pub(in crate::sinks) use trouble::Trouble;
 
 use crate::disposition::Refusal;
-use crate::envelope::Envelope;
-use crate::record::{PayloadMode, Record};
+use crate::message::envelope::Envelope;
+use crate::message::record::{PayloadMode, Record};
 
 /// A directory and what is written there.
 #[derive(Clone, Debug)]
-pub(super) struct Directory {
-    pub(super) path: PathBuf,
-    pub(super) layout: Layout,
-    pub(super) record: Record,
-    pub(super) payload_mode: PayloadMode,
-    pub(super) partition: Partition,
+pub(in crate::sinks) struct Directory {
+    pub(in crate::sinks) path: PathBuf,
+    pub(in crate::sinks) layout: Layout,
+    pub(in crate::sinks) record: Record,
+    pub(in crate::sinks) payload_mode: PayloadMode,
+    pub(in crate::sinks) partition: Partition,
 }
 
 impl Directory {
     /// Why a message has no place here: it lacks a value that its folder needs, or cannot become a record.
-    pub(super) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+    pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         encode::BatchEncoder::new(self, &[]).add(envelope).err()
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use percent_encoding::percent_decode_str;
 
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// Longest name a file system takes, in bytes.
 pub(in crate::sinks) const MAX_NAME_BYTES: usize = 255;
@@ -93,7 +93,7 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
 
     #[test]
     fn a_hostile_name_is_one_harmless_component() {

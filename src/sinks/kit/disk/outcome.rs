@@ -1,7 +1,7 @@
 //! The results of a batch.
 
 use crate::disposition::Fault;
-use crate::sinks::driver::Call;
+use crate::sinks::kit::driver::Call;
 
 /// Results, each with the index of its record in the batch. A record without a result is written again.
 #[derive(Debug, Default)]

@@ -9,12 +9,12 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::name::{MAX_NAME_BYTES, escape, unescape};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
+use crate::base::value::Checks;
 use crate::disposition::Refusal;
-use crate::envelope::Envelope;
-use crate::reason::ReasonCode;
-use crate::record::{Template, TemplateError};
-use crate::setting::Checks;
+use crate::message::envelope::Envelope;
+use crate::message::record::{Template, TemplateError};
 
 /// Short names for frequent templates.
 const SHORT: [(&str, &str); 3] = [
@@ -311,7 +311,8 @@ mod tests {
     #[test]
     fn a_slash_in_the_format_of_a_time_separates_folders() {
         let mut message = envelope(1).subject(".a/b").build();
-        message.stored_at = crate::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
+        message.stored_at =
+            crate::base::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
         for (template, folder, former) in [
             ("{timestamp:%Y/%m/%d}", "2026/12/26", Some("2026%2F12%2F26")),
             (

@@ -17,13 +17,16 @@ use super::name::STATE_FOLDER;
 use super::origin::{is_unused, known_stream, note_stream};
 use super::outcome::Outcome;
 use super::trouble::looks_writable;
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, Identity, SourceNames};
-use crate::preflight::{Code, Finding, Past};
-use crate::sinks::driver::{self, Call, Grouping, Writer};
+use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{DestinationCheck, OpenError};
+
+/// Log filters name this target, so it does not follow the module path.
+const LOG_TARGET: &str = "jetsink::sinks::disk::sink";
 
 /// The one writer of a directory. Every call blocks.
 pub(in crate::sinks) trait Store: Debug + Send + 'static {
@@ -264,7 +267,7 @@ impl<S: Store> Sink for DiskSink<S> {
             // This does not wait for the store. Otherwise a write that hangs would keep jetsink from binding the durable.
             let noted = tokio::task::spawn_blocking(move || note_stream(&path, created)).await;
             if let Ok(Err(error)) = noted {
-                tracing::warn!(%error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
+                tracing::warn!(target: LOG_TARGET, %error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
             }
         })
     }

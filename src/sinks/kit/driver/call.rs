@@ -6,7 +6,7 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 use crate::disposition::{Fault, Quote};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// The sink notes here what it learns about single messages. These results count even if the call runs into its deadline.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use self::request::encode;
 use self::sending::Sending;
 use crate::delivery::{BoxFuture, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// The limits of one write that suit most sinks.
 pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Grouping, Writer};
 use crate::delivery::{WriteBatch, WriteReport};
-use crate::envelope::Envelope;
+use crate::message::envelope::Envelope;
 
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_YIELD: usize = 256 << 10;

@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::call::{Call, Results};
 use super::request::Request;
 use super::{Grouping, Writer};
-use crate::backpressure::{Feedback, Pacing};
 use crate::delivery::{WriteBatch, WriteReport};
+use crate::disposition::backpressure::{Feedback, Pacing};
 use crate::disposition::{Fault, Quote};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.

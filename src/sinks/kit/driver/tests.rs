@@ -5,9 +5,9 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::backpressure::{Pacer, Pacing};
+use crate::base::reason::ReasonCode;
 use crate::delivery::{self, BatchOrder, Guarantee, Sink, WriteOutcome};
-use crate::reason::ReasonCode;
+use crate::disposition::backpressure::{Pacer, Pacing};
 use crate::testing::conformance::{admit, messages};
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -90,7 +90,7 @@ proptest! {
     #[test]
     fn the_signed_bytes_are_canonical_json(message in message()) {
         let text = String::from_utf8(bytes_of(&message)).unwrap();
-        prop_assert_eq!(crate::json::Object::parse(text.as_bytes(), usize::MAX).unwrap().canonical(), text);
+        prop_assert_eq!(crate::base::json::Object::parse(text.as_bytes(), usize::MAX).unwrap().canonical(), text);
     }
 
     #[test]

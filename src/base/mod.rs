@@ -1,0 +1,27 @@
+//! Small building blocks. Every module may import them, and they import only each other.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | [`clock`] | timestamps, and a clock that tests can replace |
+//! | [`reason`] | the stable codes that say why a message was rejected |
+//! | [`subject`] | subject patterns |
+//! | [`value`] | the types of configuration values (durations, sizes, URLs) and their validation |
+//! | [`secret`] | values that never appear in output, and the sources they are read from |
+//! | [`json`] | strict parsing and writing of JSON |
+//! | [`error`] | an error and its causes as one line |
+//! | `input` | bounded reads of the files that a user names |
+//! | `closed_set`, `text` | enums with stable names; plurals |
+//! | `failpoint` | crash points, in test builds only |
+
+pub mod clock;
+pub(crate) mod closed_set;
+pub mod error;
+#[cfg(feature = "testing")]
+pub mod failpoint;
+pub(crate) mod input;
+pub mod json;
+pub mod reason;
+pub mod secret;
+pub mod subject;
+pub(crate) mod text;
+pub mod value;

@@ -1,0 +1,15 @@
+//! Assesses streams and consumers. Nothing here does I/O: [`nats`](crate::nats) fetches the state
+//! from the server, and these modules say what it means.
+//!
+//! | module | question |
+//! |---|---|
+//! | [`api`] | What did the server respond? |
+//! | [`preflight`] | Do stream, consumer and permissions fit the configuration? |
+//! | [`watch`] | What has changed since the last poll, and were messages lost? |
+
+pub mod api;
+pub mod preflight;
+pub mod watch;
+
+#[doc(hidden)]
+pub use crate::old_paths::jetstream::*;

@@ -1,0 +1,55 @@
+//! The public paths of earlier releases. They keep working, but are hidden from the documentation.
+//!
+//! Each module here is glob-exported by the module that it is named after. Code in this crate uses
+//! the current paths; `tests/tidy/imports.rs` checks that.
+
+pub(crate) mod root {
+    #[cfg(feature = "testing")]
+    pub use crate::base::failpoint;
+    pub use crate::base::value as setting;
+    pub use crate::base::{clock, json, reason, secret, subject};
+    pub use crate::jetstream::{preflight, watch};
+    pub use crate::message::{envelope, record};
+    pub use crate::stages as checks;
+}
+
+pub(crate) mod jetstream {
+    pub use crate::jetstream::api::{
+        AccountInfo, AccountLimits, ClusterInfo, ConsumerConfig, ConsumerInfo, ConsumerLimits,
+        ConsumerList, Failure, Look, OWN_API, PeerInfo, PubAck, SequenceInfo, StreamConfig,
+        StreamInfo, StreamNames, StreamSource, StreamState, Version, WholeConsumer, limit,
+        nanoseconds, version,
+    };
+}
+
+pub(crate) mod preflight {
+    pub use crate::jetstream::api::{
+        AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer,
+        nanoseconds, version,
+    };
+}
+
+pub(crate) mod nats {
+    pub use crate::base::error::chain;
+    pub use crate::telemetry::AdvisoryOutcome;
+}
+
+pub(crate) mod sinks {
+    pub use crate::message::record::{PayloadMode, Record};
+    #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+    pub use crate::sinks::kit::table;
+    #[cfg(any(
+        feature = "clickhouse",
+        feature = "http",
+        feature = "mqtt",
+        feature = "object_store",
+        feature = "otlp",
+        feature = "postgres"
+    ))]
+    pub use crate::sinks::kit::tls;
+}
+
+pub(crate) mod telemetry {
+    pub use crate::admin;
+    pub use crate::admin::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
+}

@@ -1,0 +1,39 @@
+//! What sinks share. Nothing here knows a particular sink.
+//!
+//! | module | for | what it provides |
+//! |---|---|---|
+//! | `driver` | every sink | the write loop: requests, order, pacing, timeouts |
+//! | `disk` | sinks that write files | the locked directory, file names, syncs |
+//! | `table` | databases | columns, rows, SQL, the sink around a connection |
+//! | `url` | network sinks | the `url` setting and its secret forms |
+//! | `tls` | network sinks | certificates and the TLS client |
+//! | `web` | sinks that speak HTTP | the HTTP client |
+
+pub(super) mod disk;
+pub(super) mod driver;
+#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+pub mod table;
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "http",
+    feature = "mqtt",
+    feature = "object_store",
+    feature = "otlp",
+    feature = "postgres"
+))]
+pub mod tls;
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "http",
+    feature = "mqtt",
+    feature = "object_store",
+    feature = "postgres"
+))]
+pub(super) mod url;
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "http",
+    feature = "object_store",
+    feature = "otlp"
+))]
+pub(super) mod web;
