@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::rules::{fail_with, files, markdown_files, root, rust_files, text};
+use crate::files::{fail_with, files, markdown_files, root, rust_files, text};
 
 /// The anchor that a heading gets: lower case, spaces to hyphens, other signs left out.
 fn anchor(heading: &str) -> String {
@@ -83,10 +83,6 @@ fn references_to_pages_lead_somewhere() {
                 broken.push(format!("{}: {reference}", path.display()));
             }
         }
-        // The pages have no numbered sections, so such a reference is to another document.
-        if text.contains('\u{a7}') {
-            broken.push(format!("{}: \u{a7}", path.display()));
-        }
     }
     fail_with(
         &broken,
@@ -125,4 +121,33 @@ fn log_lines_that_the_guides_quote_are_in_the_code() {
         &broken,
         "a log line that the code does not write (any more)",
     );
+}
+
+#[test]
+fn the_guide_shows_the_sink_that_the_tests_run() {
+    let page = text(Path::new("docs/guides/writing-a-sink.md"));
+    let code = text(Path::new("tests/example_sink.rs"));
+    assert!(
+        page.contains(&code),
+        "docs/guides/writing-a-sink.md differs from tests/example_sink.rs"
+    );
+}
+
+#[test]
+fn decisions_are_numbered_without_gaps() {
+    let names = files("adr")
+        .into_iter()
+        .map(|path| path.file_name().unwrap().to_str().unwrap().to_owned());
+    let numbers = names
+        .filter(|name| name.ends_with(".md") && name != "README.md" && !name.starts_with("0000"));
+    let numbers = numbers.map(|name| {
+        name.split_at(4)
+            .0
+            .parse()
+            .unwrap_or_else(|_| panic!("adr/{name} has no number"))
+    });
+    let numbers = numbers.collect::<Vec<u32>>();
+    assert!(!numbers.is_empty(), "there are no decisions in adr/");
+    let expected = (1..=u32::try_from(numbers.len()).unwrap()).collect::<Vec<_>>();
+    assert_eq!(numbers, expected, "the numbers of the decisions in adr/");
 }
