@@ -12,9 +12,9 @@ long() { printf '\n=== %s ===\n' "$*"; cargo test "$@" -- --nocapture; }
 JETSINK_SOAK_SECONDS=${1:-1800} JETSINK_SOAK_SEED=${2:-1} long --test stress soak
 JETSINK_OUTAGE_SECONDS=600 long --test stress outage
 JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long --test failpoints
-JETSINK_KILLS=200 long --test integration object_store::three_daemons
-JETSINK_KILLS=200 long --test integration ack_all::a_daemon_that_is_killed
+JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
+JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh
 tests/container.sh
-JETSINK_DLQ_LETTERS=100000 long --release --test integration dlq_scale
+JETSINK_DLQ_LETTERS=100000 long --release --test integration dlq::scale

@@ -1,17 +1,17 @@
 //! Code that several targets share: an envelope, and settings of a gate with every check.
 #![allow(dead_code, reason = "not every target needs all of it")]
 
-use jetsink::checks::GateSettings;
-use jetsink::checks::authenticity::{
+use jetsink::base::clock::Timestamp;
+use jetsink::base::secret::{Secret, SecretSource};
+use jetsink::base::subject::SubjectPattern;
+use jetsink::message::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
+use jetsink::stages::GateSettings;
+use jetsink::stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     KeySettings, SignatureRule, SignedField,
 };
-use jetsink::checks::metadata::{AllowedLabels, MetadataSettings, SecurityLabelSettings};
-use jetsink::checks::policy::{Policy, PolicyRule, PolicySettings};
-use jetsink::clock::Timestamp;
-use jetsink::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
-use jetsink::secret::{Secret, SecretSource};
-use jetsink::subject::SubjectPattern;
+use jetsink::stages::metadata::{AllowedLabels, MetadataSettings, SecurityLabelSettings};
+use jetsink::stages::policy::{Policy, PolicyRule, PolicySettings};
 
 pub(crate) fn envelope(subject: &str, headers: Headers, payload: &[u8]) -> Envelope {
     Envelope {

@@ -1,8 +1,8 @@
 //! Raw header blocks: neither the parser nor the gate panics.
 
-use jetsink::checks::Gate;
 use jetsink::delivery::Gate as _;
-use jetsink::envelope::Headers;
+use jetsink::message::envelope::Headers;
+use jetsink::stages::Gate;
 use std::sync::LazyLock;
 
 use crate::gate;

@@ -1,9 +1,9 @@
 //! Metadata headers with any value: the gate never panics, and it keeps mission metadata and security labels in canonical form.
 
-use jetsink::checks::Gate;
+use jetsink::base::json::Object;
 use jetsink::delivery::Gate as _;
-use jetsink::envelope::Headers;
-use jetsink::json::Object;
+use jetsink::message::envelope::Headers;
+use jetsink::stages::Gate;
 use std::sync::LazyLock;
 
 use crate::gate;

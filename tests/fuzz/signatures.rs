@@ -1,8 +1,8 @@
 //! Signature headers with any value: the gate never panics, and no message passes without the key.
 
-use jetsink::checks::Gate;
 use jetsink::delivery::{Gate as _, Verdict};
-use jetsink::envelope::Headers;
+use jetsink::message::envelope::Headers;
+use jetsink::stages::Gate;
 use std::sync::LazyLock;
 
 use crate::gate;

@@ -1,4 +1,4 @@
-//! The sink with a store in memory. tests/integration/object_store.rs has a real one.
+//! The sink with a store in memory. tests/integration/sinks/object_store/ has a real one.
 
 use futures_util::StreamExt as _;
 use object_store::memory::InMemory;

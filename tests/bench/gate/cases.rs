@@ -1,15 +1,15 @@
 //! The cases that are measured: gates and the messages that they judge.
 
-use jetsink::checks::authenticity::{
+use jetsink::base::secret::{Secret, SecretSource};
+use jetsink::base::subject::SubjectPattern;
+use jetsink::delivery::Gate as _;
+use jetsink::message::envelope::{Envelope, Headers};
+use jetsink::stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     KeySettings, SignatureRule, SignedField, SigningInput, SigningKey,
 };
-use jetsink::checks::policy::{Policy, PolicyRule, PolicySettings};
-use jetsink::checks::{Gate, GateSettings};
-use jetsink::delivery::Gate as _;
-use jetsink::envelope::{Envelope, Headers};
-use jetsink::secret::{Secret, SecretSource};
-use jetsink::subject::SubjectPattern;
+use jetsink::stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink::stages::{Gate, GateSettings};
 use jetsink::testing::builders;
 
 /// How many different messages the gate judges in turn. The data of only one message would stay in the processor's cache.

@@ -42,7 +42,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use jetsink::config::{Environment, load};
 use jetsink::delivery::{BatchOrder, Order, Sink, Turn, TurnQueue, write as deliver};
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::conformance::{DEADLINE, admit, message};
 use shared::{median, per_second};
 use tokio::time::Instant;

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use async_nats::{ConnectOptions, HeaderMap};
-use jetsink::checks::authenticity::{
+use jetsink::message::envelope::Metadata;
+use jetsink::stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
-use jetsink::envelope::Metadata;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use async_nats::ConnectOptions;
 use nkeys::KeyPair;
 
-use super::way::{TOLD, carried};
+use super::fixture::{TOLD, carried};
 use super::{Account, Operator, Way};
 use crate::harness::{Client, Rig, RigPlan};
 

@@ -13,8 +13,8 @@ use tokio::process::Command;
 
 use super::tls::Site;
 use super::{Account, Authority, Operator, Way};
+use crate::guides::nats_command::folder_of_nats;
 use crate::harness::{Rig, RigPlan, dlq, skipped};
-use crate::nats_command::folder_of_nats;
 
 const TOKEN: &str = "CANARY-TOKEN-CANARY";
 const PASSWORD: &str = "CANARY-PASSWORD";

@@ -1,8 +1,8 @@
 //! Credentials: a JWT that an account has signed, and the seed of its user.
 
+use super::fixture::{TOLD, carried};
 use super::jwts::now;
 use super::tls::Site as TlsSite;
-use super::way::{TOLD, carried};
 use super::{Account, Operator, User, Way};
 use crate::harness::{Rig, RigPlan, SOON, ServerKind};
 

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::Way;
-use super::way::TOLD;
+use super::fixture::TOLD;
 use crate::harness::{
     Client, Rig, RigPlan, SOON, Server, ServerPlan, eventually, free_port, oversized, small,
 };

@@ -6,7 +6,7 @@ use async_nats::ConnectOptions;
 use serde_json::json;
 
 use super::Way;
-use super::way::TOLD;
+use super::fixture::TOLD;
 use crate::harness::{Client, Rig, RigPlan, small};
 use crate::preflight::bench::Bench;
 

@@ -1,4 +1,4 @@
-//! Every way to sign in and to connect that the configuration has, with real servers. Each error must name the key and the
+//! Every way to authenticate and to connect that the configuration has, with real servers. Each error must name the key and the
 //! remedy, and show no secret.
 
 mod callout;
@@ -6,7 +6,9 @@ mod certificates;
 mod changed_secrets;
 mod contexts;
 mod credentials;
+mod dlq;
 mod domains;
+mod fixture;
 mod imported;
 mod inboxes;
 mod jwts;
@@ -15,10 +17,8 @@ mod rotated_certificates;
 mod server_lists;
 mod tls;
 mod tls_refused;
-mod tools;
-mod way;
 mod websocket;
 
 use self::certificates::{Authority, Pair};
+use self::fixture::Way;
 use self::jwts::{Account, Operator, User};
-use self::way::Way;

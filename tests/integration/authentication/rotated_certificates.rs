@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use super::fixture::carried;
 use super::tls::Site;
-use super::way::carried;
 use super::{Authority, Way};
 use crate::harness::{Client, Rig};
 

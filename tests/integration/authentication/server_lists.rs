@@ -5,8 +5,8 @@ use std::time::Duration;
 use async_nats::ConnectOptions;
 
 use super::Way;
+use super::fixture::{TOLD, carried};
 use super::tls::Site;
-use super::way::{TOLD, carried};
 use crate::harness::{Client, Rig, RigPlan, Server, ServerPlan, eventually, free_port};
 
 /// A host name that never exists (RFC 2606).

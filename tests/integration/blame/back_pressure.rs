@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::http_settings;
 use super::nginx::Nginx;
 use crate::harness::{Daemon, Endpoint, RigPlan, SOON, dlq, eventually, oversized, small};
-use crate::http_sink::numbers;
+use crate::sinks::http::numbers;
 
 /// `JETSINK_RATE_MESSAGES=3000` also checks the rate, which needs an idle machine.
 #[tokio::test]

@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::IntoResponse as _;
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
-use jetsink::preflight::Level;
+use jetsink::jetstream::preflight::Level;
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::http::HttpSettings;
 use jetsink::testing::conformance::{message, messages, write_now};
@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::nginx::Nginx;
 use crate::harness::Endpoint;
-use crate::http_sink::open;
+use crate::sinks::http::open;
 
 fn with_body(body: &'static [u8], header: Option<(&'static str, &'static str)>) -> Envelope {
     let mut envelope = Envelope {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::only_letter;
 use crate::harness::postgres::connect;
 use crate::harness::{Clickhouse, Daemon, Postgres, Rig, RigPlan, SOON, Settings, eventually};
-use crate::{clickhouse_sink, postgres_sink};
+use crate::sinks::{clickhouse, postgres};
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, PRIMARY KEY (stream, stream_sequence, timestamp)";
 
@@ -105,7 +105,7 @@ async fn rows_are(server: &Postgres, query: &str, expected: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_postgres_sink_follows_the_rule_of_blame() {
     let server = Arc::new(Postgres::start().await);
-    let sink = postgres_sink::open(&server.url(), "table = \"orders\"")
+    let sink = postgres::open(&server.url(), "table = \"orders\"")
         .await
         .unwrap();
     server.behave(Behaviour::Works).await;
@@ -114,7 +114,7 @@ async fn the_postgres_sink_follows_the_rule_of_blame() {
     let read = Arc::clone(&server);
     let rig = conformance_rig(sink, move || {
         let server = Arc::clone(&read);
-        async move { postgres_sink::stored(&server, "orders").await }
+        async move { postgres::stored(&server, "orders").await }
     });
     blame::run(&rig, &*server).await;
 }
@@ -125,13 +125,13 @@ async fn the_clickhouse_sink_follows_the_rule_of_blame() {
     server
         .sql("SET allow_custom_error_code_in_throwif = 1")
         .await;
-    let sink = clickhouse_sink::open(&server.url(), "table = \"orders\"")
+    let sink = clickhouse::open(&server.url(), "table = \"orders\"")
         .await
         .unwrap();
     let read = Arc::clone(&server);
     let rig = conformance_rig(sink, move || {
         let server = Arc::clone(&read);
-        async move { clickhouse_sink::stored(&server, "orders").await }
+        async move { clickhouse::stored(&server, "orders").await }
     });
     blame::run(&rig, &*server).await;
 }
@@ -142,7 +142,7 @@ async fn a_rehearsal_that_meets_a_unique_value_proves_nothing() {
     server
         .sql(&format!("CREATE TABLE t (n int, {IDENTITY})"))
         .await;
-    let sink = postgres_sink::open(
+    let sink = postgres::open(
         &server.url(),
         "table = \"t\"\ncolumns = { n = \"payload.n\" }",
     )
@@ -152,7 +152,7 @@ async fn a_rehearsal_that_meets_a_unique_value_proves_nothing() {
     assert_eq!(sink.rehearse().await, Some(true));
     server.sql("CREATE UNIQUE INDEX ON t (n)").await;
     assert_eq!(sink.rehearse().await, None);
-    assert_eq!(postgres_sink::stored(&server, "t").await, [1]);
+    assert_eq!(postgres::stored(&server, "t").await, [1]);
 }
 
 #[tokio::test]
@@ -196,7 +196,7 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
     assert_eq!(
         (
             rig.dead_letters().await,
-            postgres_sink::stored(&server, "t").await
+            postgres::stored(&server, "t").await
         ),
         (bad, vec![1])
     );

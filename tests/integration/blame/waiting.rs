@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::{http_settings, only_letter};
 use crate::harness::{Daemon, Endpoint, RigPlan, SOON, eventually, small};
-use crate::http_sink::{numbers, numbers_of, open};
+use crate::sinks::http::{numbers, numbers_of, open};
 
 impl Misbehave for Endpoint {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {

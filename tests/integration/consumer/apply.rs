@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{answered, command, config, in_the_middle, prepared, standing};
 use crate::harness::{Client, ServerKind, on_both};
-use crate::nats_wire::{connect, connection_settings, consumer_settings};
+use crate::nats::fixture::{connect, connection_settings, consumer_settings};
 use crate::preflight::granted::restricted;
 
 /// Options of a durable. The configuration file cannot set some of them.

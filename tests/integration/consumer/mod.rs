@@ -1,9 +1,11 @@
 //! `jetsink consumer` and `consumer.mode = "reconcile"`: the plan, the changes, and the options that jetsink never changes.
 
 mod apply;
+mod changed;
 mod cluster;
 mod create;
 mod documented;
+mod existing;
 mod filters;
 mod plan;
 mod start;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::given_up::{
+use crate::dead_letters::max_deliver::{
     DURABLE, EXHAUSTED, TERMINATED, advisories_done, answer, exhaust, make_advisories, take,
 };
 use crate::harness::{Daemon, RawClient, Rig, RigPlan, SOON, dlq, eventually, on_both, stays};

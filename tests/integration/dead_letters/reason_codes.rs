@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
-use jetsink::reason::ReasonCode;
+use jetsink::base::reason::ReasonCode;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -351,7 +351,8 @@ const BY_GATE: fn() -> Vec<Case> = || {
 };
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
-/// Seen in `undeliverable.rs`, `pull_limits.rs`, `given_up.rs` and `blame/waiting.rs`.
+/// Seen in `nats/unreadable_messages.rs`, `delivery/pull_limits.rs`, `max_deliver.rs` and
+/// `blame/waiting.rs`.
 const ELSEWHERE: &[&str] = &[
     "abandoned",
     "undeliverable_message",

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part, chain};
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 

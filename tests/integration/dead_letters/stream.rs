@@ -5,9 +5,9 @@ use std::time::Duration;
 use async_nats::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
 use jetsink::dead_letter::{PartNumber, message_id};
-use jetsink::envelope::Identity;
+use jetsink::message::envelope::Identity;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

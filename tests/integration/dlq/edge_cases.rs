@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 use tokio::time::timeout;

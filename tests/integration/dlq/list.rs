@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part};
-use jetsink::envelope::SourceNames;
-use jetsink::reason::{ReasonCode, Stage};
+use jetsink::message::envelope::SourceNames;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 

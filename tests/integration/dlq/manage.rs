@@ -1,8 +1,8 @@
 //! `jetsink dlq` discards, exports, imports and follows dead letters, and creates streams for them.
 
 use futures_util::{FutureExt as _, StreamExt as _};
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};

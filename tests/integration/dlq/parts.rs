@@ -1,7 +1,7 @@
 //! Dead letters of more than two parts: the daemon writes them, and every command takes them whole.
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part};
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 use tokio::process::Command;

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 
-use crate::dlq_read::of_nats_sinks;
+use crate::dlq::list::of_nats_sinks;
 use crate::harness::{
     Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, letter, on_both, oversized, start_dlq,
 };
@@ -456,7 +456,9 @@ async fn of_every_kind(rig: &Rig) {
         envelope(4).header("Cookie", "s").build(),
         envelope(5).header("A", &b"\xff"[..]).build(),
         envelope(6)
-            .source(jetsink::envelope::SourceNames::shared("OTHER", "w"))
+            .source(jetsink::message::envelope::SourceNames::shared(
+                "OTHER", "w",
+            ))
             .build(),
         envelope(7).payload(vec![b'x'; 2000]).build(),
     ];

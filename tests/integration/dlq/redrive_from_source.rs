@@ -2,10 +2,10 @@
 //! still there.
 
 use async_nats::HeaderMap;
-use jetsink::checks::authenticity::{
+use jetsink::message::envelope::Metadata;
+use jetsink::stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
-use jetsink::envelope::Metadata;
 use serde_json::{Value, json};
 
 use crate::harness::{

@@ -1,10 +1,10 @@
 //! `jetsink dlq redrive` does not send a message that would do harm. It says what the operator can do, and keeps the dead letter.
 
 use async_nats::HeaderMap;
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::envelope::{Envelope, SourceNames};
-use jetsink::reason::{ReasonCode, Stage};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 

@@ -1,12 +1,12 @@
 //! Measures the time and the memory of `dlq ls`, `dlq stats` and a dry run. `JETSINK_DLQ_LETTERS` sets how many dead letters
-//! there are, 2,000 by default (`cargo test --release --test integration dlq_scale -- --nocapture`).
+//! there are, 2,000 by default (`cargo test --release --test integration dlq::scale -- --nocapture`).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part};
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;

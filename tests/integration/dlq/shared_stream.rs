@@ -1,8 +1,8 @@
 //! Two durables of one stream share a dead-letter stream.
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::envelope::SourceNames;
-use jetsink::reason::{ReasonCode, Stage};
+use jetsink::message::envelope::SourceNames;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 

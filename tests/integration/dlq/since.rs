@@ -1,13 +1,13 @@
 //! With `--since`, the commands do not read messages that are much older.
 
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
 use jetsink::nats::StreamPages;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 
 use crate::harness::{Rig, RigPlan, ServerKind, dlq, letter, small};
-use crate::nats_wire::{connect, connection_settings};
+use crate::nats::fixture::{connect, connection_settings};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 

@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;

@@ -1,9 +1,9 @@
 //! `jetsink dlq redrive --through-pipeline` passes originals through the gate into the sink. No other consumer gets them.
 
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::envelope::{Envelope, SourceNames};
-use jetsink::reason::{ReasonCode, Stage};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 

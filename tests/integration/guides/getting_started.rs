@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::guides::nats_command::folder_of_nats;
 use crate::harness::{Server, ServerPlan, free_port, skipped};
-use crate::nats_command::folder_of_nats;
 
 const LONG: Duration = Duration::from_secs(240);
 
@@ -86,7 +86,7 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
     };
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
-    let script = script(include_str!("../../docs/getting-started.md"))
+    let script = script(include_str!("../../../docs/getting-started.md"))
         .replace(
             "/tmp/first-try",
             folder.path().join("first-try").to_str().unwrap(),

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use async_nats::ConnectOptions;
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 use tokio::process::Command;
@@ -81,7 +81,7 @@ async fn shell(server: &Server, folder: &Path, line: &str) -> Output {
 
 /// The lines of the page that begin with `nats `.
 fn commands() -> Vec<&'static str> {
-    let page = include_str!("../../docs/guides/dead-letters.md");
+    let page = include_str!("../../../docs/guides/dead-letters.md");
     let (_, own) = page.split_once("\n## With the nats command\n").unwrap();
     own.lines()
         .filter(|line| line.starts_with("nats "))

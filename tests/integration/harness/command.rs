@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_nats::{HeaderMap, HeaderName, HeaderValue};
 use futures_util::StreamExt as _;
-use jetsink::clock::Timestamp;
+use jetsink::base::clock::Timestamp;
+use jetsink::base::reason::{ErrorType, ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
 use jetsink::delivery::Rejection;
-use jetsink::envelope::Envelope;
-use jetsink::reason::{ErrorType, ReasonCode, Stage};
+use jetsink::message::envelope::Envelope;
 use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use jetsink::base::secret::{Secret, SecretSource};
 use jetsink::delivery::{Acker as _, Confirm, Settled};
 use jetsink::nats::{BindMode, NatsAcker, NatsError, SignIn};
-use jetsink::secret::{Secret, SecretSource};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::harness::{Rig, RigPlan, SOON, ServerKind, small};
-use crate::nats_wire::{
+use crate::nats::fixture::{
     bind_with, connect, connection_settings, consumer_settings, pull_until, source,
 };
 

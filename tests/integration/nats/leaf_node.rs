@@ -9,7 +9,7 @@ use crate::harness::{
     Client, Daemon, RawClient, Rig, RigPlan, SOON, Server, ServerPlan, Settings, dlq, eventually,
     free_port,
 };
-use crate::nats_wire::{connect, connection_settings};
+use crate::nats::fixture::{connect, connection_settings};
 use crate::preflight::bench::Bench;
 
 const MAX_PAYLOAD: usize = 65_536;

@@ -1,7 +1,7 @@
 //! Messages from the server's MQTT gateway: tests the statements of docs/guides/mqtt.md with a real gateway.
 
 use async_nats::HeaderMap;
-use jetsink::envelope::subject_to_topic;
+use jetsink::message::envelope::subject_to_topic;
 use serde_json::{Value, json};
 
 use crate::harness::{

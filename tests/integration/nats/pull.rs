@@ -4,14 +4,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::poll;
+use jetsink::base::reason::ReasonCode;
 use jetsink::delivery::{Budget, Source as _, SourceError};
-use jetsink::reason::ReasonCode;
 use serde_json::{Value, json};
 use tokio::task::consume_budget;
 use tokio::time::timeout;
 
 use crate::harness::{RawClient, Rig, RigPlan, SOON, ServerKind, eventually, small, stays};
-use crate::nats_wire::{bound, pull_until, pull_until_it_ends, source, stream_sequences};
+use crate::nats::fixture::{bound, pull_until, pull_until_it_ends, source, stream_sequences};
 
 #[tokio::test]
 async fn a_pull_whose_bytes_are_used_up_is_followed_at_once() {
@@ -118,7 +118,7 @@ async fn a_deleted_durable_ends_pulling() {
     assert!(
         timeout(
             Duration::from_millis(300),
-            source.pull(crate::nats_wire::PLENTY)
+            source.pull(crate::nats::fixture::PLENTY)
         )
         .await
         .is_err()
@@ -219,7 +219,7 @@ async fn what_no_client_can_be_handed_outlives_a_pull_that_is_dropped() {
             for _ in 0..80 {
                 consume_budget().await;
             }
-            match poll!(source.pull(crate::nats_wire::PLENTY)) {
+            match poll!(source.pull(crate::nats::fixture::PLENTY)) {
                 Poll::Ready(Ok(received)) => found.extend(stream_sequences(&received)),
                 Poll::Ready(Err(SourceError::Again { .. })) | Poll::Pending => {}
                 Poll::Ready(Err(error)) => panic!("{error}"),

@@ -14,7 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use crate::harness::{Proxy, Rig, RigPlan, SOON, eventually, small, stays};
-use crate::nats_wire::{
+use crate::nats::fixture::{
     bind_with, bound, connect, connection_settings, consumer_settings, pull_until, source,
 };
 
@@ -348,7 +348,7 @@ async fn a_lease_that_is_extended_keeps_the_delivery_ours() {
             );
             let pull = jetsink::delivery::Source::pull(
                 &mut redelivered_to_another,
-                crate::nats_wire::PLENTY,
+                crate::nats::fixture::PLENTY,
             );
             match tokio::time::timeout(Duration::from_millis(200), pull).await {
                 Ok(Ok(again)) if !again.is_empty() => Err(format!("{again:?}")),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::given_up::take;
+use crate::dead_letters::max_deliver::take;
 use crate::harness::{
     Daemon, Endpoint, Rig, RigPlan, Settings, Tmpfs, eventually, oversized, small,
 };

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::given_up::{advisories_done, make_advisories, take};
+use crate::dead_letters::max_deliver::{advisories_done, make_advisories, take};
 use crate::harness::{Daemon, Rig, RigPlan, SOON, Tmpfs, eventually, records, small};
 
 async fn rig() -> Rig {

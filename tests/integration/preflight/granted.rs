@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
+use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
-use jetsink::reason::{ReasonCode, Stage};
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};

@@ -2,10 +2,10 @@
 //! key, no signature and no body, even at debug level.
 
 use async_nats::HeaderMap;
-use jetsink::checks::authenticity::{
+use jetsink::message::envelope::Metadata;
+use jetsink::stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
-use jetsink::envelope::Metadata;
 use rustix::process::Signal;
 
 use crate::harness::{Daemon, Rig, SOON, Settings, eventually};

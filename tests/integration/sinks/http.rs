@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use jetsink::delivery::Sink;
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::http::HttpSettings;
 use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};

@@ -1,5 +1,5 @@
 use jetsink::disposition::Fault;
-use jetsink::envelope::SourceNames;
+use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::clickhouse::ClickhouseSettings;
 use jetsink::testing::conformance::write_now;

@@ -4,8 +4,8 @@ mod clickhouse;
 mod postgres;
 mod sqlite;
 
-use jetsink::envelope::{Envelope, SourceNames};
-use jetsink::preflight::Finding;
+use jetsink::jetstream::preflight::Finding;
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings;
 use jetsink::testing::conformance::message;
 

@@ -1,5 +1,5 @@
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::postgres::PostgresSettings;
 use jetsink::testing::conformance::write_now;

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use jetsink::disposition::Fault;
-use jetsink::envelope::SourceNames;
+use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::sqlite::SqliteSettings;
 use jetsink::testing::conformance::write_now;

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::dead_letters::reason_codes::gate_settings;
 use crate::harness::{Daemon, RawClient, RigPlan, SOON, Server, ServerPlan};
-use crate::reason_codes::gate_settings;
 
 const MOMENT: Duration = Duration::from_secs(2);
 const PAYLOAD: &str = "CANARY-PAYLOAD";

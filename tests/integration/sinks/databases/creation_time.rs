@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Database, settings};
 use crate::harness::{Clickhouse, Daemon, Postgres, Rig, RigPlan, SOON, Settings, dlq};
-use crate::object_store::upgrade::{server_with_changed_creation_time, written};
+use crate::sinks::object_store::upgrade::{server_with_changed_creation_time, written};
 
 impl Database {
     /// Creates the table of the vector. Returns the settings for it.
@@ -157,7 +157,7 @@ async fn dead_letters_from_before_the_change_can_be_redriven_and_replace_no_newe
 async fn a_directory_still_shows_that_the_durable_of_its_stream_was_deleted() {
     let rig = server_with_changed_creation_time().await;
     run(&rig, &rig.settings()).await;
-    let before_the_change = jetsink::jetstream::nanoseconds("2026-12-26T04:03:06.860173202Z");
+    let before_the_change = jetsink::jetstream::api::nanoseconds("2026-12-26T04:03:06.860173202Z");
     fs::write(
         rig.sink().join(".jetsink/stream"),
         before_the_change.to_string(),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use jetsink::delivery::Sink;
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings;
 use jetsink::sinks::mqtt::MqttSettings;
 use jetsink::testing::conformance::{self, large_message, message, messages, write_now};
@@ -48,7 +48,7 @@ pub(crate) async fn open(port: u16, lines: &str) -> Arc<dyn Sink> {
 
 /// config/mqtt.toml for the rig and the broker on this port, with the durable `to-<port>`.
 fn daemon_settings(rig: &Rig, port: u16) -> Settings {
-    let mut settings = Settings::parse(include_str!("../../config/mqtt.toml"));
+    let mut settings = Settings::parse(include_str!("../../../../config/mqtt.toml"));
     settings
         .set("nats.servers", vec![rig.server.url()])
         .set("consumer.stream", "SRC")

@@ -1,8 +1,8 @@
 //! What the sink makes of reason codes and properties.
 
 use jetsink::disposition::Fault;
-use jetsink::envelope::SourceNames;
-use jetsink::preflight::Level;
+use jetsink::jetstream::preflight::Level;
+use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::SinkSettings as _;
 use jetsink::testing::conformance::{message, messages, write_now};
 

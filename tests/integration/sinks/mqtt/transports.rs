@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jetsink::delivery::Sink;
-use jetsink::envelope::SourceNames;
+use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::mqtt::MqttSettings;
 use jetsink::sinks::{OpenError, SinkSettings as _};
 use jetsink::testing::conformance::{large_message, messages, write_now};

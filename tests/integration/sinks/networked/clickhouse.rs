@@ -5,8 +5,8 @@ use std::sync::Arc;
 use jetsink::delivery::Sink;
 
 use super::{Destination, run};
-use crate::clickhouse_sink::{open, stored};
 use crate::harness::{Clickhouse, Proxy};
+use crate::sinks::clickhouse::{open, stored};
 
 struct Networked {
     server: Clickhouse,

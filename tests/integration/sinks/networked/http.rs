@@ -8,7 +8,7 @@ use jetsink::delivery::Sink;
 
 use super::{Destination, run};
 use crate::harness::{Endpoint, Proxy};
-use crate::http_sink::{numbers, open};
+use crate::sinks::http::{numbers, open};
 
 struct Networked {
     endpoint: Endpoint,

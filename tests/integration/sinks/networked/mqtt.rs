@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Destination;
 use crate::harness::{Client, Mosquitto, Proxy, Server, ServerPlan, Subscriber};
-use crate::mqtt_sink::open;
+use crate::sinks::mqtt::open;
 
 struct OnMosquitto {
     broker: Mosquitto,

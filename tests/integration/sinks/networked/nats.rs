@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use jetsink::config::{Environment, load};
 use jetsink::delivery::Sink;
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use jetsink::delivery::Sink;
 
 use super::{Destination, run};
 use crate::harness::{Postgres, Proxy};
-use crate::postgres_sink::{open, stored};
+use crate::sinks::postgres::{open, stored};
 
 struct Networked {
     server: Postgres,

@@ -1,6 +1,7 @@
 //! The object_store sink with a real S3 server. DuckDB reads the objects as a table.
 
 mod mock;
+mod providers;
 mod requests;
 pub(crate) mod upgrade;
 

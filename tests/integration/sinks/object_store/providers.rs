@@ -1,5 +1,5 @@
-//! The object_store sink at other stores than that of `object_store.rs`. It takes their addresses and keys from variables, so the conformance suite
-//! runs in a process that has them.
+//! The object_store sink with a second S3 server and with Azure. The sink takes addresses and keys
+//! from environment variables, so the conformance suite runs in a child process that has them.
 
 use std::cell::Cell;
 use std::env;
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use futures_util::TryStreamExt as _;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::object_store::ObjectStoreSettings;
 use jetsink::testing::conformance::{self, EPOCH, Rig, large_message, message};
@@ -64,11 +64,10 @@ async fn conforms_at(
         .envs(variables.iter().copied())
         .kill_on_drop(true);
     let output = suite.output().await.unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stdout)
-    );
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{report}");
+    // A name that matches no test would succeed too.
+    assert!(report.contains(" 1 passed;"), "{report}");
 }
 
 #[expect(clippy::future_not_send, reason = "each test has a thread of its own")]
@@ -131,7 +130,7 @@ async fn the_sink_conforms_at_another_s3_server() {
         ("AWS_ACCESS_KEY_ID", "jetsink"),
         ("AWS_SECRET_ACCESS_KEY", "any"),
     ];
-    let test = "object_stores::the_sink_conforms_at_another_s3_server";
+    let test = "sinks::object_store::providers::the_sink_conforms_at_another_s3_server";
     conforms_at("moto", test, "s3://events", port, "PUT /events", &variables).await;
 }
 
@@ -154,7 +153,7 @@ async fn the_sink_conforms_at_azure() {
     ];
     conforms_at(
         "azurite",
-        "object_stores::the_sink_conforms_at_azure",
+        "sinks::object_store::providers::the_sink_conforms_at_azure",
         "az://events",
         port,
         create,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use jetsink::delivery::Sink;
 use jetsink::disposition::Fault;
-use jetsink::envelope::{Envelope, SourceNames};
+use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::postgres::PostgresSettings;
 use jetsink::sinks::{OpenError, SinkSettings as _};
 use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};

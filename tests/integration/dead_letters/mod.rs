@@ -1,0 +1,9 @@
+//! The dead letters that the daemon publishes. `dlq` has the commands that read them.
+
+mod advisories;
+mod command_headers;
+pub(crate) mod max_deliver;
+pub(crate) mod reason_codes;
+mod settings;
+mod size;
+mod stream;

@@ -1,0 +1,17 @@
+//! The `jetsink dlq` commands.
+
+mod edge_cases;
+mod init;
+pub(crate) mod list;
+mod manage;
+mod newer_version;
+mod parts;
+mod redrive;
+mod redrive_from_source;
+mod redrive_refusals;
+mod scale;
+mod shared_stream;
+mod since;
+mod terminal;
+mod through_pipeline;
+mod unreadable_messages;

@@ -1,0 +1,7 @@
+//! What an operator sees: status, readiness, metrics, alerts, traces.
+
+mod failures;
+mod prometheus;
+mod standstill;
+mod status;
+mod traces;

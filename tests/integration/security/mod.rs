@@ -1,0 +1,5 @@
+//! Signed messages, and secrets that must not appear in any output.
+
+mod canaries;
+mod secret_urls;
+mod signed_messages;
