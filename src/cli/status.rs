@@ -14,7 +14,7 @@ use crate::admin::{Pipeline, Status};
 use crate::base::text::counted;
 
 /// The daemon answers at once, or it hangs.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const EVERY: Duration = Duration::from_secs(2);
 /// The characters of a small chart.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -158,8 +158,8 @@ fn ask(found: &Found) -> Result<Status, ExitCode> {
 }
 
 fn get(address: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     // With HTTP 1.0 the body ends with the connection.
     stream.write_all(format!("GET /status HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
     let mut answer = String::new();

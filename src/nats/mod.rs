@@ -6,7 +6,7 @@
 //!
 //! | folder | what it does |
 //! |---|---|
-//! | `client` | connection, sign-in, requests |
+//! | `client` | connection, authentication, requests |
 //! | `durable` | binds, verifies and changes the durable |
 //! | `pulls` | pulls messages |
 //! | `isolation` | works around a fault of the client: some messages end its connection |

@@ -12,7 +12,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use super::Counter;
 
 /// How long a write waits for the reader, if the reader took the previous line.
-const PATIENCE: Duration = Duration::from_millis(100);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Bytes that a pipe takes without blocking if it takes any.
 const AT_ONCE: usize = 4096;
 
@@ -69,7 +69,7 @@ impl<W: Write + AsFd> Outlet<W> {
     /// Returns whether the whole line was written.
     fn write(&mut self, line: &[u8]) -> io::Result<bool> {
         let patience = if self.left_out == 0 {
-            PATIENCE
+            WRITE_TIMEOUT
         } else {
             Duration::ZERO
         };

@@ -20,7 +20,7 @@ use crate::nats::{
     apply_urls, find_capturing_stream,
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE: Duration = Duration::from_secs(2);
 const PASSWORD: &str = "NATS_PASSWORD";
 
@@ -123,7 +123,7 @@ impl Target {
                     }
                     opened => opened?,
                 };
-                (connection, PATIENCE)
+                (connection, REQUEST_TIMEOUT)
             }
         };
         Ok((connection, settings, timeout))
@@ -192,8 +192,8 @@ impl Target {
                 .clone()
                 .map(JetStreamApi::Domain)
                 .unwrap_or_default(),
-            connect_timeout: PATIENCE,
-            request_timeout: PATIENCE,
+            connect_timeout: REQUEST_TIMEOUT,
+            request_timeout: REQUEST_TIMEOUT,
             ping_interval: Duration::from_secs(10),
         };
         let of = |variable: &str| {
@@ -253,7 +253,7 @@ impl Session {
             pages,
             state,
             settings: None,
-            request_timeout: PATIENCE,
+            request_timeout: REQUEST_TIMEOUT,
             console,
         })
     }

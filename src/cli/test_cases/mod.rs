@@ -2,7 +2,7 @@
 //! operator's own CI for example.
 
 mod cases;
-mod judge;
+mod evaluator;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use self::judge::{CaseResult, Judge};
+use self::evaluator::{CaseResult, Evaluator};
 use super::explain::finding::FindingReport;
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse_input};
@@ -35,11 +35,11 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Done {
     let settings = arguments.file.load()?.settings;
     let cases = cases::read(&arguments.cases).map_err(refuse_input)?;
-    let judge = Judge::open(&settings, arguments.without_keys).map_err(|error| {
+    let evaluator = Evaluator::open(&settings, arguments.without_keys).map_err(|error| {
         let hint = "--without-keys reads no key and skips authenticity for cases with assume_signed = true";
         fail(EXIT_CONFIG, &format!("the checks cannot be opened: {}\n{hint}", chain(&error)))
     })?;
-    let results: Vec<_> = cases.iter().map(|case| judge.judge(case)).collect();
+    let results: Vec<_> = cases.iter().map(|case| evaluator.evaluate(case)).collect();
     let count =
         |is_counted: fn(&CaseResult) -> bool| results.iter().filter(|own| is_counted(own)).count();
     let (passed, assumed) = (count(|own| own.passed), count(|own| own.signature_assumed));

@@ -41,7 +41,7 @@ pub fn answered_once() -> Finding {
     )
 }
 
-pub(super) fn look(facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
     if facts.answers_once {
         findings.push(answered_once());
     }

@@ -6,7 +6,7 @@ use super::finding::{Code, Finding};
 use super::plan::Plan;
 use crate::jetstream::api::{ConsumerConfig, OWN_API, StreamConfig, version};
 
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if plan.resets && plan.api != OWN_API {
         findings.push(ack_all_needs_own_api());
     } else if let (true, Some(stream), Some(durable)) =

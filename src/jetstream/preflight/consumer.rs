@@ -17,7 +17,7 @@ const LEAST_BYTES: u64 = 256;
 /// Open pulls of this daemon, and the next one.
 const OPEN_PULLS: u64 = 4;
 
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Plan {
         stream,
         durable: name,

@@ -6,7 +6,7 @@ use super::plan::{Past, Plan, time};
 use crate::base::text::counted;
 use crate::jetstream::api::{StreamInfo, limit};
 
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if let Some(why) = &facts.cannot_make {
         let seen = format!("durable {} cannot be created: {why}", plan.durable);
         let remedy = "upgrade the server, or remove the setting";

@@ -35,7 +35,7 @@ pub struct LettersStream<'a> {
 
 /// Findings about this stream.
 #[must_use]
-pub fn judge(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Finding> {
+pub fn assess_stream(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Finding> {
     let config = &stream.config;
     let refused = loses_messages(config)
         .or_else(|| is_not_captured(letters, config))
@@ -287,7 +287,7 @@ pub(super) fn advisories(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
 }
 
 /// All findings about dead letters.
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(letters) = &plan.dead_letters else {
         findings.push(Finding::info(
             Code::DeadLetterNotConfigured,
@@ -303,7 +303,7 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     findings.extend(
         keeps
             .into_iter()
-            .flat_map(|keeps| only_copy::look(&plan.stream, keeps, letters.left_out)),
+            .flat_map(|keeps| only_copy::assess(&plan.stream, keeps, letters.left_out)),
     );
     match &facts.dead_letters.capturing {
         Seen::Found(streams) if streams.is_empty() => {
@@ -335,7 +335,7 @@ pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 ack_wait: Duration::from_nanos(durable.map_or(0, ConsumerConfig::longest_wait)),
                 max_payload: facts.server.max_payload,
             };
-            findings.extend(judge(&view, stream));
+            findings.extend(assess_stream(&view, stream));
             let (pattern, name, limits) = (
                 &letters.pattern,
                 &stream.config.name,

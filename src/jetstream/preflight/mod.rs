@@ -28,14 +28,14 @@ pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
 pub(crate) use creation::{refused_dry_run, waiting_work_queue};
 pub use dead_letters::{
-    LettersStream, captured_elsewhere, judge as judge_dead_letter_stream,
+    LettersStream, assess_stream as judge_dead_letter_stream, captured_elsewhere,
     limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
 pub use facts::{
     DeadLetterFacts, Exhausted, Facts, NoJetStream, Outcome, Seen, ServerFacts, Trial, percent,
 };
 pub use finding::{Code, Finding, Level};
-pub use only_copy::look as judge_left_out;
+pub use only_copy::assess as judge_left_out;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub use plan::{LeftOut, LetterPlan, Past, Plan};
 pub use retention::removed_schedule;
@@ -48,7 +48,7 @@ pub use crate::old_paths::preflight::*;
 #[must_use]
 pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-    creation::look(plan, facts, &mut findings);
+    creation::assess(plan, facts, &mut findings);
     retention::overlap(plan, facts, &mut findings);
     findings
 }
@@ -57,25 +57,25 @@ pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<Finding> {
 #[must_use]
 pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-    permissions::look(plan, facts, &mut findings);
+    permissions::assess(plan, facts, &mut findings);
     if account::is_without_jetstream(plan, facts, &mut findings) {
         // This explains all other requests that failed.
         return findings;
     }
-    account::look(facts, &mut findings);
+    account::assess(facts, &mut findings);
     stream::origin(plan, facts, &mut findings);
-    retention::look(plan, facts, &mut findings);
+    retention::assess(plan, facts, &mut findings);
     retention::work_queue(plan, facts, &mut findings);
     retention::schedules(plan, facts, &mut findings);
     stream::limits(plan, facts, &mut findings);
-    creation::look(plan, facts, &mut findings);
-    consumer::look(plan, facts, &mut findings);
-    ack_all::look(plan, facts, &mut findings);
-    sink::look(plan, facts, &mut findings);
+    creation::assess(plan, facts, &mut findings);
+    consumer::assess(plan, facts, &mut findings);
+    ack_all::assess(plan, facts, &mut findings);
+    sink::assess(plan, facts, &mut findings);
     creation::directory(plan, facts, &mut findings);
-    versions::look(facts, &mut findings);
+    versions::assess(facts, &mut findings);
     dead_letters::advisories(plan, facts, &mut findings);
-    dead_letters::look(plan, facts, &mut findings);
+    dead_letters::assess(plan, facts, &mut findings);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     findings
 }

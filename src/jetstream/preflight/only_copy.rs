@@ -5,7 +5,7 @@ use super::plan::LeftOut;
 
 /// Finds what would be lost with a rejected message. `keeps`: whether the stream keeps settled messages, if that is known.
 #[must_use]
-pub fn look(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Finding> {
+pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Finding> {
     let (seen, permit) = match keeps {
         Some(true) => return Vec::new(),
         Some(false) => (

@@ -330,7 +330,7 @@ pub fn block(permissions: &[Permission]) -> String {
 }
 
 /// Findings about denied permissions.
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let is_silent = |subject: &str| is_silent_by_nature(plan, facts, subject);
     for trial in &facts.trials {
         let permission = &trial.permission;

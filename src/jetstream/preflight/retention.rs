@@ -12,7 +12,7 @@ use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanosecond
 /// For this time after its creation a durable counts as new.
 const A_DAY: i64 = 24 * 3600 * 1_000_000_000;
 
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(stream) = facts.stream.found() else {
         return;
     };

@@ -6,7 +6,7 @@ use super::facts::Facts;
 use super::finding::{Code, Finding};
 use super::plan::Plan;
 
-pub(super) fn look(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let (Some(memory), Some(durable)) = (plan.sink_memory, facts.configuration()) else {
         return;
     };

@@ -7,7 +7,7 @@ use super::finding::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, SequenceInfo, StreamInfo, limit, nanoseconds};
 
 /// A working consumer can be silent for this long, for instance during a restart.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TOLERATED_SILENCE: Duration = Duration::from_secs(30);
 
 pub(super) fn stalled(
     own: &ConsumerInfo,
@@ -69,8 +69,8 @@ fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
     let existed = since(&other.created, now);
     let idle = |position: &SequenceInfo| position.last_active.as_deref().map(|at| since(at, now));
     let (delivered, settled) = (idle(&other.delivered), idle(&other.ack_floor));
-    let is_idle =
-        delivered.is_none_or(|idle| idle > PATIENCE) && settled.is_none_or(|idle| idle > PATIENCE);
+    let is_idle = delivered.is_none_or(|idle| idle > TOLERATED_SILENCE)
+        && settled.is_none_or(|idle| idle > TOLERATED_SILENCE);
     if !is_push && other.num_waiting == 0 && other.num_ack_pending == 0 && is_idle {
         return Some("nobody pulls from it".into());
     }
@@ -94,7 +94,7 @@ fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
         ));
     }
     let is_left = other.num_waiting == 0
-        && delivered.is_none_or(|idle| idle > wait.saturating_mul(2).max(PATIENCE));
+        && delivered.is_none_or(|idle| idle > wait.saturating_mul(2).max(TOLERATED_SILENCE));
     (is_left || at_limit).then(|| format!("it has settled nothing for {seconds:.0} s{full}"))
 }
 

@@ -69,7 +69,7 @@ fn leader(facts: &Facts, stream: &StreamInfo) -> Option<(Version, String)> {
     Some((known, format!("nats-server {text}")))
 }
 
-pub(super) fn look(facts: &Facts, findings: &mut Vec<Finding>) {
+pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(stream) = facts.stream.found() else {
         return;
     };

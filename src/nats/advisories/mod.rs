@@ -4,7 +4,7 @@
 //! stream gives each of them to one daemon.
 //!
 //! 1. `reader` binds that durable and starts again after every error.
-//! 2. `session` takes the advisories in. `judge` compares each with what the server says, since it can be forged or outdated.
+//! 2. `session` takes the advisories in. `validation` compares each with what the server says, since it can be forged or outdated.
 //! 3. `given_up` makes a delivery that can only be dead-lettered. It has the reply subjects of the message and of the advisory, so the
 //!    loop keeps and settles both, and does not know about advisories. If the loop drops the delivery, the advisory comes again.
 //!
@@ -13,8 +13,8 @@
 pub(super) mod advisory;
 mod exhausted;
 mod given_up;
-mod judge;
 pub(super) mod names;
 pub(super) mod reader;
 mod session;
 pub(super) mod setup;
+mod validation;

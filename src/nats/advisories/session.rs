@@ -12,8 +12,8 @@ use crate::delivery::{Budget, Received, Source, SourceError};
 use crate::jetstream::api::nanoseconds;
 use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
 use crate::nats::advisories::given_up::{given_up, lost};
-use crate::nats::advisories::judge::{Belief, Facts, believe, believe_message};
 use crate::nats::advisories::reader::AdvisoryReader;
+use crate::nats::advisories::validation::{Belief, Facts, believe, believe_message};
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, ACK, IN_PROGRESS, nak};
@@ -24,19 +24,19 @@ const LATER: Duration = Duration::from_secs(5);
 /// An advisory is delivered again after this time when jetsink cannot read its message from the stream.
 const MUCH_LATER: Duration = Duration::from_secs(60);
 /// How long the sink has to say whether it has a message.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest time between two warnings.
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(10);
 
 /// What follows from an advisory.
-enum Judged {
+enum Validated {
     /// The loop has the message, and settles the advisory with it.
     HandedOver(AdvisoryOutcome),
     /// Nothing has to be dead-lettered.
     Done(AdvisoryOutcome),
     /// The advisory looks forged.
     Forged(AdvisoryOutcome, String),
-    /// jetsink cannot judge the advisory yet. The server delivers it again after this time.
+    /// jetsink cannot validate the advisory yet. The server delivers it again after this time.
     Later(Duration),
 }
 
@@ -60,11 +60,11 @@ impl AdvisoryReader {
                 Err(error) => return error.to_string(),
             };
             while let Some(captured) = waiting.pop_front() {
-                let mut judging = Box::pin(self.judge(&captured));
+                let mut validating = Box::pin(self.validate(&captured));
                 let judged = loop {
                     tokio::select! {
                         biased;
-                        judged = &mut judging => break judged,
+                        judged = &mut validating => break judged,
                         // Judging can take long, since it waits until the loop takes the message.
                         _ = leases.tick() => {
                             for own in std::iter::once(&captured).chain(&waiting) {
@@ -73,11 +73,11 @@ impl AdvisoryReader {
                         }
                     }
                 };
-                drop(judging);
+                drop(validating);
                 let (outcome, answer) = match judged {
-                    Judged::HandedOver(outcome) => (outcome, None),
-                    Judged::Done(outcome) => (outcome, Some(ACK)),
-                    Judged::Forged(outcome, why) => {
+                    Validated::HandedOver(outcome) => (outcome, None),
+                    Validated::Done(outcome) => (outcome, Some(ACK)),
+                    Validated::Forged(outcome, why) => {
                         if warned_at.is_none_or(|at: Instant| at.elapsed() >= BETWEEN_WARNINGS) {
                             warned_at = Some(Instant::now());
                             let advisory_sequence = captured.identity().sequence;
@@ -88,7 +88,7 @@ impl AdvisoryReader {
                         }
                         (outcome, Some(ACK))
                     }
-                    Judged::Later(delay) => (AdvisoryOutcome::Postponed, Some(nak(delay))),
+                    Validated::Later(delay) => (AdvisoryOutcome::Postponed, Some(nak(delay))),
                 };
                 self.bound
                     .connection
@@ -105,7 +105,7 @@ impl AdvisoryReader {
         }
     }
 
-    async fn judge(&self, captured: &Received) -> Judged {
+    async fn validate(&self, captured: &Received) -> Validated {
         let envelope = captured.envelope();
         let read = match captured.verdict() {
             Some(_) => Err(NoAdvisory::Malformed("no client can receive it")),
@@ -118,8 +118,8 @@ impl AdvisoryReader {
         };
         let advisory = match read {
             Ok(advisory) => advisory,
-            Err(NoAdvisory::Other) => return Judged::Done(AdvisoryOutcome::Ignored),
-            Err(error) => return Judged::Forged(AdvisoryOutcome::Malformed, error.to_string()),
+            Err(NoAdvisory::Other) => return Validated::Done(AdvisoryOutcome::Ignored),
+            Err(error) => return Validated::Forged(AdvisoryOutcome::Malformed, error.to_string()),
         };
         let facts = match self.facts().await {
             Ok(facts) => facts,
@@ -139,7 +139,7 @@ impl AdvisoryReader {
                     Some(true) => belief = Belief::Settled,
                     // The loop can still have the message in memory, or has settled it a moment ago.
                     Some(false) if envelope.delivery_count > 1 => belief = Belief::Lost,
-                    Some(false) | None => return Judged::Later(LATER),
+                    Some(false) | None => return Validated::Later(LATER),
                 },
                 Err(error) => {
                     warn!(
@@ -149,7 +149,7 @@ impl AdvisoryReader {
                          have the permission to publish to {}?",
                         self.stored.subject()
                     );
-                    return Judged::Later(MUCH_LATER);
+                    return Validated::Later(MUCH_LATER);
                 }
             }
         }
@@ -178,13 +178,13 @@ impl AdvisoryReader {
                 );
                 self.hand_over(received, AdvisoryOutcome::Lost).await
             }
-            (Belief::Settled, _) => Judged::Done(AdvisoryOutcome::Settled),
-            (Belief::Superseded, _) => Judged::Done(AdvisoryOutcome::Superseded),
-            (Belief::NotBelieved, _) => Judged::Forged(
+            (Belief::Settled, _) => Validated::Done(AdvisoryOutcome::Settled),
+            (Belief::Superseded, _) => Validated::Done(AdvisoryOutcome::Superseded),
+            (Belief::NotBelieved, _) => Validated::Forged(
                 AdvisoryOutcome::NotBelieved,
                 "it contradicts the facts of the server".into(),
             ),
-            (Belief::Read { .. }, None) => Judged::Later(LATER),
+            (Belief::Read { .. }, None) => Validated::Later(LATER),
         }
     }
 
@@ -199,7 +199,7 @@ impl AdvisoryReader {
         let answer = self
             .sink
             .count_remembered(sequence..=sequence, created..=advisory.at);
-        let is_there = timeout(PATIENCE, answer).await.ok().flatten()? > 0;
+        let is_there = timeout(LOOKUP_TIMEOUT, answer).await.ok().flatten()? > 0;
         if is_there {
             info!(
                 stream_sequence = sequence,
@@ -210,11 +210,11 @@ impl AdvisoryReader {
     }
 
     /// Asks the server about the durable, and adds what is known about the stream since the bind.
-    async fn facts(&self) -> Result<Facts, Judged> {
+    async fn facts(&self) -> Result<Facts, Validated> {
         let info = match self.bound.guard.ask().await {
             Ok(info) if self.bound.guard.is_same(&info) => info,
             // Another durable can have its name now. The loop will notice it too.
-            Ok(_) | Err(_) => return Err(Judged::Later(LATER)),
+            Ok(_) | Err(_) => return Err(Validated::Later(LATER)),
         };
         let stream = self.bound.stream.as_deref();
         Ok(Facts {
@@ -227,11 +227,11 @@ impl AdvisoryReader {
     }
 
     /// Waits until the loop takes the message.
-    async fn hand_over(&self, received: Received, outcome: AdvisoryOutcome) -> Judged {
+    async fn hand_over(&self, received: Received, outcome: AdvisoryOutcome) -> Validated {
         match self.to_loop.send(received).await {
-            Ok(()) => Judged::HandedOver(outcome),
+            Ok(()) => Validated::HandedOver(outcome),
             // The loop has ended.
-            Err(_) => Judged::Later(LATER),
+            Err(_) => Validated::Later(LATER),
         }
     }
 }

@@ -16,12 +16,12 @@ use crate::base::error::chain;
 use crate::base::secret::server_url;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::client::api::Api;
+use crate::nats::client::authentication::sign;
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::client::reconnect::ReconnectDelay;
-use crate::nats::client::sign_in::sign;
 use crate::nats::client::tls_files;
-use crate::nats::client::trouble::{Rounds, explained, key_of_sign_in, without_advice};
+use crate::nats::client::trouble::{Rounds, authentication_key, explained, without_advice};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
 use crate::nats::streams::leaf::LeafReads;
@@ -100,7 +100,11 @@ impl Connection {
         // This fails when the provider is installed already, which does no harm.
         drop(rustls::crypto::ring::default_provider().install_default());
         let _readable = sign(&settings.sign_in, &[]).map_err(|error| {
-            NatsError::Settings(format!("{}: {}", key_of_sign_in(settings), chain(&error)))
+            NatsError::Settings(format!(
+                "{}: {}",
+                authentication_key(settings),
+                chain(&error)
+            ))
         })?;
         tls_files::check(&settings.tls)?;
         // The check of the configuration does not see what a context gives.

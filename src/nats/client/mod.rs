@@ -2,6 +2,7 @@
 
 pub(super) mod alarm;
 pub(super) mod api;
+mod authentication;
 pub(super) mod connect;
 pub(super) mod context;
 pub(super) mod denied;
@@ -9,6 +10,5 @@ pub(super) mod link;
 mod reconnect;
 pub(super) mod requests;
 pub(super) mod settings;
-mod sign_in;
 mod tls_files;
 mod trouble;

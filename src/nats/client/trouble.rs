@@ -9,8 +9,8 @@ use tracing::warn;
 
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
+use crate::nats::client::authentication;
 use crate::nats::client::connect::Observer;
-use crate::nats::client::sign_in;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
 use crate::telemetry::NotReady;
 
@@ -36,7 +36,7 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     let says = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
     let tls = &settings.tls;
     let remedy = if says(&["autherror"]) {
-        let key = key_of_sign_in(settings);
+        let key = authentication_key(settings);
         return Some(format!(
             "write it there ({key}); it is read again at each attempt"
         ));
@@ -127,7 +127,7 @@ fn refused(settings: &ConnectionSettings) -> String {
         SignIn::Token(token) => ("the token".into(), token),
         SignIn::WithToken { base, token } => {
             let [of_base, of_token] = apart(settings, base, token);
-            let (place, key) = (place(settings, token), key_of_sign_in(&of_token));
+            let (place, key) = (place(settings, token), authentication_key(&of_token));
             return format!(
                 "{}. Or it refuses the token in {place} ({key})",
                 refused(&of_base)
@@ -136,7 +136,7 @@ fn refused(settings: &ConnectionSettings) -> String {
         SignIn::Nkey(seed) => ("the nkey".into(), seed),
         SignIn::Credentials(text) | SignIn::Jwt { jwt: text, .. } => ("the JWT".into(), text),
     };
-    let (place, key) = (place(settings, source), key_of_sign_in(settings));
+    let (place, key) = (place(settings, source), authentication_key(settings));
     let again = renewal(source);
     let is_sent_as_it_is = matches!(
         settings.sign_in,
@@ -148,7 +148,7 @@ fn refused(settings: &ConnectionSettings) -> String {
         ""
     };
     let now = i128::from(SystemClock.now().0);
-    match sign_in::expiry(&settings.sign_in).filter(|end| end.as_nanosecond() <= now) {
+    match authentication::expiry(&settings.sign_in).filter(|end| end.as_nanosecond() <= now) {
         Some(end) => {
             format!(
                 "the JWT in {place} ({key}) has expired at {end}: write new credentials there; {again}"
@@ -193,13 +193,13 @@ const fn renewal(source: &SecretSource) -> &'static str {
 }
 
 /// The setting that the secret comes from.
-pub(super) fn key_of_sign_in(settings: &ConnectionSettings) -> String {
+pub(super) fn authentication_key(settings: &ConnectionSettings) -> String {
     let (source, key) = match &settings.sign_in {
         SignIn::Anonymous => return "nats".into(),
         SignIn::UserPassword { password, .. } => (password, "nats.password"),
         SignIn::Token(token) => (token, "nats.token"),
         SignIn::WithToken { base, token } => {
-            let [base, token] = apart(settings, base, token).map(|part| key_of_sign_in(&part));
+            let [base, token] = apart(settings, base, token).map(|part| authentication_key(&part));
             return if base == token {
                 base
             } else {

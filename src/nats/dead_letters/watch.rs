@@ -15,7 +15,7 @@ use crate::telemetry::NotReady;
 /// Between two checks of a stream that accepts dead letters. Readiness changes within ten seconds, also if two checks time out.
 const EVERY: Duration = Duration::from_secs(3);
 /// Deadline of one check.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks of a stream that accepts none, or does not answer.
 const AGAIN: Backoff = Backoff {
     initial: Duration::from_secs(1),
@@ -45,13 +45,13 @@ impl NatsPublisher {
                 .bound
                 .connection
                 .link
-                .timeout(PATIENCE, self.verify())
+                .timeout(CHECK_TIMEOUT, self.verify())
                 .await
             {
                 Some(Ok(stream)) => stream.intake,
                 Some(Err(error)) => Intake::Closed(error.to_string()),
                 None => Intake::Silent(format!(
-                    "the dead-letter stream does not answer within {PATIENCE:?}"
+                    "the dead-letter stream does not answer within {CHECK_TIMEOUT:?}"
                 )),
             };
             let detail = match intake {

@@ -53,11 +53,11 @@ pub(super) async fn exhausted(
         .map(|message| message.sequence);
     let mut found: Vec<u64> = messages.take(LOOKED_AT).collect().await;
     found.sort_unstable();
-    judge(&found, durable)
+    classify(&found, durable)
 }
 
 /// Messages up to the ack floor are given up. Above it, only the number is known: those that are stored, less the unsettled ones.
-fn judge(found: &[u64], durable: &ConsumerInfo) -> Exhausted {
+fn classify(found: &[u64], durable: &ConsumerInfo) -> Exhausted {
     let below = found.partition_point(|sequence| *sequence <= durable.ack_floor.stream_seq);
     let above = found.len().saturating_sub(below);
     let in_hand = usize::try_from(durable.num_ack_pending)
@@ -115,7 +115,7 @@ mod tests {
                 count,
                 sequences,
                 in_hand,
-            } = judge(&[1, 2, 4, 5, 6], durable);
+            } = classify(&[1, 2, 4, 5, 6], durable);
             (count, sequences, in_hand)
         };
         assert_eq!(with(&durable), (5, vec![1, 2, 4, 5, 6], 0));

@@ -99,7 +99,7 @@ impl FactsReader {
             now: i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX),
             ..facts
         };
-        filtered::look(&self.connection, plan, &mut facts, ends).await;
+        filtered::probe(&self.connection, plan, &mut facts, ends).await;
         facts
     }
 

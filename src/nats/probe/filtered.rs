@@ -15,7 +15,7 @@ use crate::nats::streams::stored::{SCHEDULE, StreamReader};
 const LOOKED_AT: usize = 100;
 
 /// Adds the result to the facts.
-pub(super) async fn look(connection: &Connection, plan: &Plan, facts: &mut Facts, ends: Instant) {
+pub(super) async fn probe(connection: &Connection, plan: &Plan, facts: &mut Facts, ends: Instant) {
     let Some(stream) = facts
         .stream
         .found()

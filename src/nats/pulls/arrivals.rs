@@ -89,8 +89,8 @@ impl PullSource {
     }
 
     fn read(&mut self, frame: Frame) -> Heard {
-        if self.answers.came() {
-            self.single_answers.clear();
+        if self.responses.came() {
+            self.single_responses.clear();
         }
         let message = &frame.message;
         // Only the server writes the reply subject of a delivery. A publisher can forge a status line, since servers of 2.9 store

@@ -4,7 +4,6 @@
 //! refusal, and `pin` knows whether another daemon has its turn. `arrivals` reads deliveries, and `meaning` reacts to statuses.
 //! `throughput` sizes the pulls for the link, and `congestion` notices when the link does not carry them.
 
-mod answers;
 mod arrivals;
 mod congestion;
 mod inbox;
@@ -14,6 +13,7 @@ mod open_pulls;
 mod pace;
 mod pin;
 pub(super) mod pull;
+mod responses;
 mod status;
 mod throughput;
 

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::answers::Answers;
 use super::congestion::Congestion;
 use super::inbox::{Inbox, dead};
 use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits};
 use super::pace::Pace;
 use super::pin::GroupPin;
+use super::responses::Responses;
 use super::throughput::Throughput;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
 use crate::disposition::Rng;
@@ -59,7 +59,7 @@ pub(in crate::nats) struct PullSource {
     pub(super) throughput: Throughput,
     congestion: Congestion,
     pub(super) pace: Pace,
-    pub(super) answers: Answers,
+    pub(super) responses: Responses,
     /// The next message is too large for an ordinary pull (`large.rs`).
     pub(super) is_next_large: bool,
     /// For a durable with a priority group.
@@ -73,7 +73,7 @@ pub(in crate::nats) struct PullSource {
     /// The server refuses the pulls.
     pub(super) refusals: Alarm,
     /// The server answers each pull only once.
-    pub(super) single_answers: Alarm,
+    pub(super) single_responses: Alarm,
     /// The durable cannot be verified.
     unverified: Alarm,
     /// The running CONSUMER.INFO request that checks whether the durable is still the same. The number says how many
@@ -137,7 +137,7 @@ impl PullSource {
             pulls: OpenPulls::new(limits),
             throughput: Throughput::default(),
             congestion: Congestion::new(Instant::now(), connection.link.traffic()),
-            answers: Answers::default(),
+            responses: Responses::default(),
             is_next_large: false,
             pin: config
                 .priority_groups
@@ -147,7 +147,7 @@ impl PullSource {
             given_up,
             heard: Instant::now(),
             refusals: Alarm::new(connection, NotReady::PullRefused),
-            single_answers: Alarm::new(connection, NotReady::PullRefused),
+            single_responses: Alarm::new(connection, NotReady::PullRefused),
             unverified: Alarm::new(connection, NotReady::ConsumerUnbound),
             verification: None,
             connects: connection.connects(),
@@ -327,7 +327,7 @@ impl PullSource {
                 self.heard = now;
                 self.denials_seen = denials;
             }
-            self.answers.asked(self.pulls.count());
+            self.responses.asked(self.pulls.count());
             self.pulls.sent(ask, now, self.settings.expires + GRACE);
             self.throughput
                 .sent(self.pulls.messages_left(), is_alone, now);
@@ -418,8 +418,8 @@ impl PullSource {
                 .connection
                 .observer
                 .count(&|metrics| metrics.missed_heartbeats.increment());
-            if self.answers.fell_silent() {
-                self.single_answers.raise(&answered_once().text());
+            if self.responses.fell_silent() {
+                self.single_responses.raise(&answered_once().text());
             }
             self.pulls.forget();
             self.bound.guard.doubt();

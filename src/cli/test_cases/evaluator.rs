@@ -18,7 +18,7 @@ use crate::stages::explain::for_subject;
 use crate::stages::{Gate, GateError, GateSettings};
 
 /// The checks of a configuration, with or without keys.
-pub(super) struct Judge<'a> {
+pub(super) struct Evaluator<'a> {
     settings: &'a Settings,
     /// The checks as the daemon runs them; `None` where no key is read.
     gate: Option<Gate>,
@@ -41,7 +41,7 @@ pub(super) struct CaseResult {
     pub(super) differences: Vec<Difference>,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> Evaluator<'a> {
     pub(super) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
         let gate = if without_keys {
             None
@@ -51,7 +51,7 @@ impl<'a> Judge<'a> {
         Ok(Self { settings, gate })
     }
 
-    pub(super) fn judge(&self, case: &Case) -> CaseResult {
+    pub(super) fn evaluate(&self, case: &Case) -> CaseResult {
         let signature_assumed = self.gate.is_none() && case.assume_signed;
         let mut message = case.message.clone();
         let signed = match &case.sign {

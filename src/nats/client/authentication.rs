@@ -1,4 +1,4 @@
-//! Signs in. The secrets are read again for each connection.
+//! Authentication. The secrets are read again for each connection.
 
 use async_nats::Auth;
 use base64::Engine as _;
