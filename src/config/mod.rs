@@ -61,8 +61,9 @@ pub struct Loaded {
 
 /// Loads the file and the overrides of the environment. The file is TOML, YAML or JSON; `-` is standard input.
 ///
-/// # Errors [`ConfigError::Invalid`] contains everything that is wrong. The other errors say why jetsink cannot read the
-/// file.
+/// # Errors
+/// [`ConfigError::Invalid`] contains everything that is wrong. The other errors say why jetsink
+/// cannot read the file.
 pub fn load(path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
     let input = Input::argument(path);
     let text = document::read(input)?;

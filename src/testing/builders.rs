@@ -95,7 +95,8 @@ impl EnvelopeBuilder {
 
     /// The envelope as an admitted delivery.
     ///
-    /// # Panics Never: the gate permits everything.
+    /// # Panics
+    /// Never: the gate permits everything.
     pub fn admitted(self) -> Admitted {
         match self.received().admit(&OpenGate) {
             Ok(admitted) => admitted,

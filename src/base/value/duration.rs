@@ -20,7 +20,8 @@ pub struct DurationError;
 
 /// Reads a duration such as `1h30m`. Spaces can separate the parts.
 ///
-/// # Errors The text is not a duration, or the duration does not fit into 64 bits of nanoseconds.
+/// # Errors
+/// The text is not a duration, or the duration does not fit into 64 bits of nanoseconds.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let span = SpanParser::new()
         .parse_span(text.trim())
@@ -58,7 +59,8 @@ impl<'de> Deserialize<'de> for Span {
 impl Span {
     /// Writes the duration.
     ///
-    /// # Errors The errors of the serializer.
+    /// # Errors
+    /// The errors of the serializer.
     pub fn serialize<T: Copy + Into<Option<Duration>>, S: Serializer>(
         duration: &T,
         serializer: S,

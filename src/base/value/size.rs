@@ -39,7 +39,8 @@ impl fmt::Display for ByteSize {
 impl ByteSize {
     /// Writes the size.
     ///
-    /// # Errors The errors of the serializer.
+    /// # Errors
+    /// The errors of the serializer.
     pub fn serialize<T: Copy + Into<Option<usize>>, S: Serializer>(
         bytes: &T,
         serializer: S,
@@ -69,7 +70,8 @@ pub struct SizeError;
 /// Reads a size such as `8 MiB` or `1.5 GiB`, rounded down to whole bytes. Spaces can stand before the unit. `mib` and the `Mi` of
 /// Kubernetes are the same as `MiB`. `M` alone is refused: programs disagree about it.
 ///
-/// # Errors The text is not a size, or the size does not fit into 64 bits.
+/// # Errors
+/// The text is not a size, or the size does not fit into 64 bits.
 pub fn parse(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
