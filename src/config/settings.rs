@@ -46,30 +46,41 @@ pub struct Settings {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(super) struct Sections {
-    /// How to reach the servers and authenticate.
+    /// The connection to the NATS servers. Use at most one authentication method: user and
+    /// password, token, nkey seed, credentials or context. An auth callout may need a token beside
+    /// the user or the credentials. See docs/guides/connecting.md.
     pub(super) nats: ConnectionSettings,
-    /// The stream and its durable consumer.
+    /// The stream and its durable consumer. An existing durable is compared only with the keys that
+    /// are set here. A new one gets the server's defaults for the others, except for `max_deliver`
+    /// and `max_ack_pending`. jetsink never deletes a durable. See docs/guides/consumers.md.
     pub(super) consumer: ConsumerSettings,
-    /// Batches, order, retries, stop.
+    /// Batching, order, retries and shutdown. Some sinks have other defaults for batches and order,
+    /// such as 1250 messages a batch for the file sink; `jetsink show-config` shows them.
     pub(super) delivery: DeliverySettings,
-    /// Where failed messages go. Without this section they stay on the stream and readiness says so.
+    /// Where rejected messages go. Without this section a rejected message stays on the stream,
+    /// unacknowledged, and jetsink then reports that it is not ready.
+    /// See docs/guides/dead-letters.md.
     pub(super) dead_letter: DeadLetterSection,
-    /// Where metadata comes from: a header, else the first rule for the subject that sets the field, else the default.
+    /// The metadata of a message. Each field comes from its header, else from the first rule for
+    /// the subject that sets it, else from the default. A blank header means no value. The header
+    /// names here, in `security_labels` and in `message_authenticity` must all differ, and none may
+    /// be `message-id` or begin with `Nmqtt-` or `Nats-` (except `Nats-Sinks-`).
     pub(super) message_metadata: MetadataSettings,
-    /// Security labels, profile `nats-sinks.security-label.v1`: from a header, else from the first rule for the subject, else
-    /// the default.
+    /// Security labels in the profile `nats-sinks.security-label.v1`: a JSON object from a header,
+    /// else from the first rule for the subject, else from the default.
     pub(super) security_labels: SecurityLabelTable,
-    /// Signatures of messages.
+    /// Verification of message signatures. See docs/guides/signing.md.
     pub(super) message_authenticity: AuthenticityTable,
-    /// Limits of sizes.
+    /// Size limits. A message that exceeds one is rejected. A total must be at least as large as
+    /// the limit of its parts.
     pub(super) size_policy: SizeLimits,
-    /// Rules that a message must meet before it reaches the sink.
+    /// Rules that a message must meet before it reaches the sink. See docs/guides/policy.md.
     pub(super) pre_sink_policy: PolicyTable,
     /// Where jetsink stores messages.
     pub(super) sink: SinkTable,
-    /// The listener of metrics and health.
+    /// The HTTP listener for `/status`, `/metrics`, `/livez` and `/readyz`.
     pub(super) admin: AdminSettings,
-    /// Logs, on standard error.
+    /// The log, on standard error.
     pub(super) logging: LoggingSettings,
 }
 

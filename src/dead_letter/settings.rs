@@ -20,19 +20,20 @@ pub enum Format {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RecordSettings {
-    /// One JSON object, or the body of the original with all other fields as headers.
+    /// `json` is one JSON object with the body in base64. `original` is the original body, with all
+    /// other fields as headers. See docs/reference/dead-letter-record.md.
     pub format: Format,
-    /// Put `error_type` and `error` into the dead letter.
+    /// Include `error_type` and `error`.
     pub include_error: bool,
-    /// Put the original headers into the dead letter.
+    /// Include the original headers.
     pub include_headers: bool,
-    /// Headers whose values jetsink replaces in a dead letter, in any case. By default also the header in
-    /// `message_authenticity.signature_header`.
+    /// Headers whose values are redacted; case is ignored. The default also includes the header
+    /// that `message_authenticity.signature_header` names.
     pub redact_headers: Redaction,
-    /// Put the body into the dead letter. jetsink does not start with `false` if the source stream deletes settled messages,
-    /// unless `allow_body_loss` is set.
+    /// Include the body. If the source stream deletes settled messages (work queue, interest),
+    /// jetsink starts with `false` only if `allow_body_loss` is set.
     pub include_payload: bool,
-    /// Allow dead letters without a body, also where the source stream does not keep the original.
+    /// Allow dead letters without a body even if the source stream does not keep the original.
     pub allow_body_loss: bool,
 }
 

@@ -12,16 +12,16 @@ use crate::base::value::Span;
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Backoff {
-    /// The first delay before a failed write is tried again.
+    /// The delay before the first retry. At most `max`.
     #[serde(with = "Span")]
     pub initial: Duration,
-    /// The longest delay between two tries.
+    /// The longest delay between two attempts.
     #[serde(with = "Span")]
     pub max: Duration,
-    /// The factor from one delay to the next, at least 1.
+    /// The factor from one delay to the next.
     #[schemars(range(min = 1, max = 100))]
     pub multiplier: f64,
-    /// The share of a delay that is random, 0 to 0.5: with 0.5 a delay lies between half of its nominal value and all of it.
+    /// The largest fraction that is randomly taken off a delay.
     #[schemars(range(min = 0, max = 0.5))]
     pub jitter: f64,
 }

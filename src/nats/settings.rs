@@ -17,72 +17,93 @@ use crate::dead_letter::{LetterSubject, RecordSettings, SubjectToken};
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConsumerSettings {
-    /// The stream. Required.
+    /// The stream to read. Required. Example: `"ORDERS"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "Name")]
     pub stream: String,
-    /// The durable. Required.
+    /// The name of the durable consumer. Required. Example: `"orders-to-files"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "Name")]
     pub durable: String,
-    /// What jetsink does with the durable at start: `create_if_missing` creates a missing one, `bind` never creates one,
-    /// `reconcile` plans the changes and makes them if `apply` allows. Without this key jetsink creates the durable for a first
-    /// run only.
+    /// What jetsink does with the durable at startup: `create_if_missing` creates a missing one,
+    /// `bind` refuses to start without it, `reconcile` plans the changes that this section needs.
+    /// Not set: jetsink creates the durable on a first run only.
+    /// See docs/guides/consumers.md#when-the-daemon-starts. Example: `"create_if_missing"`.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
-    /// With `mode = "reconcile"`: carry out the plan at start, also if it creates the durable. Otherwise jetsink only logs the
-    /// plan.
+    /// Carry out the plan at startup, even if it creates the durable, instead of only logging it.
+    /// Needs `mode = "reconcile"`.
     pub apply: bool,
-    /// What to do when somebody deletes the stream or the durable while jetsink runs.
+    /// What jetsink does when the stream or the durable is deleted while it runs. With `wait` it is
+    /// not ready until they are back, and then binds again. With `exit` it stops.
     pub on_gone: OnGone,
-    /// Subjects that the durable filters; empty = not set.
+    /// The subject filters of the durable; an empty list counts as not set. They must not overlap,
+    /// and none may match `dead_letter.subject`.
     #[schemars(with = "Vec<SubjectPattern>")]
     pub filter_subjects: Vec<String>,
-    /// Where a created durable starts.
+    /// Where a new durable starts. `last_per_subject` needs `filter_subjects`; `start_sequence` and
+    /// `start_time` need the key of the same name. Example: `"all"`.
     pub deliver_policy: Option<DeliverPolicy>,
-    /// The stream sequence of `deliver_policy = "start_sequence"`.
+    /// The first stream sequence to deliver. Only with `deliver_policy = "start_sequence"`.
+    /// Example: `1`.
     #[schemars(range(min = 1))]
     pub start_sequence: Option<u64>,
-    /// The time of `deliver_policy = "start_time"` (RFC 3339): messages stored then or later.
+    /// Deliver the messages stored at this time or later. Only with
+    /// `deliver_policy = "start_time"`. Example: `"2026-12-31T23:59:59Z"`.
     pub start_time: Option<Timestamp>,
-    /// How long the server waits for an acknowledgement before it delivers again.
+    /// How long the server waits for an acknowledgement before it redelivers. The server's default
+    /// is `30s`. Example: `"30s"`.
     #[serde(with = "Span")]
     pub ack_wait: Option<Duration>,
-    /// `all`: one acknowledgement settles many messages, which takes half of the work from the server. Only one daemon can use the
-    /// durable. Server 2.14 or later.
+    /// With `all`, one acknowledgement settles many messages: less work for the server, but only
+    /// one daemon can use the durable. Needs nats-server 2.14.
+    /// See docs/guides/consumers.md#less-work-for-the-server.
     pub ack_policy: AckPolicy,
-    /// Deliveries of one message after which the server gives up; -1 = never, which a created durable gets.
+    /// The number of deliveries after which the server gives up on a message. A new durable gets -1
+    /// (never), which is recommended. Example: `-1`.
     pub max_deliver: Option<i64>,
-    /// Unsettled messages that the durable allows; -1 = no limit.
+    /// How many messages may be delivered and not yet settled; -1 is no limit. Not set: a new
+    /// durable gets four thirds of `batch_size × max_in_flight_batches`, at least 1000, with room
+    /// for `delivery.max_parked` if that is set, and no more than the server, the account and the
+    /// stream allow. Example: `1000`.
     pub max_ack_pending: Option<i64>,
-    /// Ack waits of the first, second, … delivery. The server replaces `ack_wait` with the first one.
+    /// The ack waits of the first, second, … delivery; no more of them than `max_deliver`. The
+    /// first replaces `ack_wait`, so set only one of the two keys.
     #[serde(deserialize_with = "Span::several")]
     #[schemars(with = "Vec<Span>")]
     pub backoff: Vec<Duration>,
-    /// Pulls that may wait at once, of all daemons on the durable; it cannot be changed later.
+    /// How many pulls may wait at once, over all daemons on the durable. It cannot be changed
+    /// later. The server's default is 512. Example: `512`.
     #[schemars(range(min = 1))]
     pub max_waiting: Option<u64>,
-    /// Name of the durable's priority group, with the policy `pinned_client`: one daemon at a time gets everything, the others
-    /// stand by. Server 2.11 or later.
+    /// The name of the durable's priority group, with the policy `pinned_client`: one daemon gets
+    /// all messages and the others stand by. Needs nats-server 2.11. See docs/guides/scaling.md.
+    /// Example: `"jetsink"`.
     pub priority_group: Option<String>,
-    /// How long the daemon that has the pin may be silent before another one gets it: at least a second.
+    /// How long the pinned daemon may be silent before another takes over; at least 1 s.
+    /// Example: `"1m"`.
     #[serde(with = "Span")]
     pub priority_timeout: Option<Duration>,
-    /// Replicas of the durable, 1 to 5.
+    /// The number of replicas of the durable. Example: `3`.
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<usize>,
-    /// Where a created durable keeps its position: `file` = as its stream, `memory` = it is lost with the server.
+    /// Where a new durable keeps its position: `file` uses the storage of its stream, `memory` is
+    /// lost with the server. Example: `"file"`.
     pub storage: Option<ConsumerStorage>,
-    /// Metadata of the durable, texts by key; keys that it does not name are left as they are. Server 2.10 or later.
+    /// Metadata of the durable, with strings as values. Entries that are not named here stay as
+    /// they are. Needs nats-server 2.10. Example: `'{"team": "billing"}'`.
     #[serde(
         deserialize_with = "JsonTexts::deserialize",
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     #[schemars(with = "JsonTexts")]
     pub metadata: BTreeMap<String, String>,
-    /// Whether a durable that leaves bodies out is refused or expected.
+    /// Whether a durable that delivers no bodies is `refused` or `expected`. `expected` stores
+    /// records without bodies; it needs full records, and no rule that reads the body or requires a
+    /// signature.
     pub headers_only: HeadersOnly,
-    /// How long one pull stays open. After the loss of a leader jetsink needs about this time and five seconds more.
+    /// How long one pull stays open. Recovery from the loss of a leader takes this time plus about
+    /// 5 s.
     #[serde(with = "Span")]
     pub expires: Duration,
 }
@@ -414,16 +435,19 @@ fn is_of_the_mqtt_gateway(stream: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PublisherSettings {
-    /// Subject of the dead letters. Required when the section is there.
+    /// The subject of dead letters. A stream other than the source must capture it. Required if the
+    /// section is present. Example: `"dlq.orders"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "SubjectPattern")]
     pub subject: String,
-    /// Facts that jetsink adds to the subject as tokens, such as `<subject>.<stage>.<reason>`.
+    /// Tokens to append to the subject, so that subscribers can filter. With `["stage", "reason"]`
+    /// a dead letter goes to `dlq.orders.size.payload_too_large`, for instance.
     pub subject_tokens: Vec<SubjectToken>,
-    /// The stream that must confirm dead letters. If not set, jetsink finds it by subject.
+    /// The stream that must confirm dead letters. Not set: jetsink finds it by subject at startup.
+    /// Example: `"ORDERS_DLQ"`.
     #[schemars(with = "Name")]
     pub stream: Option<String>,
-    /// Deadline of one confirmation.
+    /// How long jetsink waits for the stream to confirm a dead letter.
     #[serde(with = "Span")]
     pub timeout: Duration,
     /// Messages that exceed `max_deliver`.
@@ -438,11 +462,14 @@ pub struct PublisherSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdvisorySettings {
-    /// The stream that captures advisories about messages that exceeded `max_deliver`. If not set, jetsink finds it by subject.
+    /// The stream that captures the advisories for messages that exceeded `max_deliver` or that
+    /// another client terminated. `jetsink dlq init` creates it. Not set: jetsink finds it by
+    /// subject at startup. Example: `"ORDERS_DLQ_ADVISORIES"`.
     #[serde(rename = "advisory_stream")]
     #[schemars(with = "Name")]
     pub stream: Option<String>,
-    /// Settle messages that exceeded `max_deliver` when their dead letter is confirmed. That removes them from a work queue.
+    /// Settle a message that exceeded `max_deliver` once its dead letter is confirmed. A work queue
+    /// then removes it.
     pub remove_exhausted: bool,
 }
 

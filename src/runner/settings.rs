@@ -13,62 +13,77 @@ use crate::setting::{ByteSize, Checks, Span};
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeliverySettings {
-    /// The largest number of messages in a batch.
+    /// The maximum number of messages in a batch. At most `size_policy.max_batch_messages`; with a
+    /// `linger`, also at most `consumer.max_ack_pending`.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
-    /// The largest number of bytes in a batch.
+    /// The maximum size of a batch. If set, at least the server's `max_payload` plus 1 KiB. If not,
+    /// a larger message is pulled alone and forms a batch by itself.
     #[serde(with = "ByteSize")]
     pub batch_bytes: usize,
-    /// How long a batch that is not full waits for more messages. `0s`: a message that comes alone is written at once; at steady
-    /// rates a batch begins every 5 ms.
+    /// How long a batch that is not full waits for more messages. With `0s` a lone message is
+    /// written at once, and at a steady rate a batch begins every 5 ms.
     #[serde(with = "Span")]
     pub linger: Duration,
-    /// Batches that jetsink works on at once.
+    /// The number of batches in flight. Messages take about this times `batch_bytes` of memory,
+    /// plus `parked_bytes`.
     #[schemars(range(min = 1, max = 256))]
     pub max_in_flight_batches: usize,
-    /// The least number of failed tries, each after another message was stored, before a message becomes a dead letter. It takes
-    /// more while chance could explain the failures.
+    /// The minimum number of failed attempts, each after another message was stored, before a
+    /// message becomes a dead letter. More are needed while chance could explain the failures.
+    /// See docs/internals/guarantees.md#blame.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
-    /// Stream sequences of waiting messages that get a dead letter without further tries. SIGHUP applies a change.
+    /// Stream sequences of waiting messages that become dead letters without further attempts.
+    /// SIGHUP applies a change. See docs/guides/troubleshooting.md#a-message-waits.
     pub dead_letter_sequences: Vec<u64>,
-    /// The most requests per second to the destination; for a broker or a stream, messages per second. Not set: as many as the
-    /// destination accepts.
+    /// The maximum requests per second to the destination; for a broker or a stream, messages per
+    /// second. Not set: as many as the destination accepts. Example: `100`.
     #[schemars(range(min = 0.001, max = 1_000_000_000))]
     pub rate_limit: Option<f64>,
-    /// After so many deliveries jetsink publishes a dead letter without reading the message, since it may crash jetsink. Each
-    /// crash or lost connection costs every message in memory a delivery, so 2 is too low for most uses.
+    /// The number of deliveries after which a message becomes a dead letter unread, because it may
+    /// be what crashes jetsink. At least 2, which is too low for most uses: each crash or lost
+    /// connection costs every message in flight a delivery. If it is not below the durable's
+    /// `max_deliver`, jetsink warns and uses `max_deliver` minus one (`max_deliver` itself if that
+    /// is 2 or 3).
     pub crash_limit: u64,
-    /// Delays between tries.
+    /// Exponential backoff between the attempts to write.
     pub retry: Backoff,
-    /// Where a message waits for its next try: in memory, at the server after a nak, or at the server until the ack wait ends.
+    /// Where a message waits for its next attempt: in memory (`hold_batch`), at the server for a
+    /// delay (`nak`), or at the server until the ack wait ends (`leave_unacked`). The last two need
+    /// `order = "any"`.
     pub temporary_failure_action: TemporaryFailureAction,
-    /// The order in which the sink stores records.
+    /// The order in which the sink stores records: that of the `stream`, that of the stream within
+    /// each `subject`, or `any`.
     pub order: Order,
-    /// When a write fails for now, the messages that must be stored after it wait.
+    /// When a write fails temporarily, the messages that must be stored after it wait. Needs
+    /// `hold_batch` and an `order` other than `any`. Run only one daemon.
     pub strict: bool,
-    /// Send in-progress for messages in memory, so that the server does not deliver them again.
+    /// Send in-progress acknowledgements for messages in flight, so that the server does not
+    /// redeliver them.
     pub in_progress: bool,
-    /// The longest time for which jetsink sends in-progress for one message. There is no limit for rejected messages, for those that
-    /// keep failing and for those near the crash limit.
+    /// How long jetsink sends in-progress for one message at most. The cap does not apply to
+    /// messages that are rejected, keep failing or are near the crash limit.
     #[serde(with = "Span")]
     pub in_progress_cap: Duration,
-    /// Confirmation of acknowledgements.
+    /// Confirmation of acknowledgements by the server.
     pub ack_confirmation: AckConfirmation,
-    /// Deadline of one request to the destination.
+    /// The timeout of one request to the destination. At most `in_progress_cap`; with
+    /// `in_progress = false`, less than the ack wait.
     #[serde(with = "Span")]
     pub write_timeout: Duration,
-    /// Deadline of the orderly stop.
+    /// The time allowed for a graceful shutdown. Must be longer than `consumer.expires`.
     #[serde(with = "Span")]
     pub shutdown_timeout: Duration,
-    /// How often jetsink reads the state of stream and durable.
+    /// How often jetsink reads the state of the stream and the durable.
     #[serde(with = "Span")]
     pub watch_interval: Duration,
-    /// Rejected messages that wait for the dead-letter stream. Not set: a quarter of the durable's `max_ack_pending` or of
-    /// `batch_size × max_in_flight_batches`, whichever is less.
+    /// How many rejected messages may wait for the dead-letter stream. Not set: a quarter of the
+    /// durable's `max_ack_pending` or of `batch_size × max_in_flight_batches`, whichever is less.
+    /// Example: `250`.
     #[schemars(range(min = 1))]
     pub max_parked: Option<usize>,
-    /// Bytes of rejected messages that wait for the dead-letter stream.
+    /// The maximum total size of the rejected messages that wait for the dead-letter stream.
     #[serde(with = "ByteSize")]
     pub parked_bytes: usize,
     /// Copied from [`RejectionSettings`].
@@ -83,7 +98,7 @@ pub struct DeliverySettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AckConfirmation {
-    /// Confirm every ack and term, not only the last ack of a batch.
+    /// Have the server confirm every ack and term, not only the last ack of a batch.
     pub enabled: bool,
 }
 
@@ -91,9 +106,11 @@ pub struct AckConfirmation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RejectionSettings {
-    /// Terminate originals, instead of acknowledging them, after their dead letter is confirmed.
+    /// Terminate the original instead of acknowledging it, once its dead letter is confirmed.
     pub ack_term_after_publish: bool,
-    /// Stops pulling when too many messages are rejected. Off unless both keys are set (adr/0015).
+    /// An optional circuit breaker that stops pulling when too many messages are rejected, so that
+    /// a faulty producer cannot turn the whole stream into dead letters. Without it, only a sink
+    /// that refuses nearly everything stops jetsink.
     pub breaker: Option<BreakerSettings>,
 }
 
@@ -101,10 +118,10 @@ pub struct RejectionSettings {
 /// messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub struct BreakerSettings {
-    /// Stop pulling when so many of the last messages were rejected. Needs `breaker.of`.
+    /// How many of the last `of` messages must be rejected to open the breaker. Example: `500`.
     #[schemars(range(min = 1, max = 100_000))]
     pub rejected: usize,
-    /// The number of last messages, 100,000 at the most.
+    /// How many recent messages the breaker counts. Example: `1000`.
     #[schemars(range(min = 1, max = 100_000))]
     pub of: usize,
 }

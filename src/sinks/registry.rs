@@ -10,11 +10,13 @@ macro_rules! sinks {
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
         #[serde(default, deny_unknown_fields)]
         pub struct SinkTable {
-            /// Which sink; the table of its name contains its settings.
+            /// The sink to use. Its settings are in the table of the same name.
             #[serde(rename = "type")]
             pub kind: SinkType,
             $(
                 #[doc = concat!("Settings of the ", stringify!($name), " sink.")]
+                // Empty, so that the schema keeps the doc comment of the sink's settings type.
+                #[schemars(description = "")]
                 $(#[$condition])*
                 pub $name: $settings,
             )*

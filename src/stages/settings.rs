@@ -13,38 +13,38 @@ use crate::base::value::{ByteSize, Checks};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SizeLimits {
-    /// The largest body.
+    /// The size of the body.
     #[serde(with = "ByteSize")]
     pub max_payload_bytes: usize,
-    /// The largest number of header lines.
+    /// The number of header lines.
     pub max_header_count: usize,
-    /// The longest header name.
+    /// The size of one header name.
     #[serde(with = "ByteSize")]
     pub max_header_name_bytes: usize,
-    /// The longest header value.
+    /// The size of one header value.
     #[serde(with = "ByteSize")]
     pub max_header_value_bytes: usize,
-    /// All header names and values together.
+    /// The total size of all header names and values.
     #[serde(with = "ByteSize")]
     pub max_headers_bytes: usize,
-    /// The largest number of labels.
+    /// The number of labels.
     pub max_label_count: usize,
-    /// The longest label.
+    /// The size of one label.
     #[serde(with = "ByteSize")]
     pub max_label_bytes: usize,
-    /// All labels together.
+    /// The total size of all labels.
     #[serde(with = "ByteSize")]
     pub max_labels_bytes: usize,
-    /// Mission metadata as compact JSON.
+    /// The size of the mission metadata as compact JSON.
     #[serde(with = "ByteSize")]
     pub max_mission_metadata_bytes: usize,
-    /// The record without its payload.
+    /// The size of the record without its payload.
     #[serde(with = "ByteSize")]
     pub max_standard_metadata_bytes: usize,
-    /// The whole record.
+    /// The size of the whole record.
     #[serde(with = "ByteSize")]
     pub max_normalized_record_bytes: usize,
-    /// Messages of a batch: the upper limit of `delivery.batch_size`.
+    /// The upper limit of `delivery.batch_size`.
     #[schemars(range(min = 1))]
     pub max_batch_messages: usize,
 }

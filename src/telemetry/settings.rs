@@ -11,7 +11,7 @@ use crate::base::value::{Address, Checks};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LoggingSettings {
-    /// Lines for people or for machines.
+    /// `text` for people, `json` for machines.
     pub format: LogFormat,
     /// A level (`error`, `warn`, `info`, `debug`, `trace`), or a filter such as `info,jetsink::nats=debug`.
     pub filter: String,
@@ -32,8 +32,9 @@ pub enum LogFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdminSettings {
-    /// Address and port, such as `127.0.0.1:9464`; nothing listens when not set. It has no authentication: keep it on loopback
-    /// or a private network.
+    /// The address and port. There is no authentication, so keep it on loopback or a private
+    /// network; jetsink warns of any address but loopback. Not set: nothing listens.
+    /// Example: `"127.0.0.1:9464"`.
     #[schemars(with = "Address")]
     pub listen: Option<SocketAddr>,
 }

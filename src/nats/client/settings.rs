@@ -18,32 +18,36 @@ use crate::jetstream::api::OWN_API;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ConnectionSettings {
-    /// Servers: `host`, `host:port`, or a URL with `nats://`, `tls://`, `ws://` or `wss://`. Required, unless `context` is given.
+    /// The servers, each as `host`, `host:port` or a URL with `nats://`, `tls://`, `ws://` or
+    /// `wss://`. Required, unless `context` is set. Example: `["nats://127.0.0.1:4222"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<Server>")]
     pub servers: Vec<String>,
-    /// The name that the server shows for the connection.
+    /// The connection name that the server shows.
     pub name: String,
     /// How to sign in.
     #[serde(flatten)]
     pub sign_in: SignIn,
-    /// An existing context of the nats command, by name, instead of servers, authentication and TLS files.
+    /// The name of a context of the `nats` command, which replaces servers, authentication and TLS
+    /// files. Example: `"production"`.
     pub context: Option<String>,
-    /// TLS towards the server.
+    /// TLS to the servers.
     pub tls: TlsSettings,
-    /// Prefix of reply subjects, for users with few permissions.
+    /// The prefix of reply subjects, for a user with narrow subscribe permissions.
+    /// Example: `"_INBOX_jetsink"`.
     #[schemars(with = "SubjectPattern")]
     pub inbox_prefix: Option<String>,
     /// The JetStream API to use.
     #[serde(flatten)]
     pub api: JetStreamApi,
-    /// Deadline of one connection attempt.
+    /// The timeout of one connection attempt.
     #[serde(with = "Span")]
     pub connect_timeout: Duration,
-    /// Deadline of one request.
+    /// The timeout of one request to the server.
     #[serde(with = "Span")]
     pub request_timeout: Duration,
-    /// How often jetsink tests a silent connection. After the third test without an answer it connects again.
+    /// How often jetsink pings the server on an idle connection. It reconnects at the third ping
+    /// without a response.
     #[serde(with = "Span")]
     pub ping_interval: Duration,
 }
@@ -277,10 +281,11 @@ pub enum JetStreamApi {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct ApiKeys {
-    /// JetStream domain, if not the default one.
+    /// The JetStream domain of the stream, if it is not the server's. Example: `"hub"`.
     #[schemars(with = "Name")]
     domain: Option<String>,
-    /// Prefix of the JetStream API, if not `$JS.API`: where the account imports the JetStream of another one.
+    /// Replaces `$JS.API` when the account imports JetStream from another account.
+    /// Example: `"hub.api"`.
     #[schemars(with = "SubjectPattern")]
     api_prefix: Option<String>,
 }
@@ -361,7 +366,7 @@ impl SignIn {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct SignInKeys {
-    /// The user of a user and password.
+    /// The user name for password authentication. Example: `"jetsink"`.
     user: Option<String>,
     #[serde(flatten)]
     password: Password,
@@ -376,7 +381,7 @@ struct SignInKeys {
 secret_setting! { TokenPlace, "the token": "token_file", "token_env", "token_credential" }
 secret_setting! { SeedPlace, "the nkey seed": "nkey_seed_file", "nkey_seed_env", "nkey_seed_credential" }
 secret_setting! {
-    CredentialsPlace, "the credentials (JWT and seed), read again at every connect":
+    CredentialsPlace, "the credentials (JWT and seed)":
     "credentials_file", "credentials_env", "credentials_credential"
 }
 
@@ -410,9 +415,10 @@ impl From<UserInfo> for SignIn {
 pub struct TlsSettings {
     /// Refuse a server without TLS.
     pub required: bool,
-    /// Start TLS before the server's first line; the server must be set up for it.
+    /// Start the TLS handshake before the server's first line. The server must be configured for
+    /// it.
     pub first: bool,
-    /// CA certificates (PEM), instead of the machine's store.
+    /// CA certificates (PEM) to trust instead of the system's. Example: `"/etc/jetsink/ca.pem"`.
     #[schemars(with = "FilePath")]
     pub ca_file: Option<PathBuf>,
     /// Client certificate and key (PEM), for mTLS.
@@ -424,10 +430,11 @@ pub struct TlsSettings {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct CertificateKeys {
-    /// Client certificate (PEM), together with `key_file`.
+    /// The client certificate (PEM) for mutual TLS. Needs `key_file`.
+    /// Example: `"/etc/jetsink/client.pem"`.
     #[schemars(with = "FilePath")]
     certificate_file: Option<PathBuf>,
-    /// Key of the client certificate (PEM).
+    /// The private key (PEM) of the client certificate. Example: `"/etc/jetsink/client-key.pem"`.
     #[schemars(with = "FilePath")]
     key_file: Option<PathBuf>,
 }

@@ -19,12 +19,13 @@ use crate::sinks::tls::TlsFiles;
 use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings, web};
 
-/// `[sink.clickhouse]`.
+/// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClickhouseSettings {
-    /// The server's port for HTTP: `http://user@host:8123`. Settings of ClickHouse can stand behind a `?`.
-    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
+    /// The server's HTTP interface, with the user. ClickHouse settings can follow as query
+    /// parameters. Required, unless `url_file`, `url_env` or `url_credential` is set.
+    /// Example: `"https://jetsink@clickhouse.example:8443"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]

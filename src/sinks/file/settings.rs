@@ -19,31 +19,35 @@ use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
 
-/// `[sink.file]`.
+/// Appends messages to NDJSON segments in a directory. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FileSettings {
-    /// The directory. Required. `{instance}` stands for `JETSINK_INSTANCE`, or the host name.
+    /// The directory; only one daemon writes to it. `{instance}` is `JETSINK_INSTANCE` or the host
+    /// name. Required. Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
-    /// Of version 0.1.0. Write `sink.type = "files"` instead of `layout = "one_file_per_message"`.
+    /// Kept for older configurations. Instead of `one_file_per_message`, set `sink.type = "files"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
-    /// What jetsink stores: the full record with subject, headers and payload, or the payload only.
+    /// What is written for a message: the `full` record with subject, headers and payload, or only
+    /// the `payload`. See docs/reference/records.md.
     pub record: Record,
-    /// How a full record contains the payload.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
-    /// How records are spread over folders: `none`, `subject`, `day`, or a template.
+    /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
+    /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
-    /// Size at which jetsink closes a segment.
+    /// The size at which a segment is closed.
     pub rotate_bytes: ByteSize,
-    /// Age at which jetsink closes a segment.
+    /// The age at which a segment is closed.
     pub rotate_age: Span,
-    /// How closed segments are compressed.
+    /// The compression of closed segments.
     pub compression: Compression,
-    /// How long the sink recognises a repeated message after the ack floor has passed it.
+    /// How long the sink still recognizes a duplicate after the ack floor has passed the message.
     pub dedup_horizon: Span,
-    /// Files held open at once when records are partitioned; at most a quarter of what the process may open.
+    /// How many files stay open when records are partitioned; at most a quarter of the process's
+    /// limit.
     #[schemars(range(min = 1, max = 65_536))]
     pub max_open_files: usize,
 }

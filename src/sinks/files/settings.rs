@@ -15,18 +15,21 @@ use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
 
-/// `[sink.files]`.
+/// Writes one file for each message. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FilesSettings {
-    /// The directory. Required. `{instance}` stands for `JETSINK_INSTANCE`, or the host name.
+    /// The directory. `{instance}` is `JETSINK_INSTANCE` or the host name. Required.
+    /// Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
-    /// What a file contains: the full record with subject, headers and payload, or the payload only.
+    /// What is written for a message: the `full` record with subject, headers and payload, or only
+    /// the `payload`. See docs/reference/records.md.
     pub record: Record,
-    /// How a full record contains the payload.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
-    /// How files are spread over folders: `none`, `subject`, `day`, or a template.
+    /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
+    /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
 }
 

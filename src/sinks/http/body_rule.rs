@@ -11,14 +11,14 @@ use crate::base::value::Checks;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct BodyRule {
-    /// A field of the JSON body of a 2xx response that reports an error, unless it is absent, false, 0 or empty. Dots lead
-    /// into objects.
+    /// A field that reports an error unless it is absent, false, 0 or empty. Dots select nested
+    /// fields. Example: `"errors"`.
     error_field: Option<String>,
-    /// A field of the JSON body of a 2xx response that must have `success_value`.
+    /// A field that must equal `success_value`. Example: `"ok"`.
     success_field: Option<String>,
-    /// The value of `success_field` after a success, as text.
+    /// The value of `success_field` on success, as a string.
     success_value: String,
-    /// What such an error means.
+    /// What such an error means, as in `statuses`.
     pub(super) meaning: Meaning,
 }
 

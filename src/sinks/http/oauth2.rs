@@ -45,23 +45,25 @@ const KNOWN_ERRORS: [&str; 7] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct OAuth2Settings {
-    /// Where jetsink gets access tokens with its client credentials. Not set: it uses no OAuth 2.0.
+    /// The token endpoint. Not set: OAuth 2.0 is off.
+    /// Example: `"https://login.example.com/oauth/token"`.
     token_url: Option<Url>,
-    /// The id of the client.
+    /// The client id. Example: `"jetsink"`.
     client_id: Option<String>,
     #[serde(flatten)]
     client_secret: ClientSecret,
-    /// How the client authenticates: with the header of basic authentication, or in the body.
+    /// How the client authenticates: with a `basic` authentication header, or in the request
+    /// `body`.
     client_authentication: ClientAuthentication,
-    /// The scopes to ask for.
+    /// The scopes to request.
     scopes: Vec<String>,
-    /// More parameters of the token request, such as `audience`.
+    /// Additional parameters of the token request. Example: `{ audience = "https://example.com" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     parameters: BTreeMap<String, String>,
 }
 
 secret_setting! {
-    ClientSecret, "the secret of the client": "client_secret_file", "client_secret_env", "client_secret_credential"
+    ClientSecret, "the client secret": "client_secret_file", "client_secret_env", "client_secret_credential"
 }
 
 /// How the client authenticates.

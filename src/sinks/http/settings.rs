@@ -23,58 +23,64 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
-/// `[sink.http]`.
+/// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSettings {
-    /// The endpoint. Its path and query can have values of the message, as a template.
-    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
+    /// The endpoint. Its path and query are a template, as in
+    /// `https://example.com/orders/{payload.id}`. Required, unless `url_file`, `url_env` or
+    /// `url_credential` is set. Example: `"https://example.com/hook"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
-    /// The method of the requests.
+    /// The request method.
     pub method: Method,
-    /// What one request contains: one message, or the messages of a batch as lines of JSON or as a JSON array.
+    /// What one request contains: one message (`none`), or a batch as lines of JSON (`ndjson`) or
+    /// as a `json_array`.
     pub batch: Batching,
-    /// What the endpoint gets of a message: the payload, or the full record with subject, headers and payload.
+    /// What is written for a message: the `full` record with subject, headers and payload, or only
+    /// the `payload`. See docs/reference/records.md.
     pub record: Record,
-    /// How a full record contains the payload.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
-    /// Headers of each request, as templates. A header whose value the message lacks is left out.
+    /// Request headers. A header is omitted if the message lacks its value.
+    /// Example: `{ X-Subject = "{subject}" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Template>,
     #[serde(flatten)]
     pub(super) secret_headers: SecretHeaders,
     #[serde(flatten)]
     pub(super) signing_secret: SigningSecret,
-    /// Access tokens by OAuth 2.0.
+    /// Access tokens from the OAuth 2.0 client credentials flow.
     pub(super) oauth2: OAuth2Settings,
-    /// How the body of a request is compressed.
+    /// The compression of request bodies.
     pub(super) compression: Compression,
-    /// Speak HTTP/2 instead of HTTP/1.1, also without TLS.
+    /// Use HTTP/2 instead of HTTP/1.1, even without TLS.
     pub(super) http2: bool,
-    /// The most requests at the same time. With `delivery.order = "stream"` or `"subject"` it is one for each batch.
+    /// The maximum number of requests in flight. With `delivery.order = "stream"` or `"subject"` it
+    /// is one per batch.
     #[schemars(range(min = 1, max = 1000))]
     pub concurrency: usize,
-    /// Another meaning for a status: `stored`, `refused`, `retry`, `down` or `slow_down`.
+    /// Overrides what a response status means. Example: `{ 409 = "stored" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub statuses: BTreeMap<String, Meaning>,
-    /// How jetsink finds an error in a 2xx response.
+    /// For an endpoint that reports errors in the JSON body of a 2xx response.
     pub(super) response: BodyRule,
-    /// A proxy. Not set: jetsink connects directly, also if the environment names a proxy.
+    /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
+    /// environment. Example: `"http://proxy.example:3128"`.
     pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
 }
 
 secret_setting! {
-    pub(super) SecretHeaders, "headers that are secret, such as `Authorization: Bearer …`, one on each line":
+    pub(super) SecretHeaders, "secret headers, such as `Authorization: Bearer …`, one per line":
     "headers_file", "headers_env", "headers_credential"
 }
 
 secret_setting! {
-    pub(super) SigningSecret, "the secret `whsec_…` for signatures of Standard Webhooks, or several, one on each line":
+    pub(super) SigningSecret, "the Standard Webhooks secret `whsec_…`, or several during a rotation, one per line":
     "signing_secret_file", "signing_secret_env", "signing_secret_credential"
 }
 

@@ -30,13 +30,14 @@ use crate::base::value::{Checks, FilePath};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TlsFiles {
-    /// CA certificates (PEM), instead of the machine's store.
+    /// CA certificates (PEM) to trust instead of the system's. Example: `"/etc/jetsink/ca.pem"`.
     #[schemars(with = "FilePath")]
     pub ca_file: Option<PathBuf>,
-    /// Client certificate (PEM), together with `key_file`.
+    /// The client certificate (PEM) for mutual TLS. Needs `key_file`.
+    /// Example: `"/etc/jetsink/client.pem"`.
     #[schemars(with = "FilePath")]
     pub certificate_file: Option<PathBuf>,
-    /// Key of the client certificate (PEM).
+    /// The private key (PEM) of the client certificate. Example: `"/etc/jetsink/client-key.pem"`.
     #[schemars(with = "FilePath")]
     pub key_file: Option<PathBuf>,
 }

@@ -26,46 +26,54 @@ use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 /// The default client id, without the instance at its end.
 const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
 
-/// `[sink.mqtt]`.
+/// Publishes messages to an MQTT broker. See docs/guides/mqtt-sink.md.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MqttSettings {
-    /// The broker: `mqtt://host:1883`, `mqtts://host:8883` with TLS, or `ws://` and `wss://` for WebSocket.
-    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
+    /// The broker: `mqtt://host:1883`, `mqtts://host:8883` for TLS, or `ws://` and `wss://` for
+    /// WebSocket. Required, unless `url_file`, `url_env` or `url_credential` is set.
+    /// Example: `"mqtt://127.0.0.1:1883"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
-    /// The topic, as a template. Not set: the topic that nats-server's MQTT gateway has for the subject.
+    /// The topic, as a template. Not set: the topic that nats-server's MQTT gateway maps the
+    /// subject to, such as `orders/new` for `orders.new`. Example: `"shop/{tokens[1]}"`.
     pub topic: Option<Template>,
-    /// The quality of service: 0, 1 or 2.
+    /// The quality of service.
     #[schemars(range(max = 2))]
     pub qos: u8,
-    /// Let the broker keep the last message of each topic for new subscribers.
+    /// Have the broker keep the last message of each topic for new subscribers.
     pub retain: bool,
-    /// With `retain`: let an empty body delete the retained message of its topic. Otherwise jetsink refuses such a message.
+    /// With `retain`, let an empty body delete the retained message of its topic. Otherwise such a
+    /// message is rejected.
     pub delete_retained: bool,
-    /// How long the broker keeps a message for subscribers that are away. Only with MQTT 5.
+    /// How long the broker keeps a message for subscribers that are offline. MQTT 5 only.
+    /// Example: `"1h"`.
     #[schemars(with = "Span")]
     pub expiry: Option<Span>,
-    /// Pass the headers of a message on as user properties, except credentials and commands to nats-server. Only with MQTT 5.
+    /// Forward headers as user properties, except credentials and commands to nats-server. MQTT 5
+    /// only.
     pub forward_headers: bool,
-    /// Names of further headers that are not passed on.
+    /// Additional headers not to forward.
     pub omit_headers: Vec<String>,
-    /// The user at the broker.
+    /// The user name at the broker. Example: `"jetsink"`.
     pub user: Option<String>,
     #[serde(flatten)]
     pub(super) password: Password,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
-    /// The protocol name to offer in the TLS handshake (ALPN), for a broker that shares its port with other protocols.
+    /// The protocol name to offer in the TLS handshake, for a broker that shares its port with
+    /// other protocols. Example: `"mqtt"`.
     pub alpn: Option<String>,
-    /// The client id at the broker, different for each daemon. `{durable}` stands for the durable, `{instance}` for
-    /// `JETSINK_INSTANCE` or the host name.
+    /// The client id. It must differ between daemons, because two clients with one id disconnect
+    /// each other. `{durable}` is the durable's name, `{instance}` is `JETSINK_INSTANCE` or the
+    /// host name.
     pub client_id: String,
-    /// A topic with the retained message `online` or `offline`. `{instance}` works here too.
+    /// A topic for the retained message `online` or `offline`. It may contain `{instance}`.
+    /// Example: `"jetsink/{instance}"`.
     pub status_topic: Option<String>,
-    /// The version of MQTT; `auto` is 5, or 3.1.1 if the broker does not speak 5.
+    /// The MQTT version. `auto` uses 5, or 3.1.1 if the broker does not support 5.
     pub version: MqttVersion,
 }
 

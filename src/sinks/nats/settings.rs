@@ -24,25 +24,26 @@ use crate::nats::{
 };
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
-/// `[sink.nats]`.
+/// Copies messages into another stream. See docs/guides/nats-sink.md.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NatsSettings {
-    /// The subject of the published messages, as a template. Required.
+    /// The subject of the copies, as a template. Required. Example: `"archive.{subject}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
     pub subject: Template,
-    /// The stream that must store the published messages. Required.
+    /// The stream that must store the copies. Required. Example: `"ARCHIVE"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "Name")]
     pub stream: String,
-    /// Other servers than `nats.servers`, written in the same way.
+    /// The servers to publish to, if not those of `nats.servers`, such as `tls://hub.example:4222`.
     #[schemars(with = "Vec<Server>")]
     pub servers: Vec<String>,
     #[serde(flatten)]
     credentials: Credentials,
-    /// A context of the nats command that names other servers, with every kind of authentication and TLS.
+    /// A context of the `nats` command for other servers, which allows every kind of authentication
+    /// and TLS. Example: `"hub"`.
     pub context: Option<String>,
-    /// The JetStream domain of the stream, if it is not that of the server.
+    /// The JetStream domain of the stream, if it is not the server's. Example: `"hub"`.
     #[schemars(with = "Name")]
     pub domain: Option<String>,
     /// The connection settings of `[nats]`.

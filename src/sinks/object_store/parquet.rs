@@ -44,7 +44,7 @@ const BLOCK_BYTES: usize = 16 << 10;
 pub struct Column {
     /// The field path of the value.
     pub value: FieldPath,
-    /// The type of the column. A message with another value is refused.
+    /// The type of the column. A message with a value of another type is rejected.
     #[serde(default, rename = "type")]
     pub kind: ColumnType,
 }

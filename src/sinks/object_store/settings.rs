@@ -58,35 +58,40 @@ const RECORD_FIELDS: [&str; 8] = [
     "payload",
 ];
 
-/// `[sink.object_store]`.
+/// Writes batches of messages as objects in a bucket. See docs/guides/object-storage.md.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ObjectStoreSettings {
-    /// The bucket, and a folder in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage, `az://…` for Azure.
-    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
+    /// The bucket and a folder in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage,
+    /// `az://…` for Azure. Required, unless `url_file`, `url_env` or `url_credential` is set. This
+    /// sink reads `url_file` only at startup. Example: `"s3://events/orders"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
-    /// The form of the objects, which is also their extension.
+    /// The format of the objects, which is also their extension.
     pub format: Format,
-    /// How objects are spread over folders: `none`, `subject`, `day`, or a template.
+    /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
+    /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
-    /// The address of a store that is compatible with S3.
+    /// The address of an S3-compatible store. Example: `"https://s3.example.com:9000"`.
     pub endpoint: Option<Url>,
-    /// The region of the bucket. Not set: `AWS_REGION`.
+    /// The region of the bucket. Not set: `AWS_REGION`. Example: `"eu-central-1"`.
     pub region: Option<String>,
-    /// The id of the access key for S3. Not set: the variables `AWS_…`, or the identity that the cloud gives the machine.
+    /// The access key id for S3. Not set: the `AWS_…` variables, or the machine's cloud identity.
+    /// Example: `"jetsink"`.
     pub access_key_id: Option<String>,
     #[serde(flatten)]
     secret_access_key: SecretAccessKey,
-    /// A proxy. Not set: jetsink connects directly, also if the environment names a proxy.
+    /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
+    /// environment. Example: `"http://proxy.example:3128"`.
     pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
-    /// How a line contains a payload that is not JSON.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
-    /// More columns of Parquet objects.
+    /// Additional columns of Parquet objects.
+    /// Example: `{ total = { value = "payload.order.total", type = "double" } }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, Column>,
 }

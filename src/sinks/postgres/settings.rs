@@ -21,12 +21,14 @@ use crate::sinks::tls::TlsFiles;
 use crate::sinks::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
-/// `[sink.postgres]`.
+/// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PostgresSettings {
-    /// The server and the database: `postgres://user@host:5432/database`. Several hosts stand between commas.
-    /// Required, unless `url_file`, `url_env` or `url_credential` gives it.
+    /// The server and the database: `postgres://user@host:5432/database`. Separate several hosts
+    /// with commas. Without `sslmode`, connections to other machines use TLS with `verify-full`.
+    /// Required, unless `url_file`, `url_env` or `url_credential` is set.
+    /// Example: `"postgres://jetsink@db.example:5432/app?sslmode=verify-full"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]

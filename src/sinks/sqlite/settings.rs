@@ -38,11 +38,12 @@ const DIALECT: Dialect<'_> = Dialect {
     is_case_sensitive: false,
 };
 
-/// `[sink.sqlite]`.
+/// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqliteSettings {
     /// The database file. jetsink creates it if it does not exist. Required.
+    /// Example: `"/var/lib/jetsink/orders.db"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub path: PathBuf,
     #[serde(flatten)]

@@ -13,13 +13,14 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record, RecordEncoder};
 use crate::sinks::{OpenError, SinkSettings};
 
-/// `[sink.stdout]`.
+/// Writes each message to standard output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StdoutSettings {
-    /// What jetsink writes: the full record with subject, headers and payload, or the payload only.
+    /// What is written for a message: the `full` record with subject, headers and payload, or only
+    /// the `payload`. See docs/reference/records.md.
     pub record: Record,
-    /// How a full record contains the payload.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
 }
 

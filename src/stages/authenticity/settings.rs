@@ -39,15 +39,15 @@ pub struct AuthenticitySettings {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuthenticityHeaders {
-    /// Header of the algorithm.
+    /// The header that names the algorithm.
     #[serde(rename = "algorithm_header")]
     #[schemars(with = "HeaderName")]
     pub algorithm: String,
-    /// Header of the key id.
+    /// The header with the key id.
     #[serde(rename = "key_id_header")]
     #[schemars(with = "HeaderName")]
     pub key_id: String,
-    /// Header of the signature, in standard base64.
+    /// The header with the signature, in standard base64.
     #[serde(rename = "signature_header")]
     #[schemars(with = "HeaderName")]
     pub signature: String,
@@ -135,14 +135,15 @@ closed_set! {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuthenticityTable {
-    /// Require signatures, as the rules say.
+    /// Verify signatures. `true` needs at least one rule, and rules need `true`.
     pub enabled: bool,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,
     /// Names of the headers.
     #[serde(flatten)]
     pub headers: AuthenticityHeaders,
-    /// Rules; the first that matches the subject counts.
+    /// The first rule that matches the subject applies. Unless it is an exemption, it has one key
+    /// (`key_id` and its secret) or several (`keys`).
     #[schemars(extend("default" = []))]
     pub rules: Vec<AuthenticityRuleTable>,
 }
@@ -150,21 +151,23 @@ pub struct AuthenticityTable {
 /// What is asked of the messages of some subjects: one key (`key_id` and its place), or several (`keys`).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 pub struct AuthenticityRuleTable {
-    /// The pattern of the subjects; `>` is every subject.
+    /// The subject pattern of the rule; `>` is every subject. Example: `"orders.signed.>"`.
     pub subject: SubjectPattern,
-    /// Ask for a signature; `false` = these subjects are exempt, and the rule takes no key.
+    /// `false` exempts these subjects from signatures; the rule then takes no key.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// The algorithm. Required, unless the rule is an exemption.
+    /// `hmac-sha256` takes a shared key of 32 to 1024 bytes, `ed25519` a public key of 32 bytes.
+    /// Required, unless the rule is an exemption. Example: `"ed25519"`.
     pub algorithm: Option<Algorithm>,
-    /// Id of the only key.
+    /// The id of the rule's only key. Example: `"orders-2026"`.
     key_id: Option<String>,
     #[serde(flatten)]
     place: KeyPlace,
-    /// Several keys, so that old and new ones overlap; instead of `key_id` and its place.
+    /// Several keys instead of one, so that old and new ones overlap during a rotation. Their ids
+    /// must differ.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     keys: Vec<KeyTable>,
-    /// What is signed beside the payload.
+    /// The fields that the signature covers besides the payload.
     #[serde(default = "usual_fields")]
     pub signed_fields: Vec<SignedField>,
 }
@@ -173,13 +176,15 @@ pub struct AuthenticityRuleTable {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct KeyTable {
-    /// The id that producers send. Required.
+    /// The id that producers send. Required. Example: `"orders-2027"`.
     key_id: Option<String>,
     #[serde(flatten)]
     place: KeyPlace,
-    /// The key verifies no message that the stream stored before this time (RFC 3339).
+    /// The key is not valid for messages that the stream stored before this time.
+    /// Example: `"2026-12-01T00:00:00Z"`.
     not_before: Option<Timestamp>,
-    /// The key verifies no message that the stream stored after this time (RFC 3339).
+    /// The key is not valid for messages that the stream stored after this time.
+    /// Example: `"2027-12-31T23:59:59Z"`.
     not_after: Option<Timestamp>,
 }
 

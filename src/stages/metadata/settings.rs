@@ -22,7 +22,8 @@ pub struct MetadataSettings {
     /// Names of the headers.
     #[serde(flatten)]
     pub headers: MetadataHeaders,
-    /// Rules; for each field the first that matches the subject and sets the field counts.
+    /// Values for messages without the header. For each field, the first rule that matches the
+    /// subject and sets the field applies.
     #[schemars(extend("default" = []))]
     pub rules: Vec<MetadataRule>,
     /// Values where no rule sets a field.
@@ -38,19 +39,19 @@ pub struct MetadataSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MetadataHeaders {
-    /// Header of the priority.
+    /// The header with the priority.
     #[serde(rename = "priority_header")]
     #[schemars(with = "HeaderName")]
     pub priority: String,
-    /// Header of the classification.
+    /// The header with the classification.
     #[serde(rename = "classification_header")]
     #[schemars(with = "HeaderName")]
     pub classification: String,
-    /// Header of the labels, split on `;`.
+    /// The header with the labels, separated by `;`.
     #[serde(rename = "labels_header")]
     #[schemars(with = "HeaderName")]
     pub labels: String,
-    /// Header of the mission metadata, a JSON object.
+    /// The header with the mission metadata, a JSON object.
     #[serde(rename = "mission_metadata_header")]
     #[schemars(with = "HeaderName")]
     pub mission_metadata: String,
@@ -70,7 +71,7 @@ impl Default for MetadataHeaders {
 /// Metadata of the messages of some subjects.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub struct MetadataRule {
-    /// The pattern of the subjects; `>` is every subject.
+    /// The subject pattern of the rule; `>` is every subject. Example: `"orders.urgent.>"`.
     pub subject: SubjectPattern,
     /// The values.
     #[serde(flatten)]
@@ -81,15 +82,15 @@ pub struct MetadataRule {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct MetadataValues {
-    /// Priority where no header gives one; a blank text means no priority.
+    /// The priority; a blank string means none. Example: `"high"`.
     #[schemars(with = "TextOrNothing")]
     pub priority: Option<Option<String>>,
-    /// Classification where no header gives one; a blank text means no classification.
+    /// The classification; a blank string means none. Example: `"restricted"`.
     #[schemars(with = "TextOrNothing")]
     pub classification: Option<Option<String>>,
-    /// Labels where no header gives them; an empty list means no labels.
+    /// The labels; an empty list means none. Example: `["orders", "urgent"]`.
     pub labels: Option<Vec<String>>,
-    /// Mission metadata where no header gives it, a JSON object as text; a blank text means no mission metadata.
+    /// The mission metadata; a blank string means none. Example: `'{"origin": "orders"}'`.
     #[schemars(with = "JsonObject")]
     pub mission_metadata: Option<Option<String>>,
 }
@@ -98,15 +99,15 @@ pub struct MetadataValues {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct DefaultKeys {
-    /// Priority where neither header nor rule gives one.
+    /// The priority if no header or rule gives one. Example: `"routine"`.
     #[schemars(with = "TextOrNothing")]
     default_priority: Option<Option<String>>,
-    /// Classification where neither header nor rule gives one.
+    /// The classification if no header or rule gives one. Example: `"internal"`.
     #[schemars(with = "TextOrNothing")]
     default_classification: Option<Option<String>>,
-    /// Labels where neither header nor rule gives them.
+    /// The labels if no header or rule gives them. Example: `["unreviewed"]`.
     default_labels: Option<Vec<String>>,
-    /// Mission metadata where neither header nor rule gives it.
+    /// The mission metadata if no header or rule gives it. Example: `'{"origin": "unknown"}'`.
     #[schemars(with = "JsonObject")]
     default_mission_metadata: Option<Option<String>>,
 }
@@ -226,7 +227,8 @@ pub enum MetadataError {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SecurityLabelTable {
-    /// Read security labels; else their header is plain data.
+    /// Read security labels; rules need `true`. With `false` their header is treated like any
+    /// other.
     pub enabled: bool,
     /// What is read.
     #[serde(flatten)]
@@ -237,19 +239,19 @@ pub struct SecurityLabelTable {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SecurityLabelSettings {
-    /// Header of the security labels.
+    /// The header with the security labels.
     #[schemars(with = "HeaderName")]
     pub header: String,
-    /// Rules; the first that matches the subject counts.
+    /// Labels for messages without the header. The first rule that matches the subject applies.
     #[schemars(extend("default" = []))]
     pub rules: Vec<SecurityLabelRule>,
-    /// Labels where neither header nor rule gives them.
+    /// The labels if no header or rule gives them. Example: `'{"classification": "internal"}'`.
     #[schemars(with = "JsonObject")]
     pub default: Option<String>,
     /// An empty list allows everything.
     #[serde(flatten)]
     pub allowed: AllowedLabels,
-    /// Largest value of the header.
+    /// The maximum size of the header's value.
     #[serde(with = "ByteSize")]
     pub max_bytes: usize,
 }
@@ -257,9 +259,10 @@ pub struct SecurityLabelSettings {
 /// Security labels of the messages of some subjects.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub struct SecurityLabelRule {
-    /// The pattern of the subjects; `>` is every subject.
+    /// The subject pattern of the rule; `>` is every subject. Example: `"orders.abroad.>"`.
     pub subject: SubjectPattern,
-    /// Security labels where no header gives them, a JSON object as text; a blank text means no labels.
+    /// The labels; a blank string means none. Required.
+    /// Example: `'{"classification": "restricted", "releasability": ["DE", "FR"]}'`.
     #[schemars(with = "JsonObject")]
     pub profile: Option<String>,
 }
@@ -280,19 +283,19 @@ impl Default for SecurityLabelSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AllowedLabels {
-    /// What `priority` may be; empty = anything.
+    /// The allowed values of `priority`; empty allows all.
     #[serde(rename = "allowed_priorities")]
     pub priorities: Vec<String>,
-    /// What `classification` may be; empty = anything.
+    /// The allowed values of `classification`; empty allows all.
     #[serde(rename = "allowed_classifications")]
     pub classifications: Vec<String>,
-    /// What each of `releasability` may be; empty = anything.
+    /// The allowed members of `releasability`; empty allows all.
     #[serde(rename = "allowed_releasability")]
     pub releasability: Vec<String>,
-    /// What each of `handling_caveats` may be; empty = anything.
+    /// The allowed members of `handling_caveats`; empty allows all.
     #[serde(rename = "allowed_handling_caveats")]
     pub handling_caveats: Vec<String>,
-    /// What `retention_category` may be; empty = anything.
+    /// The allowed values of `retention_category`; empty allows all.
     #[serde(rename = "allowed_retention_categories")]
     pub retention_categories: Vec<String>,
 }

@@ -34,13 +34,14 @@ pub struct PolicySettings {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PolicyTable {
-    /// Check messages by the rules.
+    /// Check messages against the rules. `true` needs at least one rule, and rules need `true`.
     pub enabled: bool,
-    /// Whether a violation rejects the message, or is only counted and logged.
+    /// `enforce` rejects a message that breaks a rule. `warn` counts and logs it, and passes it to
+    /// the sink.
     pub mode: PolicyMode,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,
-    /// Rules; all that match the subject apply.
+    /// All rules that match the subject apply.
     #[schemars(extend("default" = []))]
     pub rules: Vec<PolicyRule>,
 }
@@ -60,29 +61,30 @@ pub enum PolicyMode {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PolicyRule {
-    /// Pattern of the subjects.
+    /// The subject pattern of the rule; `>` is every subject.
     pub subject: SubjectPattern,
-    /// Messages need a priority.
+    /// Messages must have a priority.
     pub require_priority: bool,
-    /// Messages need a classification.
+    /// Messages must have a classification.
     pub require_classification: bool,
-    /// Messages need each of these labels.
+    /// Messages must have each of these labels.
     pub required_labels: Vec<String>,
-    /// Messages need mission metadata.
+    /// Messages must have mission metadata.
     pub require_mission_metadata: bool,
-    /// Mission metadata may have only these top-level keys.
+    /// The only top-level keys that mission metadata may have. Example: `["origin", "unit"]`.
     pub allowed_mission_metadata_keys: Option<Vec<String>>,
     /// The body must be an encrypted payload envelope.
     pub require_encrypted_payload: bool,
-    /// The largest body; not above `size_policy.max_payload_bytes`.
+    /// The maximum size of the body. At most `size_policy.max_payload_bytes`. Example: `"1 MiB"`.
     #[serde(with = "ByteSize")]
     pub max_payload_bytes: Option<usize>,
-    /// The lowest QoS of a message that came through MQTT: 0, 1 or 2.
+    /// The minimum QoS of a message that came through MQTT. Example: `1`.
     #[schemars(range(max = 2))]
     pub require_mqtt_qos: Option<u8>,
     /// The body must be strict JSON.
     pub require_json: bool,
-    /// File with a JSON Schema that the body fits, read at start and again on SIGHUP; it refers to no other document.
+    /// A file with a JSON Schema that the body must match. It must not refer to other documents. It
+    /// is read at startup and on SIGHUP. Example: `"/etc/jetsink/order.schema.json"`.
     pub json_schema: Option<PathBuf>,
 }
 
