@@ -261,7 +261,7 @@ pub struct SecurityLabelSettings {
 pub struct SecurityLabelRule {
     /// The subject pattern of the rule; `>` is every subject. Example: `"orders.abroad.>"`.
     pub subject: SubjectPattern,
-    /// The labels; a blank string means none. Required.
+    /// The labels as a JSON object; a blank string means none.
     /// Example: `'{"classification": "restricted", "releasability": ["DE", "FR"]}'`.
     #[schemars(with = "JsonObject")]
     pub profile: Option<String>,

@@ -1,0 +1,146 @@
+//! Generates the key tables of docs/reference/configuration.md and all of config/jetsink.toml from
+//! the JSON Schema of the configuration, and tests that both files are current. To rewrite them:
+//!
+//! ```sh
+//! JETSINK_UPDATE_REFERENCE=1 cargo test --test reference
+//! ```
+//!
+//! The texts are the doc comments of the settings structs. Three phrases in them have a meaning:
+//!
+//! - A sentence that begins with `Required` marks a key that has to be set.
+//! - ``Example: `"value"`.`` at the end gives a TOML value for a key that has no default.
+//! - `See docs/guides/consumers.md.` becomes a link, with or without an `#anchor`.
+
+#[cfg(test)]
+mod example_file;
+#[cfg(test)]
+mod keys;
+#[cfg(test)]
+mod page;
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::{env, fs};
+
+    use jetsink::config::{self, Environment};
+    use serde_json::json;
+
+    use crate::keys::Configuration;
+    use crate::{example_file, page};
+
+    const PAGE: &str = "docs/reference/configuration.md";
+    const EXAMPLE_FILE: &str = "config/jetsink.toml";
+    const UPDATE_VARIABLE: &str = "JETSINK_UPDATE_REFERENCE";
+
+    /// The page is written by hand up to this line.
+    const MARKER: &str = "<!-- The rest is generated from the doc comments of the settings: see tests/reference/main.rs. -->\n";
+
+    #[test]
+    fn the_page_is_current() {
+        let configuration = Configuration::from_schema(&config::schema());
+        compare_or_update(PAGE, |current| {
+            let (prose, _) = current
+                .split_once(MARKER)
+                .unwrap_or_else(|| panic!("{PAGE} lacks the line {MARKER}"));
+            format!("{prose}{MARKER}{}", page::render(&configuration))
+        });
+    }
+
+    #[test]
+    fn the_example_file_is_current() {
+        let configuration = Configuration::from_schema(&config::schema());
+        compare_or_update(EXAMPLE_FILE, |_| example_file::render(&configuration));
+    }
+
+    #[test]
+    fn the_example_file_loads_without_warnings() {
+        let configuration = Configuration::from_schema(&config::schema());
+        let text = example_file::render(&configuration);
+        let loaded = config::parse(&text, Path::new(EXAMPLE_FILE), &Environment::default());
+        assert_eq!(loaded.unwrap().settings.warnings, Vec::<String>::new());
+    }
+
+    fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let current = fs::read_to_string(&path).unwrap();
+        let generated = generate(&current);
+        if current == generated {
+            return;
+        }
+        if env::var_os(UPDATE_VARIABLE).is_some_and(|value| value == "1") {
+            fs::write(&path, generated).unwrap();
+            return;
+        }
+        let equal_lines = current
+            .lines()
+            .zip(generated.lines())
+            .take_while(|(current, generated)| current == generated)
+            .count();
+        panic!(
+            "{file}:{} differs from the doc comments of the settings\n\
+             in the file: {}\n\
+             generated:   {}\n\
+             Edit the doc comments, then run: {UPDATE_VARIABLE}=1 cargo test --test reference",
+            equal_lines + 1,
+            current.lines().nth(equal_lines).unwrap_or_default(),
+            generated.lines().nth(equal_lines).unwrap_or_default(),
+        );
+    }
+
+    /// Two sinks with the same map, whose values have a short and a long form.
+    fn two_sinks_with_columns() -> Configuration {
+        let long_form = json!({
+            "type": "object",
+            "required": ["from"],
+            "properties": {
+                "from": { "type": "string", "description": "The source." },
+                "type": { "enum": ["text", "time"], "default": "text", "description": "The type." },
+            },
+        });
+        let sink = json!({
+            "type": "object",
+            "description": "A sink.",
+            "properties": {
+                "columns": {
+                    "type": "object",
+                    "description": "The columns.\nExample: `{ id = \"payload.id\" }`.",
+                    "additionalProperties": {
+                        "anyOf": [{ "type": "string", "format": "jetsink-field-path" }, long_form],
+                    },
+                },
+            },
+        });
+        let sink_type = json!({ "enum": ["a", "b"], "default": "a", "description": "The sink." });
+        Configuration::from_schema(&json!({
+            "properties": {
+                "sink": {
+                    "type": "object",
+                    "description": "The sinks.",
+                    "properties": { "type": sink_type, "a": sink, "b": sink },
+                },
+            },
+        }))
+    }
+
+    #[test]
+    fn the_page_describes_the_long_form_of_a_shared_map_once() {
+        let page = page::render(&two_sinks_with_columns());
+        for row in [
+            "| `columns.NAME` | [field path](field-paths.md) or table | not set | The columns.",
+            "| `columns.NAME.from` | string | required | The source. |",
+            "| `columns.NAME.type` | `text`, `time` | `\"text\"` | The type. |",
+        ] {
+            assert_eq!(page.matches(row).count(), 1, "{row}\n{page}");
+        }
+    }
+
+    #[test]
+    fn the_example_file_shows_a_shared_map_in_each_sink_and_describes_it_once() {
+        let file = example_file::render(&two_sinks_with_columns());
+        let example = "\n#columns = { id = \"payload.id\" }  # example\n";
+        assert_eq!(file.matches(example).count(), 2, "{file}");
+        let long_form = "# columns.NAME.type: The type. Values: text, time. Default: \"text\".\n";
+        assert_eq!(file.matches(long_form).count(), 1, "{file}");
+    }
+}

@@ -1,0 +1,169 @@
+//! The generated part of docs/reference/configuration.md: a table of keys for each section.
+
+use crate::keys::{Configuration, Key, Kind};
+
+const TABLE_HEAD: &str = "\n| key | type | default | meaning |\n|---|---|---|---|\n";
+
+pub(crate) fn render(configuration: &Configuration) -> String {
+    let mut page = String::new();
+    for section in &configuration.sections {
+        page += &format!("\n### `[{}]`\n\n", section.name);
+        page += &format!("{}\n", with_links(&section.description));
+        page += &table(section.kind.keys());
+    }
+    for sink in &configuration.sinks {
+        page += &sink_section(sink, configuration);
+    }
+    page + &shared_keys(configuration)
+}
+
+fn sink_section(sink: &Key, configuration: &Configuration) -> String {
+    let (shared, specific): (Vec<_>, Vec<_>) = sink
+        .kind
+        .keys()
+        .iter()
+        .partition(|key| configuration.sinks_sharing(key).is_some());
+    let mut text = format!("\n### `[sink.{}]`\n\n", sink.name);
+    text += &format!("{}\n", with_links(&sink.description));
+    if !specific.is_empty() {
+        text += &table(specific);
+    }
+    if !shared.is_empty() {
+        let names: Vec<_> = shared.iter().map(|key| label(key, "")).collect();
+        text += &format!("\n[Shared keys](#shared-keys): {}.\n", names.join(", "));
+    }
+    text
+}
+
+/// The keys that several sinks have, each once, in one table for each group of sinks.
+fn shared_keys(configuration: &Configuration) -> String {
+    let mut groups: Vec<(Vec<&str>, Vec<&Key>)> = Vec::new();
+    for key in configuration.sinks.iter().flat_map(|sink| sink.kind.keys()) {
+        let Some(sinks) = configuration.sinks_sharing(key) else {
+            continue;
+        };
+        match groups.iter_mut().find(|(group, _)| *group == sinks) {
+            Some((_, keys)) if keys.contains(&key) => {}
+            Some((_, keys)) => keys.push(key),
+            None => groups.push((sinks, vec![key])),
+        }
+    }
+
+    let mut text = String::from("\n### Shared keys\n");
+    for (sinks, keys) in groups {
+        text += &format!("\nIn the sinks {}:\n", code_list(&sinks));
+        text += &table(keys);
+    }
+    text
+}
+
+fn table<'key>(keys: impl IntoIterator<Item = &'key Key>) -> String {
+    let rows: String = keys.into_iter().map(|key| rows(key, "")).collect();
+    format!("{TABLE_HEAD}{rows}")
+}
+
+/// The row of a key, and the rows of the keys inside it.
+fn rows(key: &Key, prefix: &str) -> String {
+    let default = match &key.default {
+        _ if key.is_section() => String::new(),
+        _ if key.is_required => "required".to_owned(),
+        Some(value) => format!("`{value}`"),
+        None => "not set".to_owned(),
+    };
+    let mut meaning = with_links(&key.description);
+    // The type alone does not show how to write a map. Other examples are only in the example file.
+    if let (Kind::Map(_), Some(example)) = (&key.kind, &key.example) {
+        meaning += &format!(" Example: `{example}`.");
+    }
+    let cells = [label(key, prefix), type_name(&key.kind), default, meaning];
+    let cells = cells.map(|cell| cell.replace('|', "\\|"));
+
+    let mut text = format!("| {} |\n", cells.join(" | "));
+    let prefix = format!("{}.", path(key, prefix));
+    for inner in key.kind.keys() {
+        text += &rows(inner, &prefix);
+    }
+    text
+}
+
+fn label(key: &Key, prefix: &str) -> String {
+    let path = path(key, prefix);
+    if key.kind == Kind::Secret {
+        format!("`{path}_file`/`_env`/`_credential`")
+    } else {
+        format!("`{path}`")
+    }
+}
+
+fn path(key: &Key, prefix: &str) -> String {
+    let name = &key.name;
+    if matches!(key.kind, Kind::Tables(_)) {
+        format!("{prefix}{name}[]")
+    } else if matches!(key.kind, Kind::Map(_)) {
+        format!("{prefix}{name}.NAME")
+    } else {
+        format!("{prefix}{name}")
+    }
+}
+
+fn type_name(kind: &Kind) -> String {
+    match kind {
+        Kind::String(format) => string_type(format.as_deref()).to_owned(),
+        Kind::Boolean => "boolean".to_owned(),
+        Kind::Number { name, range: None } => name.clone(),
+        Kind::Number {
+            name,
+            range: Some(range),
+        } => format!("{name}, {range}"),
+        Kind::Choice(values) => code_list(values),
+        Kind::Secret => "[secret](#secrets)".to_owned(),
+        Kind::List(member) if member.choices().is_empty() => {
+            format!("list of {}s", type_name(member))
+        }
+        Kind::List(member) => format!("list of {}", type_name(member)),
+        Kind::Table(_) => "table".to_owned(),
+        Kind::Tables(_) => "list of tables".to_owned(),
+        // The row is that of `key.NAME`.
+        Kind::Map(values) => type_name(values),
+        Kind::AnyOf(forms) => forms.iter().map(type_name).collect::<Vec<_>>().join(" or "),
+    }
+}
+
+fn string_type(format: Option<&str>) -> &'static str {
+    match format {
+        Some("jetsink-address") => "address",
+        Some("jetsink-duration") => "duration",
+        Some("jetsink-field-path") => "[field path](field-paths.md)",
+        Some("jetsink-file") => "path",
+        Some("jetsink-json-object" | "jetsink-json-texts") => "JSON object in a string",
+        Some("jetsink-size") => "size",
+        Some("jetsink-subject") => "subject",
+        Some("jetsink-template") => "[template](field-paths.md#templates)",
+        Some("jetsink-time") => "time",
+        Some("jetsink-url") => "URL",
+        _ => "string",
+    }
+}
+
+fn code_list(names: &[impl AsRef<str>]) -> String {
+    let names = names.iter().map(|name| format!("`{}`", name.as_ref()));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+fn with_links(description: &str) -> String {
+    let words: Vec<_> = description
+        .split(' ')
+        .map(|word| link(word).unwrap_or_else(|| word.to_owned()))
+        .collect();
+    words.join(" ")
+}
+
+/// A link for a word such as `docs/guides/scaling.md`, labelled with its anchor or its file name.
+fn link(word: &str) -> Option<String> {
+    let reference = word.trim_end_matches(['.', ',', ';', ':']);
+    let punctuation = word.strip_prefix(reference)?;
+    let target = reference.strip_prefix("docs/")?;
+    let name = target.rsplit(['/', '#']).next()?;
+    let label = name.trim_end_matches(".md").replace('-', " ");
+    Some(format!("[{label}](../{target}){punctuation}"))
+}
