@@ -5,6 +5,7 @@
 //! does not have what was asked for (`EX_UNAVAILABLE`); 78 = the configuration is not valid (`EX_CONFIG`). `run` has some more.
 
 mod check;
+mod columns;
 mod completions;
 mod config_import;
 mod consumer;
@@ -80,6 +81,8 @@ enum Command {
     Test(test_cases::Arguments),
     /// Explain what a configuration does with a message, and which rules apply
     Explain(explain::Arguments),
+    /// Propose typed columns for a table from the newest messages, without consuming them
+    Columns(columns::Arguments),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]
     Dlq(Box<dlq::Command>),
@@ -139,6 +142,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Verify(arguments) => verify::run(arguments),
         Command::Test(arguments) => test_cases::run(arguments),
         Command::Explain(arguments) => explain::run(arguments),
+        Command::Columns(arguments) => columns::run(arguments),
         Command::Dlq(command) => dlq::run(command),
         Command::Consumer(command) => consumer::run(command),
         Command::Config(command) => config_import::run(command),

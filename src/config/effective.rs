@@ -257,7 +257,7 @@ fn toml_text(value: &Value, origin: &Origin) -> Option<String> {
 
 /// A value in the form that jetsink shows. The tables of a list get their defaults.
 fn redacted(value: &Value, kind: &Kind) -> Value {
-    match (kind, value) {
+    match (kind.of_value(value), value) {
         (Kind::List(member), Value::Array(values)) => {
             values.iter().map(|value| redacted(value, member)).collect()
         }

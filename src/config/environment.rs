@@ -111,7 +111,11 @@ fn value_of(text: &str, kind: &Kind) -> Result<Value, Wrong> {
                 members.collect()
             })
         }
-        Kind::List(_) | Kind::Table(_) | Kind::Map(_) | Kind::Anything => Err(Wrong::new(
+        Kind::List(_)
+        | Kind::Table(_)
+        | Kind::Map(_)
+        | Kind::ShortOrLong { .. }
+        | Kind::Anything => Err(Wrong::new(
             "cannot be set by a variable",
             "set it in the file, or set one of its keys",
         )),

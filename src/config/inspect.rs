@@ -19,7 +19,7 @@ use crate::message::record::{FieldPath, Template};
 /// Checks what is written. `file` is named in messages about values without a place.
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {
     let sink = written.sink(root).to_owned();
-    let Written { tree, places } = written;
+    let Written { tree, places, .. } = written;
     let mut inspection = Inspection {
         root,
         sink: &sink,
@@ -122,6 +122,7 @@ impl Inspection<'_> {
 
     /// Checks a value. Returns false if jetsink must leave the value out.
     fn value(&mut self, value: &mut Value, kind: &Kind, path: &str) -> bool {
+        let kind = kind.of_value(value);
         if let Some(warning) = spelling::normalize(value, kind) {
             self.warn(path, &warning);
         }
@@ -296,6 +297,7 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
         Kind::Number(_) => ("a number", "a number such as 1.5"),
         Kind::List(_) => ("a list", "a list in brackets"),
         Kind::Table(_) | Kind::Map(_) => ("a table", "a table of keys"),
+        Kind::ShortOrLong { .. } => ("text or a table", "text in quotes"),
         Kind::Anything => ("anything", "anything"),
     }
 }

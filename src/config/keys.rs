@@ -35,8 +35,23 @@ pub(super) enum Kind {
     Table(Table),
     /// A table whose keys the operator chooses, such as the columns of a table.
     Map(Box<Self>),
+    /// A single value, or a table that says more.
+    ShortOrLong {
+        short: Box<Self>,
+        long: Box<Self>,
+    },
     /// jetsink does not check the value.
     Anything,
+}
+
+impl Kind {
+    /// Of a key with two forms, the one that this value has.
+    pub(super) fn of_value(&self, value: &Value) -> &Self {
+        let Self::ShortOrLong { short, long } = self else {
+            return self;
+        };
+        if value.is_object() { long } else { short }
+    }
 }
 
 /// The JSON Schema of the configuration.
@@ -152,6 +167,16 @@ fn table_of(schema: &Value) -> Table {
 fn kind_of(schema: &Value) -> Kind {
     if let Some(choices) = choices_of(schema) {
         return Kind::Choice(choices);
+    }
+    if let Some([short, long]) = schema
+        .get("anyOf")
+        .and_then(Value::as_array)
+        .map(Vec::as_slice)
+    {
+        return Kind::ShortOrLong {
+            short: Box::new(kind_of(short)),
+            long: Box::new(kind_of(long)),
+        };
     }
     let text = |name| schema.get(name).and_then(Value::as_str);
     match text("type") {
@@ -297,7 +322,10 @@ mod tests {
     #[test]
     fn the_schema_has_no_null_and_denies_unknown_keys() {
         let text = schema().to_string();
-        assert!(!text.contains("null"), "{text}");
+        assert!(
+            !text.contains("\"null\"") && !text.contains(":null"),
+            "{text}"
+        );
         assert!(text.contains("\"additionalProperties\":false"));
     }
 }

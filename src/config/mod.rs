@@ -107,13 +107,7 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
     let fitted = defaults::give_way(&mut sections, &written.places, &mut findings.warnings);
     let effective = Effective::new(&written, &of_sink, table, &sections).with_fitted(fitted);
     let instance = environment.instance();
-    let settings = validate::validate(
-        sections,
-        path,
-        &written.places,
-        instance.as_deref(),
-        &mut findings,
-    );
+    let settings = validate::validate(sections, path, &written, instance.as_deref(), &mut findings);
     if !findings.problems.is_empty() {
         return Err(invalid(findings));
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::defaults::{ack_wait, defaulted};
 use super::keys::join;
 use super::settings::{Sections, Settings};
-use super::written::{Findings, Places, place_of};
+use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
 use crate::dead_letter::Redaction;
@@ -20,13 +20,15 @@ use crate::stages::policy::Policy;
 pub(super) fn validate(
     mut sections: Sections,
     file: &Path,
-    places: &Places,
+    written: &Written,
     instance: Option<&str>,
     findings: &mut Findings,
 ) -> Settings {
+    let places = &written.places;
     let mut run = Run {
         file,
         places,
+        in_order: written.paths_in_order(),
         findings,
     };
     run.section("nats", |checks| sections.nats.check_values(checks));
@@ -100,6 +102,8 @@ pub(super) fn validate(
 struct Run<'run> {
     file: &'run Path,
     places: &'run Places,
+    /// The paths of `places`, in the order in which they are written.
+    in_order: Vec<&'run str>,
     findings: &'run mut Findings,
 }
 
@@ -116,12 +120,11 @@ impl<'run> Run<'run> {
     where
         'run: 'a,
     {
-        let places: &'run Places = self.places;
-        let within = |path: &'run String| match section {
-            "" => Some(path.as_str()),
+        let within = |path: &&'run str| match section {
+            "" => Some(*path),
             section => path.strip_prefix(section)?.strip_prefix('.'),
         };
-        Checks::new(section, places.keys().filter_map(within).collect())
+        Checks::new(section, self.in_order.iter().filter_map(within).collect())
     }
 
     /// Reports the mistakes, except those about a key that is wrong already. A message names the first of its keys that is

@@ -19,6 +19,8 @@ pub(super) struct Written {
     pub(super) tree: Map<String, Value>,
     /// Where each value is written.
     pub(super) places: Places,
+    /// The position of each path among those of the file.
+    pub(super) order: BTreeMap<String, usize>,
 }
 
 /// The mistakes that were found.
@@ -40,6 +42,13 @@ impl Written {
             .get("sink")
             .and_then(|sink| sink.get("type")?.as_str());
         written.unwrap_or_else(|| keys::default_sink(root))
+    }
+
+    /// All paths: those of the file in its order, then those that only the environment sets.
+    pub(super) fn paths_in_order(&self) -> Vec<&str> {
+        let mut paths: Vec<_> = self.places.keys().map(String::as_str).collect();
+        paths.sort_by_key(|path| self.order.get(*path).unwrap_or(&usize::MAX));
+        paths
     }
 
     /// Sets a value. An earlier value of the same path goes, with the places of its list members.

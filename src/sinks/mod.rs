@@ -34,20 +34,10 @@ mod version_0_1;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
-pub use settings::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+pub use settings::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
 
 #[doc(hidden)]
 pub use crate::old_paths::sinks::*;
-
-// Temporary aliases, for the database sinks that still use the old paths.
-#[allow(unused_imports, reason = "temporary")]
-use kit::driver;
-#[cfg(any(feature = "clickhouse", feature = "postgres"))]
-#[allow(unused_imports, reason = "temporary")]
-use kit::url;
-#[cfg(feature = "clickhouse")]
-#[allow(unused_imports, reason = "temporary")]
-use kit::web;
 
 registry::sinks! {
     file: file::FileSettings,

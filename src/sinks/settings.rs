@@ -54,6 +54,15 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// For a sink that writes into a table: the row of this message, if the table has the types that
+    /// the configuration declares. `jetsink explain` calls this method. It opens and writes nothing.
+    ///
+    /// # Errors
+    /// A value does not fit its column.
+    fn row(&self, _envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
+        Ok(Vec::new())
+    }
+
     /// Looks at the destination and changes no records: at each start of the daemon, and for `jetsink check --connect`.
     /// The method must return within seconds, also when the destination is down.
     fn check_destination<'a>(
@@ -68,6 +77,23 @@ pub trait SinkSettings: Send + Sync {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
+}
+
+/// One column of [`SinkSettings::row`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RowValue {
+    /// The name of the column.
+    pub column: String,
+    /// Its type in the database; `None` if only the database knows it.
+    #[serde(rename = "type")]
+    pub column_type: Option<String>,
+    /// The value as text; `None` if the message has none.
+    pub value: Option<String>,
+    /// The value is known to fit. Otherwise the table decides.
+    pub is_converted: bool,
+    /// The column gets its default, since the message has no value.
+    pub uses_default: bool,
 }
 
 /// Defaults of `[delivery]` that suit a sink. `None` = the default of jetsink.

@@ -99,19 +99,11 @@ const OLD_PATHS: &[(&str, &str)] = &[
 const NOT_YET_REWRITTEN: &[&str] = &[
     "src/app",
     "src/app.rs",
-    "src/base/json",
-    "src/cli/columns",
     "src/cli/dlq/redrive/pipeline.rs",
-    "src/cli/explain",
     "src/cli/run.rs",
     "src/daemon",
-    "src/message/record",
     "src/pipeline",
     "src/runner",
-    "src/sinks/clickhouse",
-    "src/sinks/kit/table",
-    "src/sinks/postgres",
-    "src/sinks/sqlite",
 ];
 
 /// If this is a path of an earlier release, the layer that has its item now.

@@ -1,11 +1,12 @@
 //! Finds one value in JSON text without building the other values.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::strict::Key;
+use super::strict::{Key, USUAL_KEYS};
 
 /// The value of a field, as it is written. `None` if the text is no object or has no such field.
 #[must_use]
@@ -19,10 +20,48 @@ pub fn field<'json>(json: &'json str, name: &str) -> Option<&'json str> {
 /// One item of an array, counted from 0, as it is written. `None` if the text is no array or has no such item.
 #[must_use]
 pub fn item(json: &str, index: usize) -> Option<&str> {
-    serde_json::from_str::<Vec<&RawValue>>(json)
-        .ok()?
-        .get(index)
-        .map(|found| found.get())
+    items(json)?.get(index).copied()
+}
+
+/// The items of an array, as they are written.
+pub(crate) fn items(json: &str) -> Option<Vec<&str>> {
+    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    Some(items.into_iter().map(RawValue::get).collect())
+}
+
+/// The fields of an object in their order, each value as it is written.
+pub(crate) fn fields(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    serde_json::Deserializer::from_str(json)
+        .deserialize_map(Fields)
+        .ok()
+}
+
+/// The content of a string, for a value that is known to be valid JSON.
+pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    if content.contains('\\') {
+        serde_json::from_str(json).ok().map(Cow::Owned)
+    } else {
+        Some(content.into())
+    }
+}
+
+struct Fields;
+
+impl<'json> Visitor<'json> for Fields {
+    type Value = Vec<(Cow<'json, str>, &'json str)>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'json>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Vec::with_capacity(USUAL_KEYS);
+        while let Some((Key(name), value)) = entries.next_entry::<_, &RawValue>()? {
+            fields.push((name, value.get()));
+        }
+        Ok(fields)
+    }
 }
 
 struct Field<'name>(&'name str);

@@ -14,7 +14,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 pub const MAX_DEPTH: usize = 126;
 
 /// Room for the keys of usual payloads, so that one allocation is enough.
-const USUAL_KEYS: usize = 16;
+pub(super) const USUAL_KEYS: usize = 16;
 
 /// The payload as text without the white space around it, if it is one strict JSON value.
 #[must_use]

@@ -57,7 +57,7 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// The keys and tables that someone has written.
+    /// The keys and tables that someone has written, in the order of the file.
     #[must_use]
     pub fn written(&self) -> &[&'a str] {
         &self.written

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer};
 
-use super::{ByteSize, Span, Url, duration, size};
+use super::{ByteSize, DataType, Span, Url, duration, size};
 use crate::base::clock::Timestamp;
 use crate::base::closed_set::closed_set;
 use crate::base::json;
@@ -55,6 +55,8 @@ closed_set! {
         VariableName = "jetsink-variable",
         /// The name of a systemd credential that contains a secret.
         CredentialName = "jetsink-credential",
+        /// The type of a column, such as `integer` or `text[]`.
+        DataTypeName = "jetsink-column-type",
     }
 }
 
@@ -147,6 +149,12 @@ impl Form {
                     .err()
                     .map(|_| "is not an address and a port".into()),
                 "write \"127.0.0.1:9464\", \"[::1]:9464\" or \":9464\"; no name but localhost is resolved",
+            ),
+            Self::DataTypeName => (
+                text.parse::<DataType>()
+                    .err()
+                    .map(|error| error.to_string()),
+                DataType::CHOICES,
             ),
             Self::VariableName => (
                 (!is_variable(text)).then(|| "is not the name of an environment variable".into()),
@@ -262,6 +270,7 @@ forms! {
     FilePath,
     VariableName,
     CredentialName,
+    DataTypeName,
 }
 
 has_form! {

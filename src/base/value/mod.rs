@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 mod checks;
+mod data_type;
 mod defaulted;
 pub mod duration;
 mod form;
@@ -13,11 +14,12 @@ mod url;
 use std::path::Path;
 
 pub use checks::{Checks, Mistake};
+pub(crate) use data_type::{DataType, Digits};
 pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
-    Address, CredentialName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name, Server,
-    TextOrNothing, VariableName, Wrong,
+    Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name,
+    Server, TextOrNothing, VariableName, Wrong,
 };
 pub use secret::Password;
 pub use size::ByteSize;

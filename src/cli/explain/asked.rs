@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::Rule;
 use super::finding::FindingReport;
-use crate::checks::policy::Policy;
 use crate::config::Effective;
+use crate::stages::policy::Policy;
 
 /// What happens to a subject that no rule covers.
 pub(super) fn unmatched(allowed: bool) -> String {

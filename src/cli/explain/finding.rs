@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use crate::checks::explain::Finding;
+use crate::base::error::chain;
 use crate::cli::output::on_one_line;
 use crate::delivery::{Rejection, Verdict};
-use crate::nats::chain;
+use crate::stages::explain::Finding;
 
 /// What a check says.
 #[derive(Clone, Serialize)]

@@ -2,6 +2,7 @@
 
 mod asked;
 pub(super) mod finding;
+mod row;
 
 use clap::{ArgGroup, Args};
 use serde::Serialize;
@@ -11,12 +12,12 @@ use self::finding::{FindingReport, Outcome};
 use super::message::{MessageArguments, WithoutPayload};
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, refuse_input};
-use crate::checks::explain::{Explanation, Origin, SignatureRuleFound, explain};
+use crate::base::text::counted;
 use crate::config::{Effective, Loaded, Settings};
 use crate::dead_letter::Format as LetterFormat;
 use crate::delivery::Verdict;
-use crate::envelope::{Envelope, SourceNames};
-use crate::text::counted;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["subject", "message"]))]
@@ -86,6 +87,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         }),
         ("policy", policy(&settings, &effective, &explanation)),
     ];
+    let mut row = Vec::new();
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
         Ok(verdict) => {
@@ -93,17 +95,26 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 metadata: explanation.metadata.clone(),
                 ..envelope.clone()
             };
-            let refusal = settings.sink.chosen().refuses(&checked);
-            refusal.map_or_else(
-                || verdict.into(),
-                |refusal| (&Verdict::Rejected(refusal.into())).into(),
-            )
+            let sink = settings.sink.chosen();
+            match sink
+                .refuses(&checked)
+                .map_or_else(|| sink.row(&checked), Err)
+            {
+                Ok(values) => {
+                    row = values;
+                    verdict.into()
+                }
+                Err(refusal) => (&Verdict::Rejected(refusal.into())).into(),
+            }
         }
         Err(error) => FindingReport::cannot_judge(error),
     };
     let then = then(&settings, verdict.result);
     Ok(match arguments.format {
-        Format::Text => output::to_stdout(&text(&envelope, &metadata, &checks, &verdict, &then)),
+        Format::Text => {
+            let text = text(&envelope, &metadata, &checks, &verdict, &then);
+            output::to_stdout(&(text + &row::text(&row)))
+        }
         Format::Json => {
             let [(_, authenticity), (_, size), (_, policy)] = &checks;
             let mqtt = envelope
@@ -123,6 +134,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 "policy": policy,
                 "verdict": verdict,
                 "then": then,
+                "row": row,
             }))
         }
     })

@@ -75,6 +75,11 @@ impl Document<'_> {
     }
 
     fn note_line(&mut self, path: &str, line: Option<usize>) {
+        let position = self.written.order.len();
+        self.written
+            .order
+            .entry(path.to_owned())
+            .or_insert(position);
         self.written
             .places
             .insert(path.to_owned(), self.place(line));

@@ -19,7 +19,9 @@ impl Document<'_> {
 
     fn table(&mut self, table: &DeTable<'_>, parent: &str) -> Map<String, Value> {
         let mut values = Map::new();
-        for (name, value) in table {
+        let mut entries: Vec<_> = table.iter().collect();
+        entries.sort_by_key(|(name, _)| name.span().start);
+        for (name, value) in entries {
             let path = join(parent, name.get_ref());
             self.note_line(&path, Some(self.lines.at(name.span().start)));
             if let Some(value) = self.value(value, &path) {

@@ -4,22 +4,30 @@
 //! its meaning.
 
 use std::borrow::Cow;
-use std::cell::OnceCell;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::body::JsonBody;
 use super::line::RecordEncoder;
 use super::payload::{PayloadMode, Record};
-use crate::envelope::{Body, Envelope};
-use crate::json;
+use crate::base::json;
+use crate::message::envelope::{Body, Envelope};
 
 /// A path to one value of a message, such as `subject`, `headers["Trace-Id"]` or `payload.order.id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldPath {
     text: String,
     fact: Fact,
+}
+
+/// The value at a path.
+pub(crate) enum PathValue<'a> {
+    /// Text without a JSON type, such as a subject or a header.
+    Text(Cow<'a, str>),
+    /// A value within a JSON document, as it is written.
+    Json(Cow<'a, str>),
 }
 
 /// Why a text is not a field path. Messages quote only names of fields.
@@ -163,16 +171,32 @@ impl FieldPath {
     /// Returns false, and appends nothing, if the message has no such value or its value is `null`.
     #[must_use]
     pub fn write(&self, envelope: &Envelope, out: &mut String) -> bool {
-        self.write_with(envelope, &OnceCell::new(), out)
+        self.write_with(envelope, &JsonBody::new(&envelope.payload), out)
     }
 
-    /// As [`FieldPath::write`], for several paths and one message: `json` keeps the payload, so that it is checked once.
+    /// As [`FieldPath::write`], for several paths that share the parsed body.
     pub(crate) fn write_with<'a>(
         &self,
         envelope: &'a Envelope,
-        json: &OnceCell<Option<&'a str>>,
+        body: &JsonBody<'a>,
         out: &mut String,
     ) -> bool {
+        match self.find(envelope, body) {
+            Some(PathValue::Text(text)) => out.push_str(&text),
+            Some(PathValue::Json(json)) if json != "null" => {
+                out.push_str(json::string(&json).as_deref().unwrap_or(&json));
+            }
+            Some(PathValue::Json(_)) | None => return false,
+        }
+        true
+    }
+
+    /// The value, if the message has it.
+    pub(crate) fn find<'a>(
+        &self,
+        envelope: &'a Envelope,
+        body: &JsonBody<'a>,
+    ) -> Option<PathValue<'a>> {
         let metadata = &envelope.metadata;
         let text: Option<Cow<'_, str>> = match &self.fact {
             Fact::Subject => Some(envelope.subject.as_str().into()),
@@ -202,26 +226,35 @@ impl FieldPath {
             Fact::Body => (envelope.body == Body::Present)
                 .then(|| std::str::from_utf8(&envelope.payload).ok().map(Cow::from))
                 .flatten(),
-            Fact::Within(Document::Payload, steps) => {
-                let json = *json.get_or_init(|| json::strict(&envelope.payload));
-                return write_within(json, steps, out);
-            }
-            Fact::Within(Document::Labels, steps) => {
-                let labels = serde_json::to_string(&metadata.labels).ok();
-                return write_within(
-                    labels.as_deref().filter(|_| !metadata.labels.is_empty()),
-                    steps,
-                    out,
-                );
-            }
-            Fact::Within(Document::MissionMetadata, steps) => {
-                return write_within(metadata.mission_metadata.as_deref(), steps, out);
-            }
-            Fact::Within(Document::SecurityLabels, steps) => {
-                return write_within(metadata.security_labels.as_deref(), steps, out);
+            Fact::Within(document, steps) => {
+                return document.find(steps, envelope, body).map(PathValue::Json);
             }
         };
-        text.is_some_and(|text| out.write_str(&text).is_ok())
+        text.map(PathValue::Text)
+    }
+}
+
+impl Document {
+    /// The JSON to which the steps lead.
+    fn find<'a>(
+        self,
+        steps: &[Step],
+        envelope: &'a Envelope,
+        body: &JsonBody<'a>,
+    ) -> Option<Cow<'a, str>> {
+        let metadata = &envelope.metadata;
+        let found = match (self, steps) {
+            (Self::Payload, [Step::Field(name), rest @ ..]) => follow(body.field(name)?, rest),
+            (Self::Payload, _) => follow(body.text()?, steps),
+            (Self::MissionMetadata, _) => follow(metadata.mission_metadata.as_deref()?, steps),
+            (Self::SecurityLabels, _) => follow(metadata.security_labels.as_deref()?, steps),
+            (Self::Labels, _) if metadata.labels.is_empty() => None,
+            (Self::Labels, _) => {
+                let labels = serde_json::to_string(&metadata.labels).ok()?;
+                return follow(&labels, steps).map(|json| json.to_owned().into());
+            }
+        };
+        found.map(Cow::Borrowed)
     }
 }
 
@@ -358,20 +391,22 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     }
 }
 
-/// Appends the value to which the steps lead in a JSON document.
-fn write_within(json: Option<&str>, steps: &[Step], out: &mut String) -> bool {
-    let found = steps
-        .iter()
-        .try_fold(json.unwrap_or("null"), |json, step| match step {
-            Step::Field(name) => json::field(json, name),
-            Step::Item(index) => json::item(json, *index),
-        });
-    match found {
-        None | Some("null") => false,
-        Some(text) if text.starts_with('"') => {
-            serde_json::from_str::<String>(text).is_ok_and(|text| out.write_str(&text).is_ok())
-        }
-        Some(json) => out.write_str(json).is_ok(),
+/// The value to which the steps lead in a JSON document.
+fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
+    steps.iter().try_fold(json, |json, step| match step {
+        Step::Field(name) => json::field(json, name),
+        Step::Item(index) => json::item(json, *index),
+    })
+}
+
+/// The path of a field within the object at the path `parent`.
+pub(crate) fn child_path(parent: &str, name: &str) -> String {
+    let dotted = format!(".{name}");
+    if matches!(step(&dotted), Ok(Some((_, "")))) {
+        format!("{parent}{dotted}")
+    } else {
+        let escaped = name.replace('\\', "\\\\").replace('"', "\\\"");
+        format!("{parent}[\"{escaped}\"]")
     }
 }
 
@@ -380,7 +415,7 @@ mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::envelope::{Metadata, SharedMetadata};
+    use crate::message::envelope::{Metadata, SharedMetadata};
     use crate::testing::builders::envelope;
 
     fn value(path: &str, message: &Envelope) -> Option<String> {

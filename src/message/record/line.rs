@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::payload::{PayloadMode, PayloadWriter, Record, write_base64};
 use super::time_text::TimeText;
+use crate::base::json;
 use crate::disposition::Refusal;
-use crate::envelope::{Body, Envelope, Headers, Metadata, Origin};
-use crate::json;
+use crate::message::envelope::{Body, Envelope, Headers, Metadata, Origin};
 
 /// Estimated size of a full record without subject, headers and payload.
 pub(crate) const BYTES_PER_RECORD: usize = 256;
@@ -290,11 +290,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::checks::metadata::{MetadataSettings, SecurityLabelSettings};
-    use crate::checks::{Gate, GateSettings, SizeLimits};
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
+    use crate::base::reason::ReasonCode;
     use crate::delivery::{Gate as _, Verdict};
-    use crate::reason::ReasonCode;
+    use crate::stages::metadata::{MetadataSettings, SecurityLabelSettings};
+    use crate::stages::{Gate, GateSettings, SizeLimits};
     use crate::testing::builders::envelope;
 
     fn line(envelope: &Envelope) -> Vec<u8> {

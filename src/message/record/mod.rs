@@ -2,6 +2,7 @@
 //!
 //! docs/reference/records.md describes the record, docs/reference/field-paths.md the paths and templates.
 
+mod body;
 mod field_path;
 mod line;
 pub(crate) mod payload;
@@ -12,4 +13,6 @@ pub use field_path::{FieldPath, PathError};
 pub use payload::{PayloadMode, Record};
 pub use template::{Missing, Template, TemplateError};
 
+pub(crate) use body::JsonBody;
+pub(crate) use field_path::{PathValue, child_path};
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};

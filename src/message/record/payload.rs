@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::base::json;
+use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::envelope::{Body, Envelope};
-use crate::json;
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Body, Envelope};
 
 /// What is stored of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,7 +61,14 @@ impl PayloadWriter {
             out.extend_from_slice(b"null");
             return Ok(());
         }
-        let payload = &envelope.payload;
+        self.write_body(&envelope.payload, out)
+    }
+
+    /// Appends a body that is present.
+    ///
+    /// # Errors
+    /// As [`PayloadWriter::write`].
+    pub(crate) fn write_body(&mut self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Refusal> {
         match self.mode {
             PayloadMode::JsonOrEnvelope => match json::strict(payload) {
                 Some(value) => json::write_on_one_line(value, out),

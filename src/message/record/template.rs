@@ -7,8 +7,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::field_path::{FieldPath, PathError};
-use crate::clock::Timestamp;
-use crate::envelope::Envelope;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Envelope;
 
 /// A text in which jetsink fills in values of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

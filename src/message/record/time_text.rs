@@ -1,6 +1,6 @@
 //! Times as text, fast: records of one batch mostly fall into the same second.
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 
 const NANOSECONDS: i64 = 1_000_000_000;
 

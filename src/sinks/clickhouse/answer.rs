@@ -3,8 +3,8 @@
 
 use reqwest::StatusCode;
 
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
-use crate::reason::ReasonCode;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -12,6 +12,20 @@ pub(super) struct Failure {
     /// The line that ClickHouse names, from 0. Text of publishers can stand before the true number.
     pub(super) line: Option<usize>,
     fault: Fault,
+    origin: Origin,
+}
+
+/// Who has reported a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// The network or a proxy.
+    Transport,
+    /// ClickHouse, while it read the value of a column.
+    Value,
+    /// A materialized view, during an insert.
+    View,
+    /// ClickHouse, at another step.
+    Server,
 }
 
 /// What the configuration has, for the texts of failures.
@@ -26,7 +40,11 @@ pub(super) struct Names {
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        Self { line: None, fault }
+        Self {
+            line: None,
+            fault,
+            origin: Origin::Transport,
+        }
     }
 }
 
@@ -68,7 +86,53 @@ impl Failure {
             }),
             _ => Fault::transient(detail),
         };
-        Self { line, fault }
+        if column(code, text, names).is_some() {
+            Self {
+                line,
+                fault,
+                origin: Origin::Value,
+            }
+        } else if text.contains("while pushing to view") {
+            // The line would be one of the view's result, and the table can have the rows already.
+            Self {
+                line: None,
+                fault,
+                origin: Origin::View,
+            }
+        } else {
+            Self {
+                line,
+                fault,
+                origin: Origin::Server,
+            }
+        }
+    }
+
+    /// The same failure, of the trial of rows on this view.
+    pub(super) fn in_view(mut self, view: &str) -> Self {
+        if self.origin == Origin::Server {
+            self.line = None;
+            if let Fault::Refused(Refusal { detail, .. }) | Fault::Transient { detail, .. } =
+                &mut self.fault
+            {
+                *detail = format!("the materialized view {view} fails on the row: {detail}");
+            }
+        }
+        self
+    }
+
+    /// Whether an insert has failed in a view, perhaps after the table had stored its rows.
+    pub(super) fn reached_views(&self) -> bool {
+        self.origin == Origin::View
+    }
+
+    /// Whether the same request can succeed later, without anybody changing something.
+    pub(super) fn is_temporary(&self) -> bool {
+        self.origin == Origin::Transport || self.fault.is_throttling()
+    }
+
+    pub(super) fn detail(&self) -> &str {
+        self.fault.detail()
     }
 
     /// Whether the rows are to blame.
@@ -92,9 +156,9 @@ const ACCESS_DENIED: u32 = 497;
 const AUTHENTICATION_FAILED: u32 = 516;
 
 /// Errors about values. Other rows can be stored.
-const VALUES: [u32; 25] = [
-    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 321, 349, 376, 407, 441, 467,
-    469, 675, 676, 691,
+const VALUES: [u32; 27] = [
+    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 153, 321, 349, 376, 395, 407,
+    441, 467, 469, 675, 676, 691,
 ];
 
 /// The server has too much work: a quota, too many queries, too little memory, too many parts, replicas that are behind, a lock.
@@ -130,6 +194,9 @@ fn in_words(code: u32) -> &'static str {
         243 => "the disk of the server is full",
         241 => "the server lacks memory",
         252 => "the table has too many parts",
+        153 => "a division by zero",
+        349 => "a value is missing",
+        395 => "throwIf refuses the row",
         VIOLATED_CONSTRAINT => "a constraint refuses the row",
         ACCESS_DENIED => "the user lacks a privilege",
         AUTHENTICATION_FAILED => {

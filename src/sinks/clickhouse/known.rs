@@ -10,7 +10,7 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use super::Clickhouse;
 use super::answer::Failure;
 use super::session::Session;
-use crate::sinks::table::{Database as _, Layout, Rows, list, literal};
+use crate::sinks::kit::table::{Database as _, Field, Layout, Rows, list, literal};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest stream sequence
 /// in the table. For those jetsink skips the query.
@@ -97,13 +97,12 @@ struct Message<'a> {
 
 impl<'a> Message<'a> {
     fn of(rows: &'a Rows, row: usize, places: [usize; 3]) -> Self {
-        let value = |place| {
-            rows.row(row)
-                .nth(place)
-                .flatten()
-                .and_then(|value| std::str::from_utf8(value).ok())
-        };
-        let [stream, sequence, time] = places.map(|place| value(place).unwrap_or_default());
+        let [stream, sequence, time] = places.map(|position| {
+            let Some(Field::Text(text)) = rows.row(row).nth(position) else {
+                return "";
+            };
+            text
+        });
         Self {
             stream,
             sequence: sequence.parse().unwrap_or_default(),

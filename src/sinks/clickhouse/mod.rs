@@ -9,6 +9,8 @@ mod row;
 mod schema;
 mod session;
 mod settings;
+mod types;
+mod views;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +20,15 @@ use parking_lot::Mutex;
 
 pub use settings::ClickhouseSettings;
 use tokio::time::timeout;
+use tracing::error;
 
 use self::answer::Failure;
 use self::known::Known;
 use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, EpochQuery, Rows};
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::{Database, EpochQuery, Rows};
 
 /// jetsink forgets an insert that ClickHouse has not answered after this time.
 const LONGEST_INSERT: Duration = Duration::from_secs(300);
@@ -56,7 +59,7 @@ impl Clickhouse {
     async fn session(&self) -> Result<Arc<Session>, Fault> {
         let open = self.session.lock().clone();
         match open {
-            Some(session) if session.is_fresh() => Ok(session),
+            Some(session) if session.is_current(&self.settings).await => Ok(session),
             Some(_) | None => {
                 let session = Arc::new(Session::connect(&self.settings, false).await?);
                 Ok(Arc::clone(self.session.lock().insert(session)))
@@ -81,17 +84,13 @@ impl Clickhouse {
             .of(&session, rows, call.positions())
             .await
             .map_err(|failure| self.fault(failure))?;
-        let mut new = Vec::new();
-        for row in call.positions().filter(|row| !is_known(*row)) {
-            match session.refuses(rows.row(row)) {
-                Some(refusal) => call.report(row, Err(Fault::Refused(refusal))),
-                None => new.push(row),
-            }
-        }
+        let refuse = |row, refusal| call.report(row, Err(Fault::Refused(refusal)));
+        let lines = session.lines(rows, call.positions().filter(|row| !is_known(*row)), refuse);
+        let new = lines.rows;
         if new.is_empty() {
             return Ok(());
         }
-        let Err(failure) = self.send(&session, session.lines(rows, &new)).await else {
+        let Err(failure) = self.send(&session, lines.text, call).await else {
             return Ok(());
         };
         if let [only] = new.as_slice() {
@@ -104,7 +103,14 @@ impl Clickhouse {
             return Err(self.fault(failure));
         };
         // The error contains text of publishers, who could blame any line. So jetsink refuses only a row that ClickHouse refuses alone.
-        match self.send(&session, session.lines(rows, &[blamed])).await {
+        match self
+            .send(
+                &session,
+                session.lines(rows, [blamed].into_iter(), refuse).text,
+                call,
+            )
+            .await
+        {
             // jetsink writes the rows again in smaller batches, and recognizes the one that is stored now.
             Ok(()) => Err(self.fault(failure)),
             Err(alone) => {
@@ -116,20 +122,40 @@ impl Clickhouse {
         }
     }
 
-    /// Sends an insert and waits for the answer. If the caller gives up, ClickHouse may still store the rows, so a task goes on waiting.
-    async fn send(&self, session: &Arc<Session>, lines: Bytes) -> Result<(), Failure> {
-        let (session, insert) = (Arc::clone(session), self.known.begin_insert().await);
-        let answer = tokio::spawn(async move {
-            let answer = timeout(LONGEST_INSERT, session.insert(lines)).await;
-            drop(insert);
-            answer
+    /// Sends an insert and waits for the response. If the caller gives up, ClickHouse may still store
+    /// the rows, so a task goes on waiting.
+    async fn send(
+        &self,
+        session: &Arc<Session>,
+        lines: Bytes,
+        call: &Call<'_>,
+    ) -> Result<(), Failure> {
+        session.try_views(&lines).await?;
+        let session = Arc::clone(session);
+        let in_flight = self.known.begin_insert().await;
+        let response = tokio::spawn(async move {
+            let response = timeout(LONGEST_INSERT, session.insert(lines)).await;
+            drop(in_flight);
+            response
         });
-        match answer.await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) | Err(_) => {
-                Err(Fault::transient("ClickHouse did not answer an insert").into())
-            }
+        let Ok(Ok(inserted)) = response.await else {
+            return Err(Fault::transient("ClickHouse did not answer an insert").into());
+        };
+        if let Err(failure) = &inserted
+            && failure.reached_views()
+        {
+            let sequences = call
+                .messages()
+                .iter()
+                .map(|message| message.stream_sequence);
+            error!(
+                first_sequence = sequences.clone().min(),
+                last_sequence = sequences.max(),
+                detail = failure.detail(),
+                "a materialized view failed during an insert: it can lack these messages although the table has them"
+            );
         }
+        inserted
     }
 }
 

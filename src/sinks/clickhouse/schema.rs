@@ -1,22 +1,28 @@
 //! Reads the table, and says what is missing.
 
-use serde::Deserialize;
+use std::collections::BTreeSet;
 
 use super::answer::Failure;
-use super::row::inner_type;
 use super::session::Server;
+use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::disposition::Fault;
-use crate::preflight::{Code, Finding};
-use crate::sinks::table::{
-    Dialect, Layout, Missing, Table, TableColumn, list, literal, qualified, quoted,
+use crate::jetstream::preflight::{Code, Finding};
+use crate::sinks::kit::table::{
+    Dialect, Layout, Missing, Repertoire, Table, TableColumn, TextRules, list, literal, qualified,
+    quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
 const DURABLE: &str = "fsync_after_insert = 1, fsync_part_directory = 1";
 
 /// A table as it is.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Schema {
+    pub(super) database: String,
+    /// The name of the table within its database.
+    pub(super) name: String,
+    /// Database and name of each materialized view that reads from the table.
+    pub(super) views: BTreeSet<(String, String)>,
     /// `None` if the table does not exist.
     pub(super) table: Option<Table>,
     /// The engine with its settings.
@@ -32,39 +38,60 @@ impl Schema {
         name: &str,
         layout: &Layout,
     ) -> Result<Self, Failure> {
-        #[derive(Deserialize)]
-        struct Row([String; 3]);
-
         let (database, table) = match name.split_once('.') {
             Some((database, table)) => (literal(database), table),
             None => ("currentDatabase()".into(), name),
         };
-        let place =
-            |own: &str| format!("WHERE database = {database} AND {own} = {}", literal(table));
+        let filter = |column: &str| {
+            format!(
+                "WHERE database = {database} AND {column} = {}",
+                literal(table)
+            )
+        };
         let sql = format!(
-            "SELECT 'table', engine_full, sorting_key FROM system.tables {} UNION ALL \
-             SELECT 'column', name, type FROM system.columns {} FORMAT JSONCompactEachRow",
-            place("name"),
-            place("table")
+            "SELECT 'server', {database}, {times}, '' \
+             UNION ALL SELECT 'table', engine_full, sorting_key, '' FROM system.tables {of_table} \
+             UNION ALL SELECT 'view', view_database, view_name, '' FROM system.tables \
+               ARRAY JOIN dependencies_database AS view_database, dependencies_table AS view_name {of_table} \
+             UNION ALL SELECT 'column', name, type, default_expression FROM system.columns {of_columns}",
+            times = TimeSupport::QUERY,
+            of_table = filter("name"),
+            of_columns = filter("table"),
         );
-        let mut schema = Self::default();
-        for line in server.ask(sql).await?.lines() {
-            let Row([what, name, more]) = serde_json::from_str(line)
-                .map_err(|_| Fault::sink_down("the server does not answer like ClickHouse"))?;
-            // ClickHouse has a value for each column that jetsink does not write.
-            let table = schema.table.get_or_insert_default();
-            if what == "table" {
-                // jetsink recognizes messages itself, and a table with `key` is sorted by it.
-                table
-                    .unique
-                    .push(layout.unique().into_iter().map(str::to_owned).collect());
-                (schema.engine, schema.sorting_key) = (name, more);
-            } else {
-                table.columns.push(TableColumn {
-                    name,
-                    kind: more,
-                    needs_value: false,
-                });
+        let mut rows: Vec<[String; 4]> = json_rows(server, &sql).await?;
+        // The parts of a union come in any order, and the columns need what the server supports.
+        rows.sort_by_key(|[what, name, ..]| (what != "server", name.clone()));
+        let mut schema = Self {
+            name: table.to_owned(),
+            ..Self::default()
+        };
+        let mut support = TimeSupport::default();
+        for [what, name, more, default] in rows {
+            match what.as_str() {
+                "server" => {
+                    schema.database = name;
+                    support = TimeSupport::of(&more);
+                }
+                "view" => drop(schema.views.insert((name, more))),
+                "table" => {
+                    // jetsink recognizes messages itself, and a table with `key` is sorted by it.
+                    let unique = layout.unique().into_iter().map(str::to_owned).collect();
+                    schema.table.get_or_insert_default().unique.push(unique);
+                    schema.engine = name;
+                    schema.sorting_key = more;
+                }
+                // Each column has a default: without an expression, that of its type.
+                _ => schema
+                    .table
+                    .get_or_insert_default()
+                    .columns
+                    .push(TableColumn {
+                        name,
+                        column_type: column_type(&more, support),
+                        kind: more,
+                        default: Some(default),
+                        needs_value: false,
+                    }),
             }
         }
         Ok(schema)
@@ -154,6 +181,23 @@ impl Schema {
     }
 }
 
+/// The first columns of the rows of a query, which must be strings.
+pub(super) async fn json_rows<const COLUMNS: usize>(
+    server: &Server,
+    sql: &str,
+) -> Result<Vec<[String; COLUMNS]>, Failure> {
+    let response = server
+        .ask(format!("{sql} FORMAT JSONCompactEachRow"))
+        .await?;
+    let rows = response.lines().map(|line| {
+        let mut values: Vec<String> = serde_json::from_str(line).ok()?;
+        values.truncate(COLUMNS);
+        values.try_into().ok()
+    });
+    let rows: Option<_> = rows.collect();
+    rows.ok_or_else(|| Fault::sink_down("the server does not answer like ClickHouse").into())
+}
+
 /// The SQL that creates the table. Its columns have the types of the `old` one.
 pub(super) fn create(name: &str, layout: &Layout, old: Option<&Table>) -> String {
     let (version, engine) = match (layout.version().as_slice(), layout.timestamp()) {
@@ -179,11 +223,17 @@ pub(super) fn create(name: &str, layout: &Layout, old: Option<&Table>) -> String
     )
 }
 
-fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
+pub(super) fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a> {
     Dialect {
         number: "UInt64",
         time: "DateTime64(6, 'UTC')",
         json: "String CODEC(ZSTD)",
+        sql_type,
+        column_type: |name| column_type(name, TimeSupport::default()),
+        text: TextRules {
+            repertoire: Repertoire::AnyBytes,
+            validates: false,
+        },
         more_columns,
         ending,
         is_number: |kind| {

@@ -8,20 +8,27 @@ use tokio::time::Instant;
 
 use super::ClickhouseSettings;
 use super::answer::{Failure, Names, code_in_body};
-use super::row::{self, Column, Form};
-use super::schema::{Schema, create};
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use super::row;
+use super::schema::{Schema, create, dialect};
+use super::views::Views;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
-use crate::nats::chain;
-use crate::sinks::table::{Layout, Rows, qualified};
-use crate::sinks::url::UrlSettings as _;
-use crate::sinks::web;
+use crate::sinks::kit::table::{Converter, Layout, Rows, qualified};
+use crate::sinks::kit::url::UrlSettings as _;
+use crate::sinks::kit::web;
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all shards have them.
-const INSERT: [(&str, &str); 8] = [
+const INSERT: [(&str, &str); 4] = [
     ("async_insert", "0"),
     ("insert_distributed_sync", "1"),
     ("max_partitions_per_insert_block", "0"),
+    // Otherwise a URL or a profile lets a view drop the whole batch without an error.
+    ("materialized_views_ignore_errors", "0"),
+];
+
+/// Settings with which the server parses rows.
+const PARSE: [(&str, &str); 5] = [
     ("date_time_input_format", "best_effort"),
     // Otherwise ClickHouse stores the nearest time that fits.
     ("date_time_overflow_behavior", "throw"),
@@ -38,7 +45,7 @@ const READ: [(&str, &str); 2] = [
     ("use_query_cache", "0"),
 ];
 
-/// jetsink reads the table again after this time.
+/// jetsink reads the queries of the views again after this time.
 const FRESH: Duration = Duration::from_secs(10);
 
 /// A server.
@@ -80,6 +87,17 @@ impl Server {
     /// Runs a query that returns something.
     pub(super) async fn ask(&self, sql: String) -> Result<String, Failure> {
         self.send(self.url.clone(), sql.into()).await
+    }
+
+    /// Runs a query that contains rows, and parses them as an insert does.
+    pub(super) async fn parse_rows(
+        &self,
+        sql: Bytes,
+        settings: &[(&str, &str)],
+    ) -> Result<(), Failure> {
+        self.send(self.url_with(&[&PARSE, settings].concat()), sql)
+            .await
+            .map(drop)
     }
 
     /// The URL with these settings, instead of those that it has under the same names.
@@ -127,7 +145,9 @@ pub(super) struct Session {
     pub(super) layout: Layout,
     /// The table in SQL.
     pub(super) table: String,
-    columns: Vec<Column>,
+    schema: Schema,
+    converter: Converter,
+    views: Views,
     since: Instant,
 }
 
@@ -143,7 +163,7 @@ impl Session {
         let mut schema = Schema::read(&server, name, &layout)
             .await
             .map_err(cannot_use)?;
-        if creates && schema.table.is_none() && layout.is_own {
+        if creates && schema.table.is_none() && layout.is_creatable() {
             server
                 .ask(create(name, &layout, None))
                 .await
@@ -155,36 +175,34 @@ impl Session {
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));
         }
-        let kind = |name| {
-            schema
-                .table
-                .as_ref()
-                .and_then(|table| table.type_of(name))
-                .unwrap_or_default()
-        };
-        let columns = layout.names().map(|name| Column {
-            name: name.to_owned(),
-            form: Form::of(kind(name)),
-        });
+        let table = schema.table.clone().unwrap_or_default();
         Ok(Self {
+            views: Views::read(&server, &schema).await.map_err(cannot_use)?,
             server,
             table: qualified(name),
-            columns: columns.collect(),
+            converter: Converter::new(&layout, &table, dialect("", "").text),
+            schema,
             layout,
             since: Instant::now(),
         })
     }
 
-    /// Whether the types of the columns are probably still the same. ClickHouse would store a number that does not fit as another one.
-    pub(super) fn is_fresh(&self) -> bool {
-        self.since.elapsed() < FRESH
+    /// Whether the table is as it was. ClickHouse would store a number that no longer fits as another one.
+    pub(super) async fn is_current(&self, settings: &ClickhouseSettings) -> bool {
+        let read = Schema::read(&self.server, &settings.table.table, &self.layout);
+        self.since.elapsed() < FRESH && read.await.is_ok_and(|schema| schema == self.schema)
+    }
+
+    /// Whether the materialized views accept these lines. This stores nothing.
+    pub(super) async fn try_views(&self, lines: &[u8]) -> Result<(), Failure> {
+        self.views.accept(&self.server, lines).await
     }
 
     /// Inserts lines. They are stored when this returns.
     pub(super) async fn insert(&self, lines: Bytes) -> Result<(), Failure> {
         let columns = self.layout.columns_in_sql();
         let sql = format!("INSERT INTO {} ({columns}) FORMAT JSONEachRow", self.table);
-        let mut url = self.server.url_with(&INSERT);
+        let mut url = self.server.url_with(&[INSERT.as_slice(), &PARSE].concat());
         // A new token for each insert switches deduplication off. Otherwise ClickHouse drops rows that were deleted and come again.
         let Timestamp(now) = SystemClock.now();
         url.query_pairs_mut()
@@ -223,20 +241,35 @@ impl Session {
         .await
     }
 
-    /// Why ClickHouse would not keep the row as it is.
-    pub(super) fn refuses<'a>(
+    /// The lines of these rows. `refuse` gets each row that does not fit the table.
+    pub(super) fn lines(
         &self,
-        row: impl Iterator<Item = Option<&'a [u8]>>,
-    ) -> Option<Refusal> {
-        row::refuses(row, &self.columns)
-    }
-
-    /// The lines of these rows.
-    pub(super) fn lines(&self, rows: &Rows, numbers: &[usize]) -> Bytes {
+        rows: &Rows,
+        numbers: impl Iterator<Item = usize>,
+        refuse: impl Fn(usize, Refusal),
+    ) -> Lines {
         let mut text = Vec::new();
-        numbers
-            .iter()
-            .for_each(|number| row::write(rows.row(*number), &self.columns, &mut text));
-        text.into()
+        let mut written = Vec::new();
+        let mut values = Vec::new();
+        for row in numbers {
+            match self.converter.convert(rows, row, &mut values) {
+                Ok(()) => {
+                    row::write(&values, &self.layout, &mut text);
+                    written.push(row);
+                }
+                Err(refusal) => refuse(row, refusal),
+            }
+        }
+        Lines {
+            text: text.into(),
+            rows: written,
+        }
     }
+}
+
+/// Rows that are ready for an insert.
+pub(super) struct Lines {
+    pub(super) text: Bytes,
+    /// The row of each line.
+    pub(super) rows: Vec<usize>,
 }

@@ -7,17 +7,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Clickhouse;
-use super::schema::Schema;
+use super::schema::{Schema, dialect};
 use super::session::Server;
+use super::views::Views;
+use crate::base::value::{Checks, Password, Span, Url};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::preflight::Past;
-use crate::setting::{Checks, Password, Span, Url};
-use crate::sinks::table::{Layout, TableSettings, TableSink, qualified};
-use crate::sinks::tls::TlsFiles;
-use crate::sinks::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings, web};
+use crate::jetstream::preflight::Past;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::kit::web;
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,7 +69,7 @@ impl ClickhouseSettings {
             },
             ..DestinationCheck::default()
         };
-        if schema.table.is_none() && layout.is_own {
+        if schema.table.is_none() && layout.is_creatable() {
             return Ok(check);
         }
         if let Some(missing) = schema.missing(name, &layout) {
@@ -82,6 +84,10 @@ impl ClickhouseSettings {
             .await
             .is_ok_and(|value| value.trim() == "1");
         check.findings.extend(schema.warning(name, is_durable));
+        let views = Views::read(&server, &schema)
+            .await
+            .map_err(super::Failure::into_fault)?;
+        check.findings.extend(views.warnings);
         let has_rows = server
             .ask(layout.has_rows(&qualified(name), &source.stream))
             .await;
@@ -145,6 +151,10 @@ impl SinkSettings for ClickhouseSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
+    }
+
+    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
+        dialect("", "").preview(&self.table, envelope)
     }
 
     fn check_destination<'a>(

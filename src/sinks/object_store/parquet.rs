@@ -1,6 +1,5 @@
 //! Objects in the form of Apache Parquet: columns that all messages have, and columns of the configuration.
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Body, Envelope, Identity};
-use crate::message::record::{FieldPath, PayloadMode, Record, RecordEncoder};
+use crate::message::record::{FieldPath, JsonBody, PayloadMode, Record, RecordEncoder};
 
 /// The columns that each object begins with. Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
@@ -141,13 +140,13 @@ impl Columns {
     /// Adds a message.
     pub(super) fn add(&mut self, envelope: &Envelope) -> std::result::Result<(), Refusal> {
         // All values first: a message that is refused must leave nothing behind.
-        let json = OnceCell::new();
+        let body = JsonBody::new(&envelope.payload);
         let mut declared = Vec::with_capacity(self.declared.len());
         for (name, column, _) in &self.declared {
             let mut text = String::new();
             let text = column
                 .value
-                .write_with(envelope, &json, &mut text)
+                .write_with(envelope, &body, &mut text)
                 .then_some(text);
             declared.push(
                 text.map(|text| Value::parse(name, column.kind, text))

@@ -16,10 +16,10 @@ use super::faults::why_unusable;
 use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
+use crate::base::error::chain;
 use crate::disposition::Fault;
-use crate::nats::chain;
-use crate::sinks::tls::Proof;
-use crate::sinks::url::UrlSettings as _;
+use crate::sinks::kit::tls::Proof;
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// Connects to the first host that takes writes, without looking at the table.
 pub(super) async fn connect(

@@ -4,23 +4,100 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::sinks::table::Rows;
+use crate::base::json;
+use crate::disposition::Refusal;
+use crate::sinks::kit::table::{Converter, Layout, Rows, Value};
 
-pub(super) fn copy_text(rows: &Rows, numbers: Range<usize>) -> Bytes {
-    let mut text = Vec::new();
-    for row in numbers {
-        for (column, value) in rows.row(row).enumerate() {
-            if column > 0 {
-                text.push(b'\t');
+/// Rows that are ready for `COPY`, and those that do not fit the table.
+#[derive(Default)]
+pub(super) struct Lines {
+    pub(super) text: Bytes,
+    /// The row of each line.
+    pub(super) rows: Vec<usize>,
+    pub(super) refused: Vec<(usize, Refusal)>,
+    /// A value is missing whose column gets its default, which `COPY` cannot give it.
+    pub(super) needs_defaults: bool,
+}
+
+impl Lines {
+    pub(super) fn new(
+        rows: &Rows,
+        numbers: Range<usize>,
+        converter: &Converter,
+        layout: &Layout,
+    ) -> Self {
+        let uses_default: Vec<_> = layout
+            .names()
+            .map(|name| layout.uses_default(name))
+            .collect();
+        let mut lines = Self::default();
+        let mut text = Vec::new();
+        let mut values = Vec::new();
+        for row in numbers {
+            if let Err(refusal) = converter.convert(rows, row, &mut values) {
+                lines.refused.push((row, refusal));
+                continue;
             }
-            match value {
-                Some(value) => write_escaped(value, &mut text),
-                None => text.extend_from_slice(b"\\N"),
+            for (column, (value, uses_default)) in values.iter().zip(&uses_default).enumerate() {
+                if column > 0 {
+                    text.push(b'\t');
+                }
+                lines.needs_defaults |= *uses_default && matches!(value, Value::Null);
+                write_field(value, &mut text);
             }
+            text.push(b'\n');
+            lines.rows.push(row);
         }
-        text.push(b'\n');
+        lines.text = text.into();
+        lines
     }
-    text.into()
+}
+
+fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {
+    match value {
+        Value::Null => out.extend_from_slice(b"\\N"),
+        Value::Number(number) => out.extend_from_slice(number.as_bytes()),
+        Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+            write_escaped(text.as_bytes(), out)
+        }
+        Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
+        Value::Bytes(_) | Value::Array(_) | Value::Map(_) => write_escaped(&literal(value), out),
+    }
+}
+
+/// The text from which PostgreSQL reads the value.
+fn literal(value: &Value<'_>) -> Vec<u8> {
+    match value {
+        Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+            text.as_bytes().to_vec()
+        }
+        Value::Bytes(bytes) => {
+            let mut hex = b"\\x".to_vec();
+            json::write_hex(bytes, &mut hex);
+            hex
+        }
+        Value::Array(elements) => {
+            let elements: Vec<_> = elements.iter().map(array_element).collect();
+            [b"{", &*elements.join(&b','), b"}"].concat()
+        }
+        Value::Null | Value::Boolean(_) | Value::Map(_) => value.to_json(),
+    }
+}
+
+/// Quotes keep commas, braces and the word `null` within their element.
+fn array_element(value: &Value<'_>) -> Vec<u8> {
+    if matches!(value, Value::Null | Value::Array(_)) {
+        return literal(value);
+    }
+    let mut quoted = vec![b'"'];
+    for byte in literal(value) {
+        if matches!(byte, b'"' | b'\\') {
+            quoted.push(b'\\');
+        }
+        quoted.push(byte);
+    }
+    quoted.push(b'"');
+    quoted
 }
 
 fn write_escaped(mut value: &[u8], out: &mut Vec<u8>) {

@@ -6,16 +6,18 @@ use tokio_postgres::error::DbError;
 
 use super::PostgresSettings;
 use super::session::Way;
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
-use crate::reason::ReasonCode;
-use crate::sinks::table::Layout;
-use crate::sinks::url::UrlSettings as _;
+use crate::sinks::kit::table::Layout;
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// Why a transaction failed. It has stored nothing.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The row of this line cannot be stored.
-    Line(usize, Fault),
+    /// The row with this number cannot be stored.
+    Row(usize, Fault),
+    /// A column has changed since the session read the table.
+    TableChanged,
     /// The rows cannot go directly into the table, or a rehearsal proves nothing.
     Unsuited,
     /// Another program behind the same pooler has used the name of the statement.
@@ -39,11 +41,12 @@ pub(super) struct Judge {
 impl Failure {
     pub(super) fn into_fault(self) -> Fault {
         match self {
-            Self::Line(_, fault) | Self::Fault(fault) => fault,
+            Self::Row(_, fault) | Self::Fault(fault) => fault,
             Self::Unsuited => Fault::sink_down("PostgreSQL cannot store rows in this table"),
             Self::NameTaken => Fault::throttled(
                 "another program behind the same pooler uses the names of jetsink's statements",
             ),
+            Self::TableChanged => Fault::throttled("the columns of the table keep changing"),
             Self::Lost => Fault::transient("the connection to PostgreSQL was lost"),
         }
     }
@@ -57,7 +60,7 @@ impl Judge {
         };
         let code = error.code().code();
         let of_row = |fault| match self.line(error) {
-            Some(line) => Failure::Line(line, fault),
+            Some(line) => Failure::Row(line, fault),
             None => Failure::Fault(fault),
         };
         let detail = self.in_words(error);
@@ -98,7 +101,7 @@ impl Judge {
         match self.line(error) {
             Some(line) if !self.is_partitioned_by_time => {
                 let place = format!("partition of table {}", self.table);
-                Failure::Line(line, Fault::PlaceDown { place, detail })
+                Failure::Row(line, Fault::PlaceDown { place, detail })
             }
             _ => Failure::Fault(Fault::sink_down(detail)),
         }

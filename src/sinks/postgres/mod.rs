@@ -1,7 +1,7 @@
 //! The postgres sink: writes each message into a row of a table (docs/guides/postgres-sink.md).
 //!
-//! `COPY` in text format stores a batch: the server converts each value to the type of its column, and it names the line of a row that it
-//! refuses. If a row may be there already, the batch goes through a temporary table instead (`session.rs`).
+//! `COPY` in text format stores a batch, and the server names the line of a row that it refuses. If a
+//! row may be there already, the batch goes through a temporary table instead (`session.rs`).
 
 mod connect;
 mod copy_text;
@@ -13,21 +13,22 @@ mod server;
 mod session;
 mod settings;
 mod ssl_mode;
+mod types;
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::sync::Mutex;
+use tracing::warn;
 
 pub use settings::PostgresSettings;
 
-use self::copy_text::copy_text;
 use self::faults::Failure;
 use self::session::{Session, Way};
 use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
-use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, EpochQuery, Rows};
+use crate::disposition::{Fault, Refusal};
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -63,29 +64,37 @@ impl Postgres {
         }
     }
 
-    /// Stores some lines in one transaction.
-    async fn write(&self, lines: Bytes, mut way: Way) -> Result<(), Failure> {
+    /// Stores some rows in one transaction. Returns those that it has left out, since they do not fit.
+    async fn write(
+        &self,
+        rows: &Rows,
+        numbers: Range<usize>,
+        mut way: Way,
+    ) -> Result<Vec<(usize, Refusal)>, Failure> {
         let mut slot = self.session.lock().await;
         let mut names_taken = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            let written = session.write(lines.clone(), way).await;
-            // jetsink also drops the session when the sink is down. The next session reads the definition of the table
-            // again, so its error can name what is missing.
-            if session.is_usable()
-                && !matches!(
-                    written,
-                    Err(Failure::Lost | Failure::Fault(Fault::SinkDown { .. }))
-                )
-            {
+            let lines = session.lines(rows, numbers.clone());
+            let written = session.write(&lines, way).await;
+            // The next session reads the table again. So it converts to the new types, and its error
+            // can name what is missing.
+            let is_outdated = matches!(
+                written,
+                Err(Failure::Lost | Failure::TableChanged | Failure::Fault(Fault::SinkDown { .. }))
+            );
+            if session.is_usable() && !is_outdated {
                 *slot = Some(session);
             }
             match written {
                 // An idle connection may be dead. The next one works, or there is none.
-                Err(Failure::Lost) if !is_new => {}
+                Err(Failure::Lost) if !is_new => {
+                    warn!("the connection to PostgreSQL was lost; jetsink connects again");
+                }
+                Err(Failure::TableChanged) if !is_new => {}
                 Err(Failure::Unsuited) if way == Way::Direct => way = Way::Staged,
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
-                written => return written,
+                written => return written.map(|()| lines.refused),
             }
         }
     }
@@ -105,22 +114,25 @@ impl Database for Postgres {
             } else {
                 Way::Direct
             };
-            let written = self.write(copy_text(rows, call.positions()), way).await;
-            if let Err(Failure::Line(line, _)) = &written {
-                call.aborted_by(call.positions().start + line);
+            let written = self.write(rows, call.positions(), way).await;
+            if let Err(Failure::Row(row, _)) = &written {
+                call.aborted_by(*row);
             }
-            written.map_err(Failure::into_fault)
+            for (row, refusal) in written.map_err(Failure::into_fault)? {
+                call.report(row, Err(Fault::Refused(refusal)));
+            }
+            Ok(())
         })
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
             match self
-                .write(copy_text(row, 0..1), Way::Rehearsal)
+                .write(row, 0..1, Way::Rehearsal)
                 .await
                 .map_err(Failure::into_fault)
             {
-                Ok(()) => Some(true),
+                Ok(refused) => Some(refused.is_empty()),
                 Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => {
                     Some(false)
                 }
@@ -158,8 +170,9 @@ impl Database for Postgres {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let written = self.write(Bytes::new(), Way::Direct).await;
-            written.map_err(Failure::into_fault)
+            let no_rows = Rows::new(&Layout::new(&self.settings.table));
+            let written = self.write(&no_rows, 0..0, Way::Direct).await;
+            written.map(drop).map_err(Failure::into_fault)
         })
     }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 
 use super::ssl_mode::Mode;
-use crate::setting::Wrong;
-use crate::sinks::tls::TlsFiles;
+use crate::base::value::Wrong;
+use crate::sinks::kit::tls::TlsFiles;
 
 /// The options that the client library reads.
 const OF_LIBRARY: [&str; 14] = [
@@ -108,7 +108,7 @@ impl Options {
 }
 
 fn set_file(file: &mut Option<PathBuf>, path: &str, option: &str, key: &str) -> Result<(), Wrong> {
-    let path = crate::input::expand_home(path.as_ref()).into_owned();
+    let path = crate::base::input::expand_home(path.as_ref()).into_owned();
     if file
         .replace(path.clone())
         .is_some_and(|other| other != path)

@@ -7,7 +7,7 @@ use tokio_postgres::config::Host;
 use zeroize::Zeroizing;
 
 use super::server::Endpoint;
-use crate::input::Input;
+use crate::base::input::Input;
 
 /// A file that cannot be read gives no password: the server may need none, and otherwise its refusal says so.
 pub(super) fn of_environment(config: &Config, endpoint: &Endpoint) -> Option<Zeroizing<String>> {
@@ -16,7 +16,7 @@ pub(super) fn of_environment(config: &Config, endpoint: &Endpoint) -> Option<Zer
         return Some(password.into());
     }
     let path = PathBuf::from(variable("PGPASSFILE").as_deref().unwrap_or("~/.pgpass"));
-    let file = Input::File(&crate::input::expand_home(&path))
+    let file = Input::File(&crate::base::input::expand_home(&path))
         .secret()
         .ok()?;
     let host = match &endpoint.host {

@@ -2,15 +2,23 @@
 
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use crate::preflight::{Code, Finding};
-use crate::sinks::table::{
-    Dialect, Layout, Missing, Table, TableColumn, literal, nullable_warning, qualified, quoted,
+use super::types::{column_type, sql_type};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::sinks::kit::table::{
+    Dialect, Layout, Missing, Repertoire, Table, TableColumn, TextRules, literal, nullable_warning,
+    qualified, quoted,
 };
 
-const DIALECT: Dialect<'_> = Dialect {
+pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "bigint",
     time: "timestamptz",
     json: "jsonb",
+    sql_type: |data_type, _| sql_type(data_type),
+    column_type,
+    text: TextRules {
+        repertoire: Repertoire::Utf8WithoutNul,
+        validates: true,
+    },
     more_columns: "",
     ending: "",
     is_number: |kind| ["bigint", "numeric", "numeric(20,0)"].contains(&kind),
@@ -24,6 +32,8 @@ const DIALECT: Dialect<'_> = Dialect {
 pub(super) struct Schema {
     /// `None` if the table does not exist.
     pub(super) table: Option<Table>,
+    /// The result of [`version_query`].
+    pub(super) version: String,
     /// What the schema of the table lacks. Nothing else is known then.
     namespace: Option<Missing>,
     /// It is a view or a foreign table, which cannot have a unique index.
@@ -58,11 +68,20 @@ impl Schema {
         let mut index = String::new();
         for [what, name, more] in rows(client, &catalog_query(name, namespace, layout)).await? {
             match what.as_str() {
+                "version" => schema.version = name,
+                "default" => {
+                    let columns = &mut schema.table.get_or_insert_default().columns;
+                    if let Some(column) = columns.iter_mut().find(|column| column.name == name) {
+                        column.default = Some(more);
+                    }
+                }
                 "volatile" => schema.is_volatile = name == "off",
                 "column" | "needed" => {
                     let column = TableColumn {
                         name,
+                        column_type: column_type(&more),
                         kind: more,
+                        default: None,
                         needs_value: what == "needed",
                     };
                     schema.table.get_or_insert_default().columns.push(column);
@@ -78,8 +97,10 @@ impl Schema {
                 "no table" => schema.is_no_table = true,
                 "unlogged" => schema.unlogged.push(name),
                 "create" => schema.grant_to_create = name,
-                // The default of a column that jetsink writes is not used.
-                "sequence" if layout.names().any(|written| written == more) => {}
+                // The default of a column that jetsink writes is used only on request.
+                "sequence"
+                    if layout.names().any(|written| written == more)
+                        && !layout.uses_default(&more) => {}
                 "grant" | "sequence" => schema.grants.push(name),
                 _ => {
                     let indexes = &mut schema.table.get_or_insert_default().unique;
@@ -145,7 +166,7 @@ impl Schema {
     pub(super) fn can_create(&self, layout: &Layout) -> bool {
         self.namespace.is_none()
             && self.table.is_none()
-            && layout.is_own
+            && layout.is_creatable()
             && self.grant_to_create.is_empty()
     }
 
@@ -163,7 +184,7 @@ impl Schema {
         {
             return Some(missing);
         }
-        if self.table.is_none() && layout.is_own && !self.grant_to_create.is_empty() {
+        if self.table.is_none() && layout.is_creatable() && !self.grant_to_create.is_empty() {
             let what = format!("table {name} does not exist, and the user may not create it");
             return Some(Missing {
                 what,
@@ -248,6 +269,26 @@ async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, 
     Ok(Some(Missing { what, sql }))
 }
 
+/// A query whose result changes whenever a column of the table changes.
+pub(super) fn version_query(name: &str) -> String {
+    format!(
+        "SELECT 'version', string_agg(xmin::text, ',' ORDER BY attnum), '' FROM pg_attribute
+            WHERE attrelid = to_regclass({}) AND attnum > 0",
+        literal(&qualified(name))
+    )
+}
+
+/// The type of the column `a` without its domains, also those of an array's elements.
+const BASE_TYPE: &str = "WITH RECURSIVE step (type, modifier, brackets, depth) AS (
+            SELECT a.atttypid, a.atttypmod, '', 0
+            UNION ALL SELECT
+                CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END,
+                CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END,
+                CASE typtype WHEN 'd' THEN brackets ELSE brackets || '[]' END, depth + 1
+            FROM step JOIN pg_type ON pg_type.oid = type
+            WHERE typtype = 'd' OR typinput = 'array_in'::regproc)
+         SELECT format_type(type, modifier) || brackets FROM step ORDER BY depth DESC LIMIT 1";
+
 /// The questions about the table. Each row of the result begins with what it is.
 fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String {
     let table = format!("to_regclass({})", literal(&qualified(name)));
@@ -255,10 +296,16 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
         format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");
     // A trigger can fill in a value. `to_jsonb` reads fields of the catalog that older servers lack.
     format!(
-        "SELECT 'volatile', current_setting('fsync'), '';
+        "{version};
+         SELECT 'volatile', current_setting('fsync'), '';
          SELECT CASE WHEN attnotnull AND NOT atthasdef AND attidentity = ''
                 AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = attrelid AND NOT tgisinternal)
-            THEN 'needed' ELSE 'column' END, attname, format_type(atttypid, atttypmod) {columns};
+            THEN 'needed' ELSE 'column' END, attname, ({base_type}) {columns};
+         SELECT 'default', attname, format('CAST(%s AS %s)', expression, format_type(atttypid, -1))
+            FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+            LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+            CROSS JOIN coalesce(pg_get_expr(adbin, adrelid), pg_get_expr(typdefaultbin, 0)) expression
+            WHERE attrelid = {table} AND expression IS NOT NULL;
          SELECT 'nullable', attname, '' {columns} AND NOT attnotnull AND NOT EXISTS (SELECT FROM pg_index i
             WHERE indrelid = attrelid AND attnum = ANY (indkey) AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true');
          SELECT 'identity', attname, '' {columns} AND attidentity = 'a';
@@ -283,6 +330,8 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
             WHERE NOT has_database_privilege(current_database(), 'TEMPORARY');
          SELECT 'create', format('GRANT CREATE ON SCHEMA %I TO %I;', place, current_user), ''
             FROM coalesce({namespace}, current_schema()) place WHERE NOT has_schema_privilege(place, 'CREATE');",
+        version = version_query(name),
+        base_type = BASE_TYPE,
         namespace = namespace.map_or_else(|| "NULL".into(), literal),
         name = qualified(name).replace('\'', "''").replace('%', "%%"),
         privileges = if layout.key.is_empty() { "'SELECT', 'INSERT'" } else { "'SELECT', 'INSERT', 'UPDATE'" },

@@ -8,8 +8,8 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
 use super::options::Options;
 use super::ssl_mode::{self, Variables};
-use crate::setting::{PostgresUrl, Url, Wrong};
-use crate::sinks::tls::{Proof, TlsFiles};
+use crate::base::value::{PostgresUrl, Url, Wrong};
+use crate::sinks::kit::tls::{Proof, TlsFiles};
 
 const EXAMPLE: &str = "write it like \"postgres://user@host:5432/database\"";
 const DEFAULT_PORT: u16 = 5432;

@@ -1,5 +1,6 @@
 //! One connection: how a transaction stores rows.
 
+use std::ops::Range;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -9,10 +10,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
 use super::connect::connect;
+use super::copy_text::Lines;
 use super::faults::{Failure, Judge, cannot_use};
-use super::schema::{Schema, create, rows};
+use super::schema::{DIALECT, Schema, create, rows, version_query};
 use crate::disposition::Fault;
-use crate::sinks::table::{EpochQuery, Layout, list, qualified};
+use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, list, qualified, quoted};
 
 /// The temporary table for rows that may be there already.
 pub(super) const STAGE: &str = "jetsink_rows";
@@ -45,6 +47,11 @@ pub(super) struct Session {
     table: String,
     /// The statement that copies rows from the temporary table.
     insert: String,
+    /// Begins a transaction, locks the table against changes, and asks for its version.
+    begin: String,
+    /// The version of the table for which `converter` and `insert` are made.
+    version: String,
+    converter: Converter,
 }
 
 impl Session {
@@ -59,23 +66,26 @@ impl Session {
         };
         let mut schema = read().await?;
         if creates && schema.can_create(&layout) {
-            client
-                .batch_execute(&create(name, &layout))
-                .await
-                .map_err(|error| cannot_use(settings, &error))?;
+            let created = client.batch_execute(&create(name, &layout)).await;
             schema = read().await?;
+            // Another daemon can have been faster.
+            if schema.table.is_none() {
+                created.map_err(|error| cannot_use(settings, &error))?;
+            }
         }
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));
         }
         let table = qualified(name);
-        let (columns, index) = (
-            layout.columns_in_sql(),
-            schema.table.as_ref().and_then(|own| own.index_for(&layout)),
-        );
-        let on_conflict = layout.on_conflict(&table, index.unwrap_or_default());
+        let found = schema.table.unwrap_or_default();
+        let columns = layout.columns_in_sql();
+        let on_conflict = layout.on_conflict(&table, found.index_for(&layout).unwrap_or_default());
+        let values = layout
+            .names()
+            .map(|name| found.value_or_default(&layout, name, &quoted(name)));
+        let values = values.collect::<Vec<_>>().join(", ");
         let rows = if layout.key.is_empty() {
-            format!("SELECT {columns} FROM {STAGE}")
+            format!("SELECT {values} FROM {STAGE}")
         } else {
             // The newest message of each key. All writers lock the rows in the same order.
             let key = list(layout.unique());
@@ -84,7 +94,7 @@ impl Session {
                 .into_iter()
                 .map(|own| format!("{} DESC", list([own])));
             let newest = newest.collect::<Vec<_>>().join(", ");
-            format!("SELECT DISTINCT ON ({key}) {columns} FROM {STAGE} ORDER BY {key}, {newest}")
+            format!("SELECT DISTINCT ON ({key}) {values} FROM {STAGE} ORDER BY {key}, {newest}")
         };
         Ok(Self {
             client,
@@ -93,12 +103,17 @@ impl Session {
             insert: format!(
                 "INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"
             ),
+            begin: format!(
+                "{BEGIN}; SELECT FROM ONLY {table} LIMIT 0; {}",
+                version_query(name)
+            ),
+            version: schema.version,
+            converter: Converter::new(&layout, &found, DIALECT.text),
             judge: Judge {
                 table: name.rsplit('.').next().unwrap_or(name).to_owned(),
-                is_partitioned_by_time: schema
-                    .table
+                is_partitioned_by_time: found
+                    .partitioned_by
                     .iter()
-                    .flat_map(|table| &table.partitioned_by)
                     .any(|column| layout.timestamp() == Some(column)),
                 layout,
             },
@@ -106,36 +121,62 @@ impl Session {
         })
     }
 
+    /// Converts rows for the table as this session knows it.
+    pub(super) fn lines(&self, rows: &Rows, numbers: Range<usize>) -> Lines {
+        Lines::new(rows, numbers, &self.converter, &self.judge.layout)
+    }
+
     /// Stores lines in one transaction.
-    pub(super) async fn write(&mut self, lines: Bytes, way: Way) -> Result<(), Failure> {
-        let way = if way == Way::Direct && !self.judge.layout.key.is_empty() {
+    pub(super) async fn write(&mut self, lines: &Lines, way: Way) -> Result<(), Failure> {
+        let needs_stage = lines.needs_defaults || !self.judge.layout.key.is_empty();
+        let way = if way == Way::Direct && needs_stage {
             Way::Staged
         } else {
             way
         };
-        let written = async {
-            self.client.batch_execute(BEGIN).await?;
-            if way == Way::Direct {
-                self.copy(&self.table, lines).await?;
-                return self.client.batch_execute("COMMIT").await.map(|()| true);
-            }
-            let inserted = self.insert_staged(lines).await?;
-            if way == Way::Staged {
-                return self.client.batch_execute("COMMIT").await.map(|()| true);
-            }
-            self.client
-                .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
-                .await
-                .map(|()| inserted > 0)
-        };
-        let error = match written.await {
-            Ok(true) => return Ok(()),
-            // A trigger or a conflict has skipped the row, so it has not taken the whole way.
-            Ok(false) => return Err(Failure::Unsuited),
+        let error = match self.transaction(lines.text.clone(), way).await {
+            Ok(written) => return written,
             Err(error) => error,
         };
         self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
-        Err(self.judge.failure(&error, way))
+        Err(match self.judge.failure(&error, way) {
+            Failure::Row(line, fault) => match lines.rows.get(line) {
+                Some(row) => Failure::Row(*row, fault),
+                None => Failure::Fault(fault),
+            },
+            failure @ (Failure::Unsuited
+            | Failure::TableChanged
+            | Failure::NameTaken
+            | Failure::Lost
+            | Failure::Fault(_)) => failure,
+        })
+    }
+
+    /// The outer error is the server's, and leaves the transaction open.
+    async fn transaction(&self, lines: Bytes, way: Way) -> Result<Result<(), Failure>, Error> {
+        let version = rows(&self.client, &self.begin).await?.pop();
+        if version.is_none_or(|[_, version]| version != self.version) {
+            self.client.batch_execute("ROLLBACK").await?;
+            return Ok(Err(Failure::TableChanged));
+        }
+        match way {
+            Way::Direct => self.copy(&self.table, lines).await?,
+            Way::Staged => drop(self.insert_staged(lines).await?),
+            Way::Rehearsal => {
+                let has_row = !lines.is_empty();
+                let inserted = self.insert_staged(lines).await?;
+                self.client
+                    .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
+                    .await?;
+                // A trigger or a conflict has skipped the row, so it has not taken the whole way.
+                return Ok(if has_row && inserted == 0 {
+                    Err(Failure::Unsuited)
+                } else {
+                    Ok(())
+                });
+            }
+        }
+        self.client.batch_execute("COMMIT").await.map(Ok)
     }
 
     /// Inserts lines through the temporary table. Returns how many rows have changed.

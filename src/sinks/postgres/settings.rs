@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::Postgres;
 use super::connect::connect;
 use super::faults::cannot_use;
-use super::schema::{Schema, rows};
+use super::schema::{DIALECT, Schema, rows};
 use super::server::Server;
 use super::ssl_mode::Variables;
+use crate::base::value::{Checks, Password, Url};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::preflight::Past;
-use crate::setting::{Checks, Password, Url};
-use crate::sinks::table::{Layout, TableSettings, TableSink, qualified};
-use crate::sinks::tls::TlsFiles;
-use crate::sinks::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::jetstream::preflight::Past;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -121,6 +121,10 @@ impl SinkSettings for PostgresSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
+    }
+
+    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
+        DIALECT.preview(&self.table, envelope)
     }
 
     fn check_destination<'a>(

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, Host, SslNegotiation};
 
-use crate::sinks::tls::{Proof, TlsFiles};
+use crate::sinks::kit::tls::{Proof, TlsFiles};
 
 const MODE_VARIABLE: &str = "PGSSLMODE";
 

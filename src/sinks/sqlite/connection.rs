@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use rusqlite::types::ValueRef;
-use rusqlite::{OpenFlags, Statement, TransactionBehavior, ffi, params_from_iter};
+use rusqlite::{OpenFlags, TransactionBehavior, ffi};
 
 use super::SqliteSettings;
 use super::faults::{cannot_use, fault_of, is_code, is_conflict};
+use super::insert::{Insert, execute};
+use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
-use crate::sinks::table::{EpochQuery, Layout, Rows, Table, TableColumn, quoted};
+use crate::sinks::kit::table::{EpochQuery, Rows, Table, TableColumn, TableSettings, quoted};
 
 /// How long SQLite waits for another program that writes.
 const BUSY: Duration = Duration::from_secs(5);
@@ -20,13 +21,11 @@ const BUSY: Duration = Duration::from_secs(5);
 /// The connection, and the SQL for the table.
 pub(super) struct Connection {
     inner: rusqlite::Connection,
-    path: PathBuf,
+    settings: SqliteSettings,
     /// The file that was opened.
     file: Option<FileId>,
     table: String,
-    insert: String,
-    /// For each column: whether it has whole numbers. SQL has no truth values in such a column, but 1 and 0.
-    has_numbers: Vec<bool>,
+    insert: Insert,
     /// A probe has shown that the disk accepts writes. A failure ends the connection, so the next probe writes again.
     is_writable: bool,
 }
@@ -42,32 +41,14 @@ pub(super) enum Stored {
 impl Connection {
     /// Opens the file, and checks the table.
     pub(super) fn open(settings: &SqliteSettings) -> Result<Self, Fault> {
-        let layout = Layout::new(&settings.table);
-        let (inner, table) = connect(settings, OpenFlags::SQLITE_OPEN_READ_WRITE)
-            .and_then(|inner| read_table(&inner, &settings.table.table).map(|table| (inner, table)))
+        let inner = connect(settings, OpenFlags::SQLITE_OPEN_READ_WRITE)
             .map_err(|error| cannot_use(settings, &error))?;
-        if let Some(missing) = settings.missing(table.as_ref()) {
-            return Err(Fault::sink_down(missing.text()));
-        }
-        let table = table.unwrap_or_default();
-        let name = quoted(&settings.table.table);
-        let on_conflict = layout.on_conflict(&name, table.index_for(&layout).unwrap_or_default());
-        let places = vec!["?"; layout.names().count()].join(", ");
-        let is_number = |own: &str| {
-            table
-                .type_of(own)
-                .is_some_and(|kind| kind.to_uppercase().contains("INT"))
-        };
         Ok(Self {
+            insert: Insert::new(&inner, settings)?,
             inner,
             file: file_id(&settings.path),
-            path: settings.path.clone(),
-            insert: format!(
-                "INSERT INTO {name} ({}) VALUES ({places}) {on_conflict}",
-                layout.columns_in_sql()
-            ),
-            table: name,
-            has_numbers: layout.names().map(is_number).collect(),
+            settings: settings.clone(),
+            table: quoted(&settings.table.table),
             is_writable: false,
         })
     }
@@ -79,9 +60,18 @@ impl Connection {
             .inner
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(fault_of)?;
-        let mut insert = transaction.prepare_cached(&self.insert).map_err(fault_of)?;
+        self.insert.refresh(&transaction, &self.settings)?;
+        let mut insert = transaction
+            .prepare_cached(&self.insert.sql)
+            .map_err(fault_of)?;
+        let mut values = Vec::new();
         for row in numbers {
-            match execute(&mut insert, rows.row(row), &self.has_numbers).map_err(fault_of) {
+            let converted = self
+                .insert
+                .converter
+                .convert(rows, row, &mut values)
+                .map_err(Fault::Refused);
+            match converted.and_then(|()| execute(&mut insert, &values).map_err(fault_of)) {
                 Ok(_) => {}
                 // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a trigger says RAISE(ROLLBACK).
                 Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => {
@@ -90,13 +80,7 @@ impl Connection {
                 Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => {
                     return Err(fault);
                 }
-                Err(fault) => {
-                    // A table that was dropped or changed has the same error as a wrong value.
-                    transaction.prepare(&self.insert).map_err(|_| {
-                        Fault::sink_down(format!("table {} has changed", self.table))
-                    })?;
-                    return Ok(Stored::Nothing { row, fault });
-                }
+                Err(fault) => return Ok(Stored::Nothing { row, fault }),
             }
         }
         drop(insert);
@@ -107,6 +91,11 @@ impl Connection {
 
     /// Whether the table would take the row. `None`: it conflicts with another row, or a trigger skips it.
     pub(super) fn rehearse(&mut self, row: &Rows) -> Result<Option<bool>, Fault> {
+        self.insert.refresh(&self.inner, &self.settings)?;
+        let mut values = Vec::new();
+        if self.insert.converter.convert(row, 0, &mut values).is_err() {
+            return Ok(Some(false));
+        }
         // SQLite checks deferred foreign keys only in a commit. After that check it calls this hook, which forces a rollback.
         self.inner.commit_hook(Some(|| true)).map_err(fault_of)?;
         let mut changed = 0;
@@ -114,11 +103,7 @@ impl Connection {
             .inner
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .and_then(|transaction| {
-                changed = execute(
-                    &mut *transaction.prepare_cached(&self.insert)?,
-                    row.row(0),
-                    &self.has_numbers,
-                )?;
+                changed = execute(&mut *transaction.prepare_cached(&self.insert.sql)?, &values)?;
                 transaction.commit()
             });
         self.inner
@@ -143,8 +128,8 @@ impl Connection {
 
     /// SQLite writes on into a file that somebody has deleted or replaced.
     fn check_is_in_place(&self) -> Result<(), Fault> {
-        let place = self.path.display();
-        match file_id(&self.path) {
+        let place = self.settings.path.display();
+        match file_id(&self.settings.path) {
             found if found == self.file => Ok(()),
             Some(_) => Err(Fault::sink_down(format!(
                 "{place} was replaced while jetsink had it open"
@@ -195,21 +180,6 @@ impl Connection {
     }
 }
 
-/// Inserts one row. Returns how many rows have changed.
-fn execute<'a>(
-    insert: &mut Statement<'_>,
-    row: impl Iterator<Item = Option<&'a [u8]>>,
-    has_numbers: &[bool],
-) -> rusqlite::Result<usize> {
-    let values = row.zip(has_numbers).map(|(value, is_number)| match value {
-        None => ValueRef::Null,
-        Some(b"true") if *is_number => ValueRef::Integer(1),
-        Some(b"false") if *is_number => ValueRef::Integer(0),
-        Some(text) => ValueRef::Text(text),
-    });
-    insert.execute(params_from_iter(values))
-}
-
 /// Refuses to begin a new file while the log of an old one is there: SQLite would delete the log, and with it rows that jetsink has
 /// acknowledged.
 pub(super) fn check_log(path: &Path) -> Result<(), Fault> {
@@ -254,13 +224,17 @@ pub(super) fn connect(
 /// Reads the columns and the unique indexes of a table; `None` if it does not exist.
 pub(super) fn read_table(
     connection: &rusqlite::Connection,
-    name: &str,
+    settings: &TableSettings,
 ) -> rusqlite::Result<Option<Table>> {
+    let name = &settings.table;
+    let is_strict = connection
+        .prepare("SELECT 1 FROM pragma_table_list(?1) WHERE strict")?
+        .exists([name])?;
     let mut table = Table::default();
     let mut key = Vec::new();
     // An INTEGER PRIMARY KEY gets its value by itself.
     let columns = "SELECT name, type, pk, \"notnull\" AND dflt_value IS NULL AND NOT (pk AND upper(type) = 'INTEGER'), \
-                   NOT \"notnull\" FROM pragma_table_info(?1)";
+                   NOT \"notnull\", dflt_value FROM pragma_table_info(?1)";
     let mut statement = connection.prepare(columns)?;
     let mut rows = statement.query([name])?;
     while let Some(row) = rows.next()? {
@@ -271,9 +245,20 @@ pub(super) fn read_table(
         if row.get(4)? {
             table.nullable.push(column.clone());
         }
+        let kind: String = row.get(1)?;
+        let is_key = settings
+            .key
+            .iter()
+            .any(|key| key.eq_ignore_ascii_case(&column));
         table.columns.push(TableColumn {
             name: column,
-            kind: row.get(1)?,
+            column_type: if is_strict {
+                strict_type(&kind)
+            } else {
+                flexible_type(&kind, is_key)
+            },
+            kind,
+            default: row.get(5)?,
             needs_value: row.get(3)?,
         });
     }

@@ -4,8 +4,8 @@ use rusqlite::Error;
 use rusqlite::ffi;
 
 use super::SqliteSettings;
+use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
-use crate::reason::ReasonCode;
 
 /// The fault of an error while a row is written.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]

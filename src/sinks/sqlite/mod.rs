@@ -2,7 +2,9 @@
 
 mod connection;
 mod faults;
+mod insert;
 mod settings;
+mod types;
 
 use std::sync::Arc;
 
@@ -13,8 +15,8 @@ pub use settings::SqliteSettings;
 use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::driver::Call;
-use crate::sinks::table::{Database, EpochQuery, Rows};
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::{Database, EpochQuery, Rows};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {

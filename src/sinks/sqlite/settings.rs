@@ -10,20 +10,28 @@ use serde::{Deserialize, Serialize};
 use super::Sqlite;
 use super::connection::{check_log, connect, read_table};
 use super::faults::cannot_use;
+use super::types::{sql_type, strict_type};
+use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::preflight::{Code, Finding, Past};
-use crate::setting::{Checks, is_not_set};
-use crate::sinks::table::{
-    Dialect, Layout, Table, TableSettings, TableSink, nullable_warning, quoted,
+use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::sinks::kit::table::{
+    Dialect, Layout, Repertoire, Table, TableSettings, TableSink, TextRules, nullable_warning,
+    quoted,
 };
-use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings};
 
-const DIALECT: Dialect<'_> = Dialect {
+pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
     time: "text",
     json: "text",
+    sql_type: |data_type, _| sql_type(data_type),
+    column_type: strict_type,
+    text: TextRules {
+        repertoire: Repertoire::Utf8,
+        validates: false,
+    },
     more_columns: "",
     ending: " STRICT",
     // A column of another type would compare 10 and 9 as texts.
@@ -64,8 +72,8 @@ impl SqliteSettings {
         let create = || {
             let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
             let connection = connect(self, flags)?;
-            if Layout::new(&self.table).is_own
-                && read_table(&connection, &self.table.table)?.is_none()
+            if Layout::new(&self.table).is_creatable()
+                && read_table(&connection, &self.table)?.is_none()
             {
                 let name = quoted(&self.table.table);
                 connection.execute_batch(&DIALECT.create(
@@ -87,6 +95,7 @@ impl SqliteSettings {
             },
             ..DestinationCheck::default()
         };
+        let layout = Layout::new(&self.table);
         if !self.path.exists() {
             let folder = self
                 .path
@@ -96,21 +105,20 @@ impl SqliteSettings {
                 let seen = format!("the folder {} does not exist", folder.display());
                 Finding::warning(Code::SinkTable, seen, "create it")
             }));
-            if !self.table.columns.is_empty() {
+            if !layout.is_creatable() {
                 check.findings.extend(self.missing(None));
             }
             return Ok(check);
         }
         let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        let table = read_table(&connection, &self.table.table)?;
-        if table.is_none() && self.table.columns.is_empty() {
+        let table = read_table(&connection, &self.table)?;
+        if table.is_none() && layout.is_creatable() {
             return Ok(check);
         }
         if let Some(missing) = self.missing(table.as_ref()) {
             check.findings.push(missing);
             return Ok(check);
         }
-        let layout = Layout::new(&self.table);
         if let Some(column) = table
             .as_ref()
             .and_then(|table| table.nullable_in_index(&layout))
@@ -153,6 +161,10 @@ impl SinkSettings for SqliteSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
+    }
+
+    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
+        DIALECT.preview(&self.table, envelope)
     }
 
     fn check_destination<'a>(

@@ -3,7 +3,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::delivery::Sink;
-use crate::envelope::{Envelope, SourceNames};
+use crate::message::envelope::{Envelope, SourceNames};
 use crate::sinks::{OpenError, SinkSettings as _};
 use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};

@@ -31,6 +31,7 @@ mod mqtt;
 mod nats;
 mod object_store;
 mod postgres;
+mod postgres_typed;
 #[path = "../shared/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
@@ -93,6 +94,9 @@ fn main() {
         if is_wanted("postgres") {
             postgres::compare(&options).await;
         }
+        if is_wanted("postgres_typed") {
+            postgres_typed::compare(&options).await;
+        }
         if is_wanted("sqlite") {
             sqlite::compare(&options).await;
         }
@@ -120,7 +124,7 @@ impl Rates {
             .collect();
         let [sink, bare, ratio] =
             [self.sink.clone(), self.bare.clone(), ratios].map(|all| median(all).unwrap());
-        println!("{name:<12} {sink:>10.0} messages/s, bare loop {bare:>10.0}, ratio {ratio:.2}");
+        println!("{name:<20} {sink:>10.0} messages/s, bare loop {bare:>10.0}, ratio {ratio:.2}");
     }
 }
 
@@ -165,8 +169,12 @@ fn message_of(sequence: u64) -> Envelope {
 
 /// Writes messages with these sequences. Returns the messages a second.
 async fn write(sink: &Arc<dyn Sink>, batches: Batches, sequences: std::ops::Range<u64>) -> f64 {
-    let count = sequences.end - sequences.start;
-    let messages: Vec<_> = sequences.map(message_of).collect();
+    write_messages(sink, batches, sequences.map(message_of).collect()).await
+}
+
+/// Returns the messages a second.
+async fn write_messages(sink: &Arc<dyn Sink>, batches: Batches, messages: Vec<Envelope>) -> f64 {
+    let count = u64::try_from(messages.len()).unwrap();
     let groups: Vec<_> = messages
         .chunks(batches.size)
         .map(|batch| admit(batch.to_vec()))

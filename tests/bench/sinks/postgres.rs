@@ -61,7 +61,7 @@ pub(crate) async fn compare(options: &Options) {
 }
 
 /// The server's process for the newest session of jetsink.
-async fn process_of(server: &Postgres) -> u32 {
+pub(crate) async fn process_of(server: &Postgres) -> u32 {
     let sql = "SELECT pid FROM pg_stat_activity WHERE application_name = 'jetsink' ORDER BY backend_start DESC LIMIT 1";
     server.sql(sql).await[0].parse().unwrap()
 }

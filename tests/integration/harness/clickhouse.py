@@ -28,7 +28,7 @@ class Request(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        body = self.rfile.read(int(self.headers["Content-Length"]))
         settings = dict(parse_qsl(urlsplit(self.path).query))
         query = settings.pop("query", "")
         try:
@@ -37,7 +37,7 @@ class Request(BaseHTTPRequestHandler):
             with LOCK:
                 for name, value in settings.items():
                     ENGINE.query(f"SET {name} = '{value}'")
-                answer = ENGINE.query(f"{query}\n{body}" if query else body, "TSV").data()
+                answer = ENGINE.query(query.encode() + b"\n" + body if query else body, "TSV").data()
             self.answer(200, answer)
         except RuntimeError as error:
             if (DATA / "late").exists():

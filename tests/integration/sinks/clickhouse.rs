@@ -117,7 +117,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     let mut failed = write_now(&*sink, batch).await;
     failed.sort_by_key(|(sequence, _)| *sequence);
     let wrong_type =
-        "a value does not have the type of its column (code 27, table sales, column id)";
+        "column id (UInt32): the value is not a number";
     assert_eq!(
         refusals(&failed),
         [
@@ -126,7 +126,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
                 3,
                 "a constraint refuses the row (code 469, table sales, constraint positive)"
             ),
-            (4, "a number does not fit into column id"),
+            (4, "column id (UInt32): the number is out of range"),
         ]
     );
     let late = write_now(

@@ -1,13 +1,20 @@
 //! Tables, privileges and URLs that jetsink did not make.
 
 mod clickhouse;
+mod from_stream;
+mod generated;
 mod postgres;
+mod properties;
 mod sqlite;
 
+use std::sync::Arc;
+
+use jetsink::delivery::Sink;
+use jetsink::disposition::Fault;
 use jetsink::jetstream::preflight::Finding;
 use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkSettings;
-use jetsink::testing::conformance::message;
+use jetsink::testing::conformance::{message, write_now};
 
 /// What `check --connect` finds.
 async fn findings(settings: &impl SinkSettings) -> Vec<Finding> {
@@ -32,4 +39,39 @@ fn order(sequence: u64, body: &[u8]) -> Envelope {
         payload: body.to_vec().into(),
         ..message(sequence)
     }
+}
+
+/// Opens the sink for the stream of [`order`].
+async fn open(settings: &impl SinkSettings) -> Arc<dyn Sink> {
+    let sink = settings
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
+        .unwrap();
+    sink.note_stream(1).await;
+    sink
+}
+
+/// Writes bodies from this sequence on. Returns why each refused one was refused.
+async fn write(sink: &dyn Sink, first: u64, bodies: &[&str]) -> Vec<(u64, String)> {
+    let batch = (first..)
+        .zip(bodies)
+        .map(|(sequence, body)| order(sequence, body.as_bytes()));
+    let failed = write_now(sink, batch.collect()).await;
+    let refusals = failed.into_iter().map(|(sequence, fault)| {
+        assert!(matches!(fault, Fault::Refused(_)), "{sequence}: {fault:?}");
+        (sequence, fault.detail().to_owned())
+    });
+    refusals.collect()
+}
+
+/// Asserts that exactly these messages are refused, each with these words.
+#[track_caller]
+fn assert_refused(refused: &[(u64, String)], expected: &[(u64, &str)]) {
+    let matches = |((sequence, detail), (wanted, words)): (&(u64, String), &(u64, &str))| {
+        sequence == wanted && detail.contains(words)
+    };
+    assert!(
+        refused.len() == expected.len() && refused.iter().zip(expected).all(matches),
+        "{refused:#?}"
+    );
 }

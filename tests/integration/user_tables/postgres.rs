@@ -5,7 +5,7 @@ use jetsink::sinks::postgres::PostgresSettings;
 use jetsink::testing::conformance::write_now;
 use tokio::net::TcpListener;
 
-use super::{finding, findings, order};
+use super::{assert_refused, finding, findings, open, order, write};
 use crate::harness::{Daemon, Postgres, Rig, SOON};
 
 const COLUMNS: &str = "stream text, stream_sequence bigint, timestamp timestamptz";
@@ -180,4 +180,153 @@ async fn a_silent_host_is_passed_over_and_the_password_comes_from_libpqs_variabl
         daemon.stop().await;
     }
     assert_eq!(server.sql("SELECT count(*) FROM t").await, ["2"]);
+}
+
+async fn create(server: &Postgres, columns: &str) {
+    server
+        .sql(&format!(
+            "CREATE TABLE t ({columns}, {COLUMNS}, UNIQUE ({IDENTITY}))"
+        ))
+        .await;
+}
+
+#[tokio::test]
+async fn the_spellings_of_postgresql_stay_and_a_number_needs_a_unit() {
+    let server = Postgres::start().await;
+    create(
+        &server,
+        "flag boolean, tags text[], at timestamptz, day date, raw bytea, wait interval, grid int[]",
+    )
+    .await;
+    let columns = ["flag", "tags", "at", "day", "raw", "wait", "grid"]
+        .map(|name| format!("columns.{name} = 'payload.{name}'\n"));
+    let sink = open(&settings(&server.url(), "t", &columns.concat())).await;
+    let bodies = [
+        r#"{"flag":"yes","tags":"{a,b}","at":"infinity","day":"20261226","raw":"\\x00ff","wait":"1 day","grid":[[1,null],[3,4.0]]}"#,
+        r#"{"at":1798240615}"#,
+        r#"{"at":"1798240615"}"#,
+        r#"{"grid":[[1],[2,3]]}"#,
+        r#"{"grid":[[]]}"#,
+        r#"{"day":""}"#,
+    ];
+    assert_refused(
+        &write(&*sink, 1, &bodies).await,
+        &[
+            (2, "set unit"),
+            (3, "set unit"),
+            (4, "column grid"),
+            (5, "column grid"),
+            (6, "set empty_is_null"),
+        ],
+    );
+    assert_eq!(
+        server
+            .sql("SELECT flag, tags, at, day, raw, wait, grid FROM t")
+            .await,
+        ["t|{a,b}|infinity|2026-12-26|\\x00ff|1 day|{{1,NULL},{3,4}}"]
+    );
+}
+
+#[tokio::test]
+async fn the_long_form_reads_formats_and_handles_missing_values() {
+    let server = Postgres::start().await;
+    create(&server, "id serial, state varchar(9) NOT NULL DEFAULT 'new', n int, at timestamp, raw bytea, day date").await;
+    let columns = r#"
+        columns.id = { from = "payload.id", use_default = true }
+        columns.state = { from = "payload.state", use_default = true, empty_is_null = true }
+        columns.n = { from = "payload.n", required = true }
+        columns.at = { from = "payload.at", format = "%d.%m.%Y %H:%M %z" }
+        columns.raw = { from = "payload.raw", format = "base64" }
+        columns.day = { from = "timestamp", type = "date" }"#;
+    let sink = open(&settings(&server.url(), "t", columns)).await;
+    let bodies = [
+        r#"{"n":1,"state":"","at":"01.02.2026 10:00 +0200","raw":"AP8"}"#,
+        r#"{"n":true,"id":9,"state":"paid"}"#,
+        r#"{"n":null}"#,
+        r#"{"n":1,"at":"01/02/2026"}"#,
+    ];
+    assert_refused(
+        &write(&*sink, 1, &bodies).await,
+        &[(3, "column n, which is required"), (4, "format")],
+    );
+    assert_eq!(
+        server.sql("SELECT id, state, n, at, raw, day = (timestamp AT TIME ZONE 'UTC')::date FROM t ORDER BY id").await,
+        ["1|new|1|2026-02-01 08:00:00|\\x00ff|t", "9|paid|1|NULL|NULL|t"]
+    );
+    for (column, words) in [
+        ("n = { from = 'payload.n', unit = 's' }", "which is no time"),
+        (
+            "n = { from = 'payload.n', use_default = true }",
+            "has no default",
+        ),
+    ] {
+        finding(
+            &settings(&server.url(), "t", &format!("columns.{column}")),
+            words,
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_body_arrives_as_it_came() {
+    let server = Postgres::start().await;
+    create(&server, "line text, raw bytea, doc jsonb").await;
+    let columns = "columns = { line = 'payload', raw = 'payload', doc = 'payload' }";
+    let sink = open(&settings(&server.url(), "t", columns)).await;
+    let batch = vec![
+        order(1, b"17,\"paid\"\r\n"),
+        order(2, b" {\"a\": 1.0}"),
+        order(3, b"\x08\x96\x00"),
+    ];
+    assert_eq!(write_now(&*sink, batch).await, []);
+    let rows = "SELECT line = convert_from(raw, 'UTF8'), raw, doc ->> 'payload' IS NULL FROM t WHERE stream_sequence < 3 ORDER BY stream_sequence";
+    assert_eq!(
+        server.sql(rows).await,
+        [
+            "t|\\x31372c2270616964220d0a|f",
+            "t|\\x207b2261223a20312e307d|t"
+        ]
+    );
+    let binary = "SELECT raw, line::jsonb ->> 'payload' FROM t WHERE stream_sequence = 3";
+    assert_eq!(server.sql(binary).await, ["\\x089600|CJYA"]);
+}
+
+#[tokio::test]
+async fn a_changed_type_applies_to_the_next_batch_and_a_new_column_gets_its_sql() {
+    let server = Postgres::start().await;
+    let columns = "columns.n = { from = 'payload.n', type = 'integer' }";
+    let sink = open(&settings(&server.url(), "t", columns)).await;
+    assert_refused(
+        &write(&*sink, 1, &[r#"{"n":1.5}"#]).await,
+        &[(1, "fraction")],
+    );
+    server.sql("ALTER TABLE t ALTER n TYPE numeric").await;
+    assert_eq!(write(&*sink, 1, &[r#"{"n":1.5}"#]).await, []);
+    server
+        .sql("ALTER TABLE t ALTER n TYPE jsonb USING to_jsonb(n)")
+        .await;
+    assert_eq!(write(&*sink, 2, &[r#"{"n":"2"}"#]).await, []);
+    assert_eq!(
+        server.sql("SELECT n FROM t ORDER BY stream_sequence").await,
+        ["1.5", "\"2\""]
+    );
+
+    let later = settings(
+        &server.url(),
+        "t",
+        &format!("{columns}\ncolumns.at = {{ from = 'payload.at', unit = 'ms' }}"),
+    );
+    let remedy = finding(&later, "has no column at").await.remedy;
+    server.sql(remedy.strip_prefix("run: ").unwrap()).await;
+    assert_eq!(
+        write(&*open(&later).await, 3, &[r#"{"at":1500}"#]).await,
+        []
+    );
+    assert_eq!(
+        server
+            .sql("SELECT extract(epoch FROM at)::float FROM t WHERE at IS NOT NULL")
+            .await,
+        ["1.5"]
+    );
 }

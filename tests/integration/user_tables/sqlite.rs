@@ -6,7 +6,7 @@ use jetsink::sinks::SinkSettings as _;
 use jetsink::sinks::sqlite::SqliteSettings;
 use jetsink::testing::conformance::write_now;
 
-use super::{finding, findings, order};
+use super::{assert_refused, finding, findings, open, order, write};
 
 fn settings(path: &Path) -> SqliteSettings {
     toml::from_str(&format!(
@@ -81,4 +81,58 @@ async fn a_nullable_column_in_the_unique_index_is_named() {
         "column id of table t is in the unique index and can be NULL",
     )
     .await;
+}
+
+/// The rows of a query with one column of text.
+pub(super) fn lines(path: &Path, sql: &str) -> Vec<String> {
+    let database = rusqlite::Connection::open(path).unwrap();
+    let mut query = database.prepare(sql).unwrap();
+    query
+        .query_map([], |row| row.get(0))
+        .unwrap()
+        .map(Result::unwrap)
+        .collect()
+}
+
+#[tokio::test]
+async fn a_table_that_is_not_strict_changes_no_value() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("shop.db");
+    let database = rusqlite::Connection::open(&path).unwrap();
+    let create = "CREATE TABLE t (id BIGINT UNIQUE, paid BOOLEAN, at DATETIME, doc JSON, state DEFAULT 'new', body BLOB, stream_sequence INT, stream_created)";
+    database.execute_batch(create).unwrap();
+    let columns = "key = ['id']\n[columns]\nid = 'payload.id'\npaid = 'payload.paid'\nat = 'payload.at'\ndoc = 'payload.doc'\nbody = 'payload'\nstate = { from = 'payload.state', use_default = true }";
+    let settings: SqliteSettings =
+        toml::from_str(&format!("path = {path:?}\ntable = 't'\n{columns}")).unwrap();
+    let sink = open(&settings).await;
+    let bodies = [
+        r#"{"id":5.0,"paid":true,"at":1798240615,"doc":"123"}"#,
+        r#"{"id":"n/a","paid":"no","at":"2026-12-26 10:00","doc":[1],"state":"old"}"#,
+        r#"{"id":18446744073709551614}"#,
+        r#"{"id":18446744073709551615}"#,
+    ];
+    assert_refused(
+        &write(&*sink, 1, &bodies).await,
+        &[(3, "column id"), (4, "column id")],
+    );
+    let rows = "SELECT concat_ws(' ', quote(id), quote(paid), quote(at), doc, state, typeof(body)) FROM t ORDER BY stream_sequence";
+    assert_eq!(
+        lines(&path, rows),
+        [
+            "5 1 1798240615 \"123\" new blob",
+            "'n/a' 0 '2026-12-26 10:00' [1] old blob"
+        ]
+    );
+
+    database
+        .execute_batch(&format!(
+            "DROP TABLE t; {}",
+            create.replace("BIGINT", "TEXT")
+        ))
+        .unwrap();
+    assert_eq!(write(&*sink, 3, &bodies[2..]).await, []);
+    assert_eq!(
+        lines(&path, "SELECT id FROM t ORDER BY id"),
+        ["18446744073709551614", "18446744073709551615"]
+    );
 }

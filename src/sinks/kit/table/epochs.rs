@@ -5,7 +5,7 @@
 
 use super::layout::{Layout, Source};
 use super::sql::{literal, quoted};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::delivery::StreamAge;
 
 /// The rows with one value of `stream_created`.

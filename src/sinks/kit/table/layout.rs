@@ -3,17 +3,19 @@
 use std::ops::RangeInclusive;
 
 use super::epochs::Epochs;
+use super::options::ColumnOptions;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
+use crate::base::reason::ReasonCode;
+use crate::base::value::DataType;
 use crate::disposition::Refusal;
-use crate::envelope::{Envelope, Origin};
-use crate::reason::ReasonCode;
-use crate::record::FieldPath;
-use crate::record::time_text::TimeText;
+use crate::message::envelope::{Envelope, Origin};
+use crate::message::record::FieldPath;
+use crate::message::record::time_text::TimeText;
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
-const OWN: [&str; 7] = [
+const BUILTIN: [&str; 7] = [
     "stream",
     "stream_sequence",
     "timestamp",
@@ -30,8 +32,8 @@ const STREAM_CREATED: &str = "stream_created";
 /// The columns that jetsink writes.
 #[derive(Clone, Debug)]
 pub(in crate::sinks) struct Layout {
-    /// These are the columns of jetsink's own table, so jetsink can create it.
-    pub(in crate::sinks) is_own: bool,
+    /// These are the columns of jetsink's own table.
+    pub(super) is_builtin: bool,
     pub(super) columns: Vec<Column>,
     /// The columns that tell rows apart, if a newer message replaces the row of an older one. Otherwise empty.
     pub(in crate::sinks) key: Vec<String>,
@@ -42,6 +44,7 @@ pub(in crate::sinks) struct Layout {
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) source: Source,
+    pub(super) options: ColumnOptions,
 }
 
 /// Where the value of a column comes from.
@@ -65,12 +68,28 @@ pub(in crate::sinks) struct Scope<'a> {
     pub(in crate::sinks) stored_at: RangeInclusive<Timestamp>,
 }
 
+impl Source {
+    /// Whether jetsink compares this value to recognize a message, or the newer of two.
+    pub(super) const fn identifies_message(&self) -> bool {
+        matches!(
+            self,
+            Self::Stream | Self::StreamSequence | Self::Timestamp | Self::StreamCreated
+        )
+    }
+}
+
 impl Column {
-    fn new(name: &str, path: &FieldPath) -> Self {
+    fn new(name: &str, path: &FieldPath, options: ColumnOptions) -> Self {
+        // In another type, such as a date, the value no longer identifies the message.
+        let keeps = |data_type| {
+            options
+                .declared_type()
+                .is_none_or(|declared| declared == data_type)
+        };
         let source = match path.to_string().as_str() {
-            "stream" => Source::Stream,
-            "stream_sequence" => Source::StreamSequence,
-            "timestamp" => Source::Timestamp,
+            "stream" if keeps(DataType::Text) => Source::Stream,
+            "stream_sequence" if keeps(DataType::Integer) => Source::StreamSequence,
+            "timestamp" if keeps(DataType::Timestamp) => Source::Timestamp,
             "headers" => Source::Headers,
             "payload" => Source::Payload,
             _ => Source::Other(path.clone()),
@@ -78,43 +97,69 @@ impl Column {
         Self {
             name: name.to_owned(),
             source,
+            options,
         }
     }
 }
 
 impl Layout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
-        let mut columns: Vec<_> = settings
-            .columns
-            .iter()
-            .map(|(name, path)| Column::new(name, path))
-            .collect();
+        let configured = settings.columns.iter().map(|(name, path)| {
+            let options = settings.column_options.get(name).cloned();
+            Column::new(name, path, options.unwrap_or_default())
+        });
+        let mut columns: Vec<_> = configured.collect();
+        columns.sort_by_key(|column| {
+            let position = settings
+                .column_order
+                .iter()
+                .position(|name| *name == column.name);
+            position.unwrap_or(usize::MAX)
+        });
         let is_upsert = !settings.key.is_empty();
         let needed: &[&str] = match (columns.is_empty(), is_upsert) {
-            (true, _) => &OWN,
+            (true, _) => &BUILTIN,
             (false, false) => &IDENTITY,
             // The row has the version of its newest message, and this is enough.
             (false, true) => &["stream_sequence"],
         };
         for name in needed {
-            let column = FieldPath::parse(name).map(|path| Column::new(name, &path));
-            columns.extend(
-                column
-                    .ok()
-                    .filter(|own| !columns.iter().any(|other| other.source == own.source)),
-            );
+            let Ok(path) = FieldPath::parse(name) else {
+                continue;
+            };
+            let column = Column::new(name, &path, ColumnOptions::default());
+            if !columns.iter().any(|other| other.source == column.source) {
+                columns.push(column);
+            }
         }
         if is_upsert {
             columns.push(Column {
                 name: STREAM_CREATED.to_owned(),
                 source: Source::StreamCreated,
+                options: ColumnOptions::default(),
             });
         }
         Self {
-            is_own: settings.columns.is_empty(),
+            is_builtin: settings.columns.is_empty(),
             columns,
             key: settings.key.clone(),
         }
+    }
+
+    /// Whether jetsink knows enough about the columns to create the table.
+    pub(in crate::sinks) fn is_creatable(&self) -> bool {
+        self.is_builtin
+            || self
+                .columns
+                .iter()
+                .any(|column| column.options.data_type.is_some())
+    }
+
+    /// Whether a missing value in this column gets the column's default.
+    pub(in crate::sinks) fn uses_default(&self, name: &str) -> bool {
+        self.columns
+            .iter()
+            .any(|column| column.name == name && column.options.use_default)
     }
 
     /// The names of the columns.
@@ -122,12 +167,14 @@ impl Layout {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// The column with this value.
+    /// The column with this value. Of several it is the first by name, so that reordering the
+    /// configuration does not change which columns identify a message.
     pub(super) fn column_of(&self, source: &Source) -> Option<&str> {
-        self.columns
+        let columns = self
+            .columns
             .iter()
-            .find(|column| column.source == *source)
-            .map(|column| column.name.as_str())
+            .filter(|column| column.source == *source);
+        columns.map(|column| column.name.as_str()).min()
     }
 
     /// The columns that no two rows may share.
@@ -156,19 +203,18 @@ impl Layout {
         self.column_of(&Source::Timestamp)
     }
 
-    /// The places of stream, sequence and time among the columns, if these tell the rows apart.
+    /// The positions of stream, sequence and time among the columns, if these tell the rows apart.
     pub(in crate::sinks) fn identity(&self) -> Option<[usize; 3]> {
-        let place = |source| {
-            self.columns
-                .iter()
-                .position(|column| column.source == source)
+        let position = |source| {
+            let wanted = self.column_of(&source)?;
+            self.names().position(|name| name == wanted)
         };
-        let places = [
-            place(Source::Stream)?,
-            place(Source::StreamSequence)?,
-            place(Source::Timestamp)?,
+        let positions = [
+            position(Source::Stream)?,
+            position(Source::StreamSequence)?,
+            position(Source::Timestamp)?,
         ];
-        self.key.is_empty().then_some(places)
+        self.key.is_empty().then_some(positions)
     }
 
     /// The SQL condition for the rows of these messages. `time`: how the database reads a time.

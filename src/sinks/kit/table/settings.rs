@@ -5,72 +5,147 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::encoder::RowEncoder;
 use super::epochs::Epochs;
 use super::layout::Layout;
-use super::rows::{RowEncoder, Rows};
+use super::options::{ColumnOptions, ColumnSetting};
+use super::rows::Rows;
+use crate::base::value::Checks;
 use crate::disposition::Refusal;
-use crate::envelope::Envelope;
-use crate::record::{FieldPath, PayloadMode};
-use crate::setting::Checks;
+use crate::message::envelope::Envelope;
+use crate::message::record::{FieldPath, PayloadMode};
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(from = "TableKeys", into = "TableKeys")]
+#[schemars(with = "TableKeys")]
 pub struct TableSettings {
-    /// The table. Without `columns`, jetsink creates it if it does not exist. Required.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    /// The name of the table.
     pub table: String,
-    /// For a table of your own: the field path of the value for each column. Not set: jetsink has a table of its own.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    /// The field path of each column. Empty for jetsink's own table.
     pub columns: BTreeMap<String, FieldPath>,
-    /// Columns that tell rows apart: a newer message replaces the row of an older one. Not set: each message has its own row.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    /// The options of the columns that are written in the long form.
+    pub column_options: BTreeMap<String, ColumnOptions>,
+    /// The columns in the order of the configuration file. Others follow them by name.
+    pub column_order: Vec<String>,
+    /// The columns that tell rows apart, if a newer message replaces the row of an older one.
     pub key: Vec<String>,
     /// How the column of the payload contains a payload that is not JSON.
     pub payload_mode: PayloadMode,
 }
 
+/// The keys as they are written.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+struct TableKeys {
+    /// The table. jetsink creates it, unless `columns` is set and none of them has a `type`. Required.
+    /// Example: `"orders"`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    table: String,
+    /// The value of each column: a field path, or a table with `from` and options. Not set: jetsink
+    /// has a table of its own. See docs/guides/tables.md#a-table-of-your-own.
+    /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    columns: BTreeMap<String, ColumnSetting>,
+    /// Columns that tell rows apart: a newer message replaces the row of an older one. Not set: each
+    /// message has its own row. See docs/guides/tables.md#the-newest-message-of-each-key.
+    /// Example: `["id"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    key: Vec<String>,
+    /// How the column of the payload contains a payload that is not JSON. With the default, a text or
+    /// bytes column in `columns` gets the body as it came.
+    payload_mode: PayloadMode,
+}
+
+impl From<TableKeys> for TableSettings {
+    fn from(keys: TableKeys) -> Self {
+        let mut settings = Self {
+            table: keys.table,
+            key: keys.key,
+            payload_mode: keys.payload_mode,
+            ..Self::default()
+        };
+        for (name, column) in keys.columns {
+            let path = match column {
+                ColumnSetting::Short(path) => path,
+                ColumnSetting::Long { from, options } => {
+                    settings.column_options.insert(name.clone(), options);
+                    from
+                }
+            };
+            settings.columns.insert(name, path);
+        }
+        settings
+    }
+}
+
+impl From<TableSettings> for TableKeys {
+    fn from(mut settings: TableSettings) -> Self {
+        let columns = settings.columns.into_iter().map(|(name, from)| {
+            let column = match settings.column_options.remove(&name) {
+                Some(options) => ColumnSetting::Long { from, options },
+                None => ColumnSetting::Short(from),
+            };
+            (name, column)
+        });
+        Self {
+            table: settings.table,
+            columns: columns.collect(),
+            key: settings.key,
+            payload_mode: settings.payload_mode,
+        }
+    }
+}
+
 impl TableSettings {
-    /// Checks the values.
-    pub(in crate::sinks) fn check(&self, checks: &mut Checks<'_>) {
+    /// Checks the values, and notes the order in which the columns are written.
+    pub(in crate::sinks) fn check(&mut self, checks: &mut Checks<'_>) {
         if self.table.is_empty() {
             checks.missing("table", "write the name of the table");
         }
-        let layout = Layout::new(self);
-        let names: Vec<_> = layout.names().collect();
-        for name in self
-            .columns
-            .keys()
-            .filter(|name| names.iter().filter(|own| *own == name).count() > 1)
-        {
-            checks.refuse(
-                "columns",
-                format!(
-                    "jetsink needs the value of its field {name} too, and {name} is the name of your column"
-                ),
-                format!("give the field another column, with a line such as nats_{name} = \"{name}\""),
-            );
-        }
-        for name in self
-            .key
+        let written = checks
+            .written()
             .iter()
-            .filter(|name| !layout.names().any(|own| own == name.as_str()))
-        {
-            let remedy = "add the column to columns, or name one that is there";
-            checks.refuse(
-                "key",
-                format!("{name} is not a column that jetsink writes"),
-                remedy,
-            );
+            .filter_map(|key| key.strip_prefix("columns."));
+        self.column_order = written
+            .filter(|name| self.columns.contains_key(*name))
+            .map(str::to_owned)
+            .collect();
+        for (name, options) in &self.column_options {
+            options.check(name, self.key.contains(name), checks);
+        }
+        let layout = Layout::new(self);
+        for name in self.columns.keys() {
+            if layout.names().filter(|written| written == name).count() > 1 {
+                checks.refuse(
+                    "columns",
+                    format!("jetsink needs the value of its field {name} too, and {name} is the name of your column"),
+                    format!("give the field another column, with a line such as nats_{name} = \"{name}\""),
+                );
+            }
+        }
+        for name in &self.key {
+            if !layout.names().any(|written| written == name) {
+                checks.refuse(
+                    "key",
+                    format!("{name} is not a column that jetsink writes"),
+                    "add the column to columns, or name one that is there",
+                );
+            }
         }
     }
 
-    /// Why the table cannot have a row for this message.
+    /// Why no table can have a row for this message, whatever the types of its columns.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        let layout = Layout::new(self);
-        RowEncoder::new(&layout, self.payload_mode, &Epochs::default())
-            .write(envelope, &mut Rows::new(&layout))
-            .err()
+        self.row(&Layout::new(self), envelope).err()
+    }
+
+    /// The values of one message.
+    pub(super) fn row(&self, layout: &Layout, envelope: &Envelope) -> Result<Rows, Refusal> {
+        let mut rows = Rows::new(layout);
+        RowEncoder::new(layout, self.payload_mode, &Epochs::default())
+            .write(envelope, &mut rows)?;
+        Ok(rows)
     }
 }
 
@@ -79,7 +154,7 @@ mod tests {
     use super::*;
 
     fn mistakes(text: &str) -> Vec<String> {
-        let settings: TableSettings = toml::from_str(text).unwrap();
+        let mut settings: TableSettings = toml::from_str(text).unwrap();
         let mut checks = Checks::new("sink.sqlite", Vec::new());
         settings.check(&mut checks);
         checks

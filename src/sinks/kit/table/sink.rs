@@ -9,19 +9,21 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
+use super::encoder::RowEncoder;
 use super::epochs::{Epoch, EpochQuery, Epochs};
 use super::layout::{Layout, Scope};
-use super::rows::{RowEncoder, Rows};
+use super::rows::Rows;
 use super::settings::TableSettings;
 use super::sql::literal;
-use crate::clock::Timestamp;
+use super::unmatched::UnmatchedPaths;
+use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, StreamAge, StreamEnd, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::envelope::{Envelope, Identity, SourceNames};
-use crate::record::PayloadMode;
-use crate::sinks::driver::{self, Call, Grouping, Writer};
+use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::message::record::PayloadMode;
+use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// A database with the table of the settings.
 pub(in crate::sinks) trait Database: Send + Sync {
@@ -74,6 +76,7 @@ pub(in crate::sinks) struct TableSink<D> {
     stream: Mutex<Arc<Stream>>,
     /// A row like one that the database has stored.
     known_good: Mutex<Option<Arc<Rows>>>,
+    unmatched: UnmatchedPaths,
 }
 
 /// What the last bind has found out about the stream.
@@ -92,9 +95,11 @@ impl<D: Database> TableSink<D> {
         settings: &TableSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
+        let layout = Layout::new(settings);
         Self {
             database,
-            layout: Layout::new(settings),
+            unmatched: UnmatchedPaths::new(&layout),
+            layout,
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),
             stream: Mutex::default(),
@@ -159,7 +164,8 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         D::CONCURRENCY
     }
 
-    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+        self.sink.unmatched.observe(messages);
         let encoder = RowEncoder::new(&self.sink.layout, self.sink.payload_mode, self.epochs);
         Insert {
             encoder,

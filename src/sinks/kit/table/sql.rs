@@ -1,7 +1,10 @@
 //! The SQL that the databases share: what the table needs, and the statement that says what is missing.
 
-use super::layout::{Layout, Source};
-use crate::preflight::{Code, Finding};
+use super::column_type::ColumnType;
+use super::convert::{TextRules, target_type};
+use super::layout::{Column, Layout, Source};
+use crate::base::value::DataType;
+use crate::jetstream::preflight::{Code, Finding};
 
 /// How a database writes what jetsink needs.
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +15,11 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) time: &'static str,
     /// The type for headers and payloads.
     pub(in crate::sinks) json: &'static str,
+    /// The type for a declared one. The second argument says whether the column can be NULL.
+    pub(in crate::sinks) sql_type: fn(&DataType, bool) -> String,
+    /// What a type from `sql_type` holds.
+    pub(in crate::sinks) column_type: fn(&str) -> ColumnType,
+    pub(in crate::sinks) text: TextRules,
     /// What stands behind the columns of a new table, with a comma before it.
     pub(in crate::sinks) more_columns: &'a str,
     /// What stands behind the brackets of a new table.
@@ -27,7 +35,7 @@ pub(in crate::sinks) struct Dialect<'a> {
 }
 
 /// A table as it is.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::sinks) struct Table {
     pub(in crate::sinks) columns: Vec<TableColumn>,
     /// The columns of each unique index.
@@ -39,10 +47,14 @@ pub(in crate::sinks) struct Table {
 }
 
 /// A column of a table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::sinks) struct TableColumn {
     pub(in crate::sinks) name: String,
+    /// Its type, as the database names it.
     pub(in crate::sinks) kind: String,
+    pub(in crate::sinks) column_type: ColumnType,
+    /// The SQL expression of its default.
+    pub(in crate::sinks) default: Option<String>,
     /// The column is NOT NULL and has no default.
     pub(in crate::sinks) needs_value: bool,
 }
@@ -81,8 +93,22 @@ impl Table {
         self.column(column).map(|found| found.kind.as_str())
     }
 
+    /// The SQL for the value of a column: `value`, or the column's default where that applies.
+    pub(in crate::sinks) fn value_or_default(
+        &self,
+        layout: &Layout,
+        name: &str,
+        value: &str,
+    ) -> String {
+        let default = self.column(name).and_then(|column| column.default.as_ref());
+        match default.filter(|_| layout.uses_default(name)) {
+            Some(default) => format!("coalesce({value}, ({default}))"),
+            None => value.to_owned(),
+        }
+    }
+
     /// The column of exactly this name, or else one whose name differs only in case.
-    fn column(&self, name: &str) -> Option<&TableColumn> {
+    pub(super) fn column(&self, name: &str) -> Option<&TableColumn> {
         let exact = self.columns.iter().find(|column| column.name == name);
         exact.or_else(|| {
             self.columns
@@ -154,11 +180,14 @@ impl Dialect<'_> {
         let absent = layout
             .columns
             .iter()
-            .filter(|own| table.type_of(&own.name).is_none());
+            .filter(|column| table.type_of(&column.name).is_none());
         let absent: Vec<_> = absent
-            .map(|own| (own.name.as_str(), self.type_for(&own.source)))
+            .map(|column| (column.name.as_str(), self.type_for(column, true)))
             .collect();
-        if let Some(unfit) = self.unfit(name, table, layout) {
+        if let Some(unfit) = self
+            .unfit(name, table, layout)
+            .or_else(|| unfit_option(name, table, layout))
+        {
             return Some(unfit);
         }
         let mut sql: Vec<_> = absent
@@ -233,25 +262,36 @@ impl Dialect<'_> {
                 sql: String::new(),
             });
         }
-        layout.columns.iter().find_map(|own| {
-            let is_fit = match own.source {
+        layout.columns.iter().find_map(|column| {
+            let is_fit = match column.source {
                 Source::StreamSequence => self.is_number,
                 Source::Timestamp | Source::StreamCreated => self.is_time,
-                Source::Stream | Source::Headers | Source::Payload | Source::Other(_) => return None,
+                Source::Stream | Source::Headers | Source::Payload | Source::Other(_) => {
+                    return None;
+                }
             };
-            let kind = table.type_of(&own.name).filter(|kind| !is_fit(kind))?;
-            let needed = self.type_for(&own.source);
+            let kind = table.type_of(&column.name).filter(|kind| !is_fit(kind))?;
+            let needed = self.type_for(column, false);
             let what = format!(
-                "column {} of table {name} has the type {kind}; jetsink needs {needed} to tell messages apart",
-                own.name
+                "column {} of table {name} has the type {kind}; jetsink needs {needed} to tell \
+                 messages apart",
+                column.name
             );
-            let sql = format!("ALTER TABLE {name} ALTER COLUMN {} TYPE {needed};", quoted(&own.name));
-            Some(Missing { what, sql: if self.can_change_types { sql } else { String::new() } })
+            let column = quoted(&column.name);
+            let sql = format!("ALTER TABLE {name} ALTER COLUMN {column} TYPE {needed};");
+            Some(Missing {
+                what,
+                sql: if self.can_change_types {
+                    sql
+                } else {
+                    String::new()
+                },
+            })
         })
     }
 
-    /// The SQL that creates the table. A configured column gets the type that it has in the existing table `old`, or else the
-    /// text type.
+    /// The SQL that creates the table. A configured column gets the type that it has in the existing
+    /// table `old`, or else the declared one, or else the text type.
     pub(in crate::sinks) fn create(
         &self,
         name: &str,
@@ -263,34 +303,79 @@ impl Dialect<'_> {
             .into_iter()
             .chain(layout.version())
             .collect();
-        let columns = layout.columns.iter().map(|own| {
-            let null = if needed.contains(&own.name.as_str()) {
-                " NOT NULL"
-            } else {
-                ""
+        let columns = layout.columns.iter().map(|column| {
+            let is_needed = needed.contains(&column.name.as_str());
+            let known = old.filter(|_| matches!(column.source, Source::Other(_)));
+            let (kind, is_required) = match known.and_then(|old| old.type_of(&column.name)) {
+                Some(kind) => (kind.to_owned(), is_needed),
+                None => {
+                    let is_required = is_needed || column.options.required;
+                    (self.type_for(column, !is_required), is_required)
+                }
             };
-            let known = old.filter(|_| matches!(own.source, Source::Other(_)));
-            let kind = known
-                .and_then(|old| old.type_of(&own.name))
-                .unwrap_or_else(|| self.type_for(&own.source));
-            format!("{} {kind}{null}", quoted(&own.name))
+            let null = if is_required { " NOT NULL" } else { "" };
+            format!("{} {kind}{null}", quoted(&column.name))
         });
         let columns = columns.collect::<Vec<_>>().join(", ");
-        let (more, key) = (self.more_columns, list(layout.unique()));
-        format!(
-            "CREATE TABLE {name} ({columns}{more}, PRIMARY KEY ({key})){};",
-            self.ending
-        )
+        let key = list(layout.unique());
+        let Self {
+            more_columns,
+            ending,
+            ..
+        } = self;
+        format!("CREATE TABLE {name} ({columns}{more_columns}, PRIMARY KEY ({key})){ending};")
     }
 
-    fn type_for(&self, source: &Source) -> &'static str {
-        match source {
-            Source::StreamSequence => self.number,
-            Source::Timestamp | Source::StreamCreated => self.time,
-            Source::Headers | Source::Payload => self.json,
-            Source::Stream | Source::Other(_) => "text",
+    /// The type of a new column.
+    pub(super) fn type_for(&self, column: &Column, nullable: bool) -> String {
+        match (&column.source, column.options.declared_type()) {
+            (Source::StreamSequence, _) => self.number.to_owned(),
+            (Source::Timestamp | Source::StreamCreated, _) => self.time.to_owned(),
+            (Source::Stream, _) | (Source::Other(_), None) => "text".to_owned(),
+            (Source::Headers | Source::Payload, None) => self.json.to_owned(),
+            (_, Some(declared)) => (self.sql_type)(&declared, nullable),
         }
     }
+}
+
+/// An option that would have no effect on its column, or would double rows.
+fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    let what = layout.columns.iter().find_map(|column| {
+        let found = table.column(&column.name)?;
+        let options = &column.options;
+        let target = target_type(&found.column_type, options);
+        let is_time = matches!(
+            target.innermost(),
+            ColumnType::Timestamp(_) | ColumnType::Date(_)
+        );
+        let is_indexed = table
+            .index_for(layout)
+            .unwrap_or_default()
+            .contains(&found.name);
+        let problem = if options.describes_time() && !is_time {
+            format!(
+                "has the type {}, which is no time: remove unit and format",
+                found.kind
+            )
+        } else if options.is_base64() && *target.innermost() != ColumnType::Bytes {
+            format!(
+                "has the type {}, which holds no bytes: remove format",
+                found.kind
+            )
+        } else if options.use_default && found.default.is_none() {
+            "has no default: give it one, or remove use_default".to_owned()
+        } else if options.use_default && is_indexed {
+            "is in the unique index, so its value must come from the message: remove use_default"
+                .to_owned()
+        } else {
+            return None;
+        };
+        Some(format!("column {} of table {name} {problem}", found.name))
+    })?;
+    Some(Missing {
+        what,
+        sql: String::new(),
+    })
 }
 
 /// The SQL that creates the unique index, or why the table cannot have it.

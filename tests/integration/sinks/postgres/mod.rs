@@ -115,7 +115,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         [
             (
                 2,
-                "a value does not have the type of its column (SQLSTATE 22P02, table sales, column id)"
+                "column id (integer): the value is not a number"
             ),
             (
                 3,

@@ -1,0 +1,111 @@
+//! `jetsink columns`: samples the stream without consuming it, and proposes `columns` with types.
+
+mod proposal;
+mod shape;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+
+use self::proposal::Sample;
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
+use crate::base::error::chain;
+use crate::base::text::counted;
+use crate::config::Settings;
+use crate::nats::{ApiError, Connection, NatsError, StreamPages, StreamReader};
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// If the newest sequences have too few messages, an earlier range is this many times longer.
+const WIDENING: u64 = 8;
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    file: ConfigFile,
+    /// How many messages to read
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
+    messages: u64,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Done {
+    let loaded = arguments.file.load()?;
+    let mut settings = loaded.settings;
+    let section = format!("sink.{}", settings.sink.name());
+    let table = format!("{section}.table");
+    if !loaded
+        .effective
+        .entries()
+        .iter()
+        .any(|entry| entry.path == table)
+    {
+        let name = settings.sink.name();
+        let text = format!("the {name} sink has no table; choose a database as sink.type");
+        return Err(fail(EXIT_CONFIG, &text));
+    }
+    let sample = block_on(async {
+        let connection = connect(&mut settings, "columns", Arc::new(())).await?;
+        let sample = read(&connection, &settings, arguments.messages).await;
+        connection.close(CLOSE_TIMEOUT).await;
+        sample
+    })?;
+    let sample = sample.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))?;
+    let stream = &settings.consumer.stream;
+    if sample.messages() == 0 {
+        let text = format!(
+            "stream {stream} has no message with a body for this durable; publish some first"
+        );
+        return Err(fail(EXIT_UNAVAILABLE, &text));
+    }
+    Ok(output::to_stdout(&format!(
+        "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[{section}.columns]\n{}",
+        counted(sample.messages(), "message"),
+        sample.proposal()
+    )))
+}
+
+/// Reads recent messages. Each filter subject of the durable gets the same share.
+async fn read(
+    connection: &Connection,
+    settings: &Settings,
+    messages: u64,
+) -> Result<Sample, NatsError> {
+    let stream = &settings.consumer.stream;
+    let (_, state) = StreamPages::open(connection, stream).await?;
+    let reader = StreamReader::new(connection, stream);
+    let mut filters: Vec<_> = settings
+        .consumer
+        .filter_subjects
+        .iter()
+        .map(String::as_str)
+        .collect();
+    if filters.is_empty() {
+        filters.push(">");
+    }
+    let share = messages.div_ceil(filters.len().try_into().unwrap_or(u64::MAX));
+    let mut sample = Sample::default();
+    for filter in filters {
+        let mut wanted = share;
+        let mut length = share;
+        let mut end = state.last.saturating_add(1);
+        while wanted > 0 && end > state.first {
+            let start = end.saturating_sub(length).max(state.first);
+            let mut next = start;
+            while wanted > 0 {
+                let message = match reader.next(next, filter).await {
+                    Ok(message) if message.sequence < end => message,
+                    Ok(_) | Err(ApiError::MessageNotFound) => break,
+                    Err(error) => return Err(error.into()),
+                };
+                sample.add(&message.body, message.stored_at);
+                next = message.sequence + 1;
+                wanted -= 1;
+            }
+            end = start;
+            length = length.saturating_mul(WIDENING);
+        }
+    }
+    Ok(sample)
+}

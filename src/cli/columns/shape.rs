@@ -1,0 +1,187 @@
+//! The narrowest type that holds all values which a field has had.
+
+use jiff::fmt::temporal::Pieces;
+
+use crate::base::clock::Timestamp;
+use crate::base::json;
+use crate::base::value::DataType;
+
+/// The units of `unit`, each with its number of nanoseconds.
+const UNITS: [(&str, i128); 4] = [
+    ("s", 1_000_000_000),
+    ("ms", 1_000_000),
+    ("us", 1_000),
+    ("ns", 1),
+];
+const DAY: i128 = 86_400_000_000_000;
+/// A number is a time, whatever its name, if it is always this close to when its message was stored.
+const NEAR: i128 = 31 * DAY;
+/// A number with the name of a time is one if it is this close.
+const FAR: i128 = 25 * 365 * DAY;
+/// Prices have no more digits after the point. Longer fractions are measurements.
+const MAX_DECIMAL_PLACES: usize = 4;
+
+/// What the values of a field have in common.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shape {
+    /// `None` while all values were null, or empty arrays.
+    data_type: Option<DataType>,
+    arrays: usize,
+    scalars: usize,
+    empty_strings: usize,
+    epoch: Epoch,
+}
+
+/// Whether the numbers are times since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Epoch {
+    #[default]
+    Unknown,
+    Plausible {
+        unit: &'static str,
+        /// The greatest distance from the time of the message, in nanoseconds.
+        distance: i128,
+    },
+    No,
+}
+
+impl Shape {
+    /// Adds a value that is written as JSON.
+    pub(super) fn add(&mut self, json: &str, stored_at: Timestamp) {
+        match json {
+            "null" => {}
+            "\"\"" => self.empty_strings += 1,
+            _ => match json::items(json) {
+                Some(items) => {
+                    self.arrays += 1;
+                    let items = items.into_iter().filter(|item| *item != "null");
+                    items.for_each(|item| self.widen(type_of(item)));
+                }
+                None => {
+                    self.scalars += 1;
+                    self.widen(type_of(json));
+                    self.epoch = self.epoch.and(json, stored_at);
+                }
+            },
+        }
+    }
+
+    /// The options of a column for this field. `name` is in snake case.
+    pub(super) fn options(&self, name: &str) -> String {
+        let element = self.data_type.clone().unwrap_or(DataType::Text);
+        let data_type = match (self.arrays, self.scalars) {
+            (0, _) => element,
+            (_, 0) if element != DataType::Json => DataType::Array(Box::new(element)),
+            _ => DataType::Json,
+        };
+        let mut options = match self.epoch.unit(name).filter(|_| self.arrays == 0) {
+            Some(unit) => format!("type = \"timestamp\", unit = \"{unit}\""),
+            None => format!("type = \"{data_type}\""),
+        };
+        if self.empty_strings > 0 && !matches!(data_type, DataType::Text | DataType::Json) {
+            options.push_str(", empty_is_null = true");
+        }
+        options
+    }
+
+    fn widen(&mut self, other: DataType) {
+        use DataType::{Date, Decimal, Float, Integer, Json, Text, Timestamp};
+        self.data_type = Some(match (self.data_type.take(), other) {
+            (None, other) => other,
+            (Some(one), other) if one == other => one,
+            (Some(Json), _) | (_, Json) => Json,
+            (Some(Integer | Decimal(_)), Integer | Decimal(_)) => Decimal(None),
+            (Some(Integer | Decimal(_) | Float), Integer | Decimal(_) | Float) => Float,
+            (Some(Date | Timestamp), Date | Timestamp) => Timestamp,
+            _ => Text,
+        });
+    }
+}
+
+impl Epoch {
+    fn and(self, json: &str, stored_at: Timestamp) -> Self {
+        let whole = json
+            .split('.')
+            .next()
+            .and_then(|whole| whole.parse::<i64>().ok());
+        let Some(number) = whole.filter(|_| !json.contains(['e', 'E'])) else {
+            return Self::No;
+        };
+        let distances = UNITS.map(|(unit, nanoseconds)| {
+            (
+                unit,
+                (i128::from(number) * nanoseconds - i128::from(stored_at.0)).abs(),
+            )
+        });
+        let Some((unit, distance)) = distances.into_iter().find(|(_, distance)| *distance <= FAR)
+        else {
+            return Self::No;
+        };
+        match self {
+            Self::Unknown => Self::Plausible { unit, distance },
+            Self::Plausible {
+                unit: earlier,
+                distance: greatest,
+            } if earlier == unit => Self::Plausible {
+                unit,
+                distance: distance.max(greatest),
+            },
+            Self::Plausible { .. } | Self::No => Self::No,
+        }
+    }
+
+    fn unit(self, name: &str) -> Option<&'static str> {
+        let Self::Plausible { unit, distance } = self else {
+            return None;
+        };
+        let has_word = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
+        let is_time = has_word(&[
+            "at",
+            "ts",
+            "time",
+            "timestamp",
+            "date",
+            "epoch",
+            "created",
+            "updated",
+            "expires",
+        ]);
+        (!name.ends_with("_id") && name != "id" && (is_time || distance <= NEAR)).then_some(unit)
+    }
+}
+
+/// The type of one value that is not null.
+fn type_of(json: &str) -> DataType {
+    if let Some(text) = json::string(json) {
+        return type_of_string(&text);
+    }
+    let places = json
+        .split_once('.')
+        .map_or(0, |(_, fraction)| fraction.len());
+    match json {
+        "true" | "false" => DataType::Boolean,
+        _ if json.starts_with(['{', '[']) => DataType::Json,
+        _ if json.parse::<i64>().is_ok() => DataType::Integer,
+        _ if json.contains(['e', 'E']) || places > MAX_DECIMAL_PLACES => DataType::Float,
+        // An integer beyond 64 bits is an identifier, and must keep its digits in every database.
+        _ if places == 0 => DataType::Text,
+        _ => DataType::Decimal(None),
+    }
+}
+
+fn type_of_string(text: &str) -> DataType {
+    let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text
+            .bytes()
+            .all(|sign| sign == b'-' || sign.is_ascii_hexdigit());
+    // Eight digits alone would read as a date too.
+    match Pieces::parse(text)
+        .ok()
+        .filter(|_| text.get(4..5) == Some("-"))
+    {
+        Some(time) if time.time().is_some() => DataType::Timestamp,
+        Some(_) => DataType::Date,
+        None if is_uuid => DataType::Uuid,
+        None => DataType::Text,
+    }
+}

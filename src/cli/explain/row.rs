@@ -1,0 +1,57 @@
+//! The row of a table, as `explain` shows it.
+
+use crate::cli::output::on_one_line;
+use crate::sinks::RowValue;
+
+/// Longer values are cut. `--format json` has them whole.
+const MAX_CHARACTERS: usize = 100;
+
+/// One line for each column; nothing for a sink without a table.
+pub(super) fn text(row: &[RowValue]) -> String {
+    if row.is_empty() {
+        return String::new();
+    }
+    let cells: Vec<_> = row
+        .iter()
+        .map(|cell| {
+            (
+                on_one_line(&cell.column),
+                cell.column_type.as_deref().unwrap_or("-"),
+                value(cell),
+            )
+        })
+        .collect();
+    let name_width = cells
+        .iter()
+        .map(|(name, ..)| name.chars().count())
+        .max()
+        .unwrap_or_default();
+    let type_width = cells
+        .iter()
+        .map(|(_, kind, _)| kind.len())
+        .max()
+        .unwrap_or_default();
+    let mut text = String::from("\nrow\n");
+    for (name, kind, value) in cells {
+        text.push_str(&format!(
+            "  {name:<name_width$}  {kind:<type_width$}  {value}\n"
+        ));
+    }
+    text
+}
+
+fn value(cell: &RowValue) -> String {
+    let Some(value) = &cell.value else {
+        return if cell.uses_default { "DEFAULT" } else { "NULL" }.to_owned();
+    };
+    let mut shown: String = value.chars().take(MAX_CHARACTERS).collect();
+    if shown.len() < value.len() {
+        shown.push('…');
+    }
+    let note = if cell.is_converted {
+        ""
+    } else {
+        "  [the table decides]"
+    };
+    format!("{}{note}", on_one_line(&shown))
+}

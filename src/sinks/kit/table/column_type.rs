@@ -1,0 +1,96 @@
+//! What a column can hold, in terms that all databases share. Each database maps its types to these.
+
+use super::convert::time::TimeLimits;
+use crate::base::value::{DataType, Digits};
+
+/// The type of a column, or of the elements of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum ColumnType {
+    Integer(IntegerRange),
+    /// Without digits, the database rounds and checks the size itself.
+    Decimal(Option<Digits>),
+    Float32,
+    Float64,
+    Boolean,
+    Timestamp(TimeLimits),
+    Date(TimeLimits),
+    Uuid,
+    Json,
+    Array(Box<Elements>),
+    Map(Box<Elements>),
+    Text,
+    Bytes,
+    /// A column of SQLite that prefers this type, stores any other value as it is, and turns
+    /// numeric text into a number.
+    Flexible(Box<Self>),
+    /// The database reads the value from its text.
+    Other,
+}
+
+/// The elements of an array, or the values of a map.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct Elements {
+    pub(in crate::sinks) column_type: ColumnType,
+    pub(in crate::sinks) nullable: bool,
+    /// The type leaves open how many dimensions an array has.
+    pub(in crate::sinks) any_dimensions: bool,
+}
+
+/// The limits of an integer type. They are decimal digits, since they can have 256 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct IntegerRange {
+    /// The magnitude of the lowest value.
+    negative: &'static str,
+    positive: &'static str,
+}
+
+impl IntegerRange {
+    pub(in crate::sinks) const I16: Self = Self::new("32768", "32767");
+    pub(in crate::sinks) const I32: Self = Self::new("2147483648", "2147483647");
+    pub(in crate::sinks) const I64: Self = Self::new("9223372036854775808", "9223372036854775807");
+
+    pub(in crate::sinks) const fn new(negative: &'static str, positive: &'static str) -> Self {
+        Self { negative, positive }
+    }
+
+    /// Whether the type holds this integer, which has no leading zeros.
+    pub(super) fn contains(self, integer: &str) -> bool {
+        let (digits, limit) = match integer.strip_prefix('-') {
+            Some(digits) => (digits, self.negative),
+            None => (integer, self.positive),
+        };
+        (digits.len(), digits) <= (limit.len(), limit)
+    }
+}
+
+impl ColumnType {
+    /// The type for a declared one, where the database has no type of its own for the column.
+    pub(super) fn declared(data_type: &DataType) -> Self {
+        match data_type {
+            DataType::Text => Self::Text,
+            DataType::Integer => Self::Integer(IntegerRange::I64),
+            DataType::Decimal(digits) => Self::Decimal(*digits),
+            DataType::Float => Self::Float64,
+            DataType::Boolean => Self::Boolean,
+            DataType::Timestamp => Self::Timestamp(TimeLimits::AS_TEXT),
+            DataType::Date => Self::Date(TimeLimits::AS_TEXT),
+            DataType::Uuid => Self::Uuid,
+            DataType::Json => Self::Json,
+            DataType::Bytes => Self::Bytes,
+            DataType::Array(element) => Self::Array(Box::new(Elements {
+                column_type: Self::declared(element),
+                nullable: true,
+                any_dimensions: false,
+            })),
+        }
+    }
+
+    /// The type of the single values within arrays and maps.
+    pub(super) fn innermost(&self) -> &Self {
+        if let Self::Array(elements) | Self::Map(elements) = self {
+            elements.column_type.innermost()
+        } else {
+            self
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Converts the values of a message to the types of their columns, for all databases
+//! (docs/guides/tables.md#what-a-column-takes). A value arrives as it was meant, or its row is refused.
+
+mod cast;
+mod number;
+pub(super) mod time;
+mod value;
+
+pub(in crate::sinks) use value::Value;
+
+use self::cast::Cast;
+use self::number::Number;
+use super::column_type::ColumnType;
+use super::layout::{Column, Layout};
+use super::options::ColumnOptions;
+use super::rows::{Field, Rows};
+use super::sql::Table;
+use crate::base::reason::ReasonCode;
+use crate::base::value::DataType;
+use crate::disposition::Refusal;
+
+/// What a database does with text.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sinks) struct TextRules {
+    pub(in crate::sinks) repertoire: Repertoire,
+    /// It refuses text that is no value of the column's type, so it can be given spellings that
+    /// jetsink does not know.
+    pub(in crate::sinks) validates: bool,
+}
+
+/// What a text column holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Repertoire {
+    Utf8WithoutNul,
+    Utf8,
+    AnyBytes,
+}
+
+/// Why a value does not fit its column. No text quotes the value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Mismatch {
+    #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
+    Empty,
+    #[error("the value is not a number")]
+    NotNumber,
+    #[error("the number has a fraction")]
+    Fraction,
+    #[error("the number is out of range")]
+    OutOfRange,
+    #[error("the value is not true or false")]
+    NotBoolean,
+    #[error("the value is not a time of RFC 3339; for another spelling, set format for the column")]
+    NotTime,
+    #[error("the value does not have the column's format")]
+    NotInFormat,
+    #[error(
+        "the value is a number without a unit; set unit = \"s\", \"ms\", \"us\", \"ns\" or \"days\" for the column"
+    )]
+    NoUnit,
+    #[error("the time is out of range; if it is a number, check the column's unit")]
+    TimeOutOfRange,
+    #[error("this server misreads a fraction of a second before 1970")]
+    EarlyFraction,
+    #[error("the value does not have the declared type")]
+    NotDeclaredType,
+    #[error("the value is not a UUID")]
+    NotUuid,
+    #[error("the value is not base64")]
+    NotBase64,
+    #[error("the value is not UTF-8")]
+    NotUtf8,
+    #[error("the value has a NUL character, which the database cannot store in this type")]
+    Nul,
+    #[error("the value is not an array")]
+    NotArray,
+    #[error("the value is not an object")]
+    NotObject,
+    #[error("an element is null")]
+    NullElement,
+    #[error("the array has an empty array in it")]
+    EmptyDimension,
+}
+
+/// Converts rows for one table, as the table was when it was read.
+#[derive(Debug)]
+pub(in crate::sinks) struct Converter {
+    columns: Vec<ColumnConverter>,
+    rules: TextRules,
+}
+
+#[derive(Debug)]
+struct ColumnConverter {
+    name: String,
+    /// For messages.
+    type_name: String,
+    /// The type that the column has in the database.
+    storage: ColumnType,
+    /// The type of its values. It differs where the configuration says more than the database.
+    target: ColumnType,
+    options: ColumnOptions,
+}
+
+impl Converter {
+    pub(in crate::sinks) fn new(layout: &Layout, table: &Table, rules: TextRules) -> Self {
+        let columns = layout
+            .columns
+            .iter()
+            .map(|column| ColumnConverter::new(column, table));
+        Self {
+            columns: columns.collect(),
+            rules,
+        }
+    }
+
+    /// Replaces `values` by those of one row, in the order of the layout.
+    ///
+    /// # Errors
+    /// A value does not fit its column.
+    pub(in crate::sinks) fn convert<'a>(
+        &self,
+        rows: &'a Rows,
+        row: usize,
+        values: &mut Vec<Value<'a>>,
+    ) -> Result<(), Refusal> {
+        values.clear();
+        for (field, column) in rows.row(row).zip(&self.columns) {
+            let value = column
+                .convert(field, self.rules)
+                .map_err(|mismatch| Refusal {
+                    reason: ReasonCode::SinkRefused,
+                    detail: format!("column {} ({}): {mismatch}", column.name, column.type_name),
+                })?;
+            values.push(value);
+        }
+        Ok(())
+    }
+}
+
+/// The type of the values in a column: that of the database, unless the configuration declares a
+/// type which the database keeps as text, or as 1 and 0.
+pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> ColumnType {
+    let preferred = if let ColumnType::Flexible(preferred) = storage {
+        preferred
+    } else {
+        storage
+    };
+    match (preferred, options.declared_type()) {
+        (ColumnType::Text | ColumnType::Other, Some(declared)) => ColumnType::declared(&declared),
+        (ColumnType::Integer(_), Some(DataType::Boolean)) => ColumnType::Boolean,
+        // SQLite keeps a decimal as a double.
+        (ColumnType::Float64, Some(DataType::Decimal(Some(digits)))) => {
+            ColumnType::Decimal(Some(digits))
+        }
+        _ => preferred.clone(),
+    }
+}
+
+impl ColumnConverter {
+    fn new(column: &Column, table: &Table) -> Self {
+        // jetsink writes the values that identify a message in a spelling which their columns take.
+        let found = table
+            .column(&column.name)
+            .filter(|_| !column.source.identifies_message());
+        let storage = found.map_or(ColumnType::Other, |found| found.column_type.clone());
+        let options = found.map(|_| column.options.clone()).unwrap_or_default();
+        let target = target_type(&storage, &options);
+        let type_name = match options.declared_type() {
+            Some(declared) if target != storage => declared.to_string(),
+            Some(_) | None => found.map(|found| found.kind.clone()).unwrap_or_default(),
+        };
+        Self {
+            name: column.name.clone(),
+            type_name,
+            storage,
+            target,
+            options,
+        }
+    }
+
+    fn convert<'a>(&self, field: Field<'a>, rules: TextRules) -> Result<Value<'a>, Mismatch> {
+        let cast = Cast {
+            options: &self.options,
+            rules,
+        };
+        let value = cast.to(&self.target, field);
+        match &self.storage {
+            ColumnType::Flexible(_) => {
+                // Without a declared type such a column takes any value, as SQLite itself does.
+                let value = match value {
+                    Err(_) if self.options.declared_type().is_none() => {
+                        cast.to(&ColumnType::Other, field)
+                    }
+                    value => value,
+                };
+                with_numeric_affinity(value?)
+            }
+            ColumnType::Text if self.target != ColumnType::Text => cast.stored_as_text(value?),
+            ColumnType::Other if matches!(self.target, ColumnType::Array(_)) => {
+                cast.stored_as_text(value?)
+            }
+            ColumnType::Integer(_)
+            | ColumnType::Decimal(_)
+            | ColumnType::Float32
+            | ColumnType::Float64
+            | ColumnType::Boolean
+            | ColumnType::Timestamp(_)
+            | ColumnType::Date(_)
+            | ColumnType::Uuid
+            | ColumnType::Json
+            | ColumnType::Array(_)
+            | ColumnType::Map(_)
+            | ColumnType::Text
+            | ColumnType::Bytes
+            | ColumnType::Other => value,
+        }
+    }
+}
+
+/// SQLite turns numeric text into a number, and drops the digits that do not fit.
+fn with_numeric_affinity(value: Value<'_>) -> Result<Value<'_>, Mismatch> {
+    if let Value::Text(text) | Value::Json(text) = &value
+        && let Some(number) = Number::parse(text)
+    {
+        return Ok(Value::Number(
+            number.integer_or_float()?.into_owned().into(),
+        ));
+    }
+    Ok(value)
+}

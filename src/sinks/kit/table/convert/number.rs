@@ -1,0 +1,278 @@
+//! Decimal numbers of any length. No value passes through a float, so none loses a digit.
+
+use std::borrow::Cow;
+
+use super::Mismatch;
+use crate::base::value::Digits;
+use crate::sinks::kit::table::IntegerRange;
+
+/// More digits than any integer, decimal or whole double has. This bounds the cost of `1e999999`.
+const MAX_DIGITS: usize = 400;
+
+/// A number as JSON or SQL writes it: `-12.50`, `+.5`, `1e3`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Number<'a> {
+    text: &'a str,
+    is_negative: bool,
+    whole: &'a str,
+    fraction: &'a str,
+    exponent: i64,
+}
+
+/// A number that is rounded to an integer.
+pub(super) struct Rounded {
+    /// The digits, with a minus sign if it is below zero.
+    pub(super) integer: String,
+    is_exact: bool,
+}
+
+impl<'a> Number<'a> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
+        let text = text.trim_ascii();
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
+            Some((mantissa, exponent)) => (mantissa, parse_exponent(exponent)?),
+            None => (unsigned, 0),
+        };
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let has_digits = !whole.is_empty() || !fraction.is_empty();
+        (has_digits && is_digits(whole) && is_digits(fraction)).then_some(Self {
+            text,
+            is_negative: text.starts_with('-'),
+            whole,
+            fraction,
+            exponent,
+        })
+    }
+
+    /// The number of digits before the point, if the number has neither sign nor exponent.
+    pub(super) fn plain_digits(&self) -> Option<usize> {
+        (self.text.starts_with(self.whole) && self.exponent == 0).then_some(self.whole.len())
+    }
+
+    /// The number in a spelling that is valid JSON.
+    pub(super) fn json(&self) -> Cow<'a, str> {
+        let has_padding = self.whole.len() > 1 && self.whole.starts_with('0');
+        let has_bare_point = self.fraction.is_empty() && self.text.contains('.');
+        if !(self.text.starts_with('+') || self.whole.is_empty() || has_padding || has_bare_point) {
+            return self.text.into();
+        }
+        let mut text = String::from(if self.is_negative { "-" } else { "" });
+        let whole = self.whole.trim_start_matches('0');
+        text.push_str(if whole.is_empty() { "0" } else { whole });
+        if !self.fraction.is_empty() {
+            text.push('.');
+            text.push_str(self.fraction);
+        }
+        if self.exponent != 0 {
+            text.push_str(&format!("e{}", self.exponent));
+        }
+        text.into()
+    }
+
+    /// The number as an integer of this range.
+    pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, Mismatch> {
+        let is_plain = self.text.strip_prefix('-').unwrap_or(self.text) == self.whole
+            && !self.whole.starts_with('0');
+        let integer: Cow<'a, str> = if is_plain {
+            self.text.into()
+        } else {
+            let rounded = self.shifted(0)?;
+            if !rounded.is_exact {
+                return Err(Mismatch::Fraction);
+            }
+            rounded.integer.into()
+        };
+        if range.contains(&integer) {
+            Ok(integer)
+        } else {
+            Err(Mismatch::OutOfRange)
+        }
+    }
+
+    /// The number with exactly `scale` digits after the point.
+    pub(super) fn decimal(&self, Digits { precision, scale }: Digits) -> Result<String, Mismatch> {
+        let Rounded { integer, .. } = self.shifted(scale.into())?;
+        let digits = integer.trim_start_matches('-');
+        if digits.len() > precision.into() {
+            return Err(Mismatch::OutOfRange);
+        }
+        let sign = if integer.starts_with('-') { "-" } else { "" };
+        let scale = usize::from(scale);
+        let mut text = format!("{sign}{digits:0>width$}", width = scale + 1);
+        if scale > 0 {
+            text.insert(text.len() - scale, '.');
+        }
+        Ok(text)
+    }
+
+    /// The number, if a float of 64 bits takes it without turning it into infinity or zero.
+    pub(super) fn float64(&self) -> Result<Cow<'a, str>, Mismatch> {
+        self.unless_out_of_range(self.text.parse().unwrap_or(f64::INFINITY))
+    }
+
+    /// The same for a float of 32 bits.
+    pub(super) fn float32(&self) -> Result<Cow<'a, str>, Mismatch> {
+        self.unless_out_of_range(self.text.parse().unwrap_or(f32::INFINITY).into())
+    }
+
+    /// The number as an integer of 64 bits, or else as a double. A whole number must keep all its
+    /// digits, since two identifiers could become one.
+    pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, Mismatch> {
+        match self.integer(IntegerRange::I64) {
+            Err(Mismatch::Fraction) => self.float64(),
+            Err(Mismatch::OutOfRange) => {
+                let float = self.float64()?;
+                let stored = format!("{:e}", self.text.parse().unwrap_or(f64::NAN));
+                let stored = Number::parse(&stored).ok_or(Mismatch::OutOfRange)?;
+                if stored.shifted(0)?.integer == self.shifted(0)?.integer {
+                    Ok(float)
+                } else {
+                    Err(Mismatch::OutOfRange)
+                }
+            }
+            integer => integer,
+        }
+    }
+
+    /// The number times `10^places`, rounded half away from zero as PostgreSQL does.
+    pub(super) fn shifted(&self, places: i64) -> Result<Rounded, Mismatch> {
+        let all = self.whole.bytes().chain(self.fraction.bytes());
+        let mut digits: Vec<u8> = all.skip_while(|digit| *digit == b'0').collect();
+        let shift = self.exponent + places - length(self.fraction.len());
+        let mut is_exact = true;
+        if !digits.is_empty() {
+            match usize::try_from(length(digits.len()) + shift) {
+                Ok(kept) if kept > MAX_DIGITS => return Err(Mismatch::OutOfRange),
+                Ok(kept) if kept >= digits.len() => digits.resize(kept, b'0'),
+                Ok(kept) => {
+                    let dropped = digits.split_off(kept);
+                    is_exact = dropped.iter().all(|digit| *digit == b'0');
+                    if dropped.first() >= Some(&b'5') {
+                        increment(&mut digits);
+                    }
+                }
+                Err(_) => {
+                    digits.clear();
+                    is_exact = false;
+                }
+            }
+        }
+        if digits.is_empty() {
+            digits.push(b'0');
+        } else if self.is_negative {
+            digits.insert(0, b'-');
+        }
+        let integer = digits.into_iter().map(char::from).collect();
+        Ok(Rounded { integer, is_exact })
+    }
+
+    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, Mismatch> {
+        let mut digits = self.whole.bytes().chain(self.fraction.bytes());
+        let underflows = float == 0.0 && digits.any(|digit| digit != b'0');
+        if float.is_finite() && !underflows {
+            Ok(self.json())
+        } else {
+            Err(Mismatch::OutOfRange)
+        }
+    }
+}
+
+fn is_digits(text: &str) -> bool {
+    text.bytes().all(|digit| digit.is_ascii_digit())
+}
+
+/// An exponent beyond 32 bits saturates, since no type holds such a number anyway.
+fn parse_exponent(text: &str) -> Option<i64> {
+    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if digits.is_empty() || !is_digits(digits) {
+        return None;
+    }
+    let magnitude = i64::from(digits.parse().unwrap_or(i32::MAX));
+    Some(if text.starts_with('-') {
+        -magnitude
+    } else {
+        magnitude
+    })
+}
+
+fn length(length: usize) -> i64 {
+    i32::try_from(length).unwrap_or(i32::MAX).into()
+}
+
+/// Adds one to decimal digits.
+fn increment(digits: &mut Vec<u8>) {
+    for digit in digits.iter_mut().rev() {
+        if *digit < b'9' {
+            *digit += 1;
+            return;
+        }
+        *digit = b'0';
+    }
+    digits.insert(0, b'1');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn number(text: &str) -> Number<'_> {
+        Number::parse(text).unwrap()
+    }
+
+    #[test]
+    fn integers_are_exact_in_every_spelling() {
+        for (text, expected) in [
+            ("5.0", Ok("5")),
+            ("1e3", Ok("1000")),
+            ("1200e-2", Ok("12")),
+            (" +007 ", Ok("7")),
+            ("-0.0", Ok("0")),
+            ("0e99999999999", Ok("0")),
+            ("-32768", Ok("-32768")),
+            ("32768", Err(Mismatch::OutOfRange)),
+            ("1e99999999999", Err(Mismatch::OutOfRange)),
+            ("1.00000000000000000001", Err(Mismatch::Fraction)),
+            ("1e-99999999999", Err(Mismatch::Fraction)),
+        ] {
+            let integer = number(text).integer(IntegerRange::I16);
+            assert_eq!(integer, expected.map(Cow::from), "{text}");
+        }
+        for text in [
+            "", "-", ".", "1e", "e1", "1.2.3", "0x10", "1_000", "NaN", "--1",
+        ] {
+            assert!(Number::parse(text).is_none(), "{text}");
+        }
+    }
+
+    #[test]
+    fn decimals_round_half_away_from_zero() {
+        let digits = Digits {
+            precision: 4,
+            scale: 2,
+        };
+        for (text, expected) in [
+            ("1.239", Ok("1.24")),
+            ("-0.005", Ok("-0.01")),
+            ("-0.004", Ok("0.00")),
+            ("9.995", Ok("10.00")),
+            ("99.995", Err(Mismatch::OutOfRange)),
+        ] {
+            assert_eq!(
+                number(text).decimal(digits),
+                expected.map(String::from),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn floats_neither_overflow_nor_merge_identifiers() {
+        assert_eq!(number("1e39").float32(), Err(Mismatch::OutOfRange));
+        assert_eq!(number("1e-50").float32(), Err(Mismatch::OutOfRange));
+        assert_eq!(number("+.5e1").float32().unwrap(), "0.5e1");
+        assert_eq!(number("1e30").integer_or_float().unwrap(), "1e30");
+        let large = number("18446744073709551615");
+        assert_eq!(large.integer_or_float(), Err(Mismatch::OutOfRange));
+    }
+}

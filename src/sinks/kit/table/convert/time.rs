@@ -1,0 +1,285 @@
+//! Times and dates: from RFC 3339, SQL's spelling, a named format, or a number since 1970.
+
+use std::borrow::Cow;
+
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, Time, datetime};
+use jiff::fmt::strtime;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{Offset, TimeZone};
+
+use super::number::Number;
+use super::{Mismatch, Value};
+use crate::sinks::kit::table::options::{ColumnOptions, Unit};
+
+const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
+const SECONDS_PER_DAY: i128 = 86_400;
+const NANOSECONDS: i128 = 1_000_000_000;
+
+/// The times that a column holds, in UTC, and who reads them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct TimeLimits {
+    pub(in crate::sinks) first: DateTime,
+    pub(in crate::sinks) last: DateTime,
+    pub(in crate::sinks) reader: TimeReader,
+}
+
+/// How the database reads the text of a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum TimeReader {
+    /// It keeps the text, so all times need one spelling that sorts correctly.
+    None,
+    /// It reads many spellings, and refuses what it cannot store.
+    Strict,
+    /// The same, but it ignores the offset.
+    StrictWithoutOffset,
+    /// It guesses what a text means, and can store another time for one that is out of range.
+    Guessing {
+        /// Whether it reads the fraction of a second before 1970 correctly.
+        early_fractions: bool,
+    },
+}
+
+impl TimeLimits {
+    /// The years 1 to 9999, stored as text.
+    pub(in crate::sinks) const AS_TEXT: Self = Self {
+        first: datetime(1, 1, 1, 0, 0, 0, 0),
+        last: DateTime::MAX,
+        reader: TimeReader::None,
+    };
+
+    fn check(&self, time: DateTime) -> Result<DateTime, Mismatch> {
+        if (self.first..=self.last).contains(&time) {
+            Ok(time)
+        } else {
+            Err(Mismatch::TimeOutOfRange)
+        }
+    }
+}
+
+/// A time as the message has it.
+struct Parsed {
+    local: DateTime,
+    offset: Option<Offset>,
+    /// The message has it in a spelling that every database reads.
+    is_standard: bool,
+}
+
+/// The value for a column of timestamps.
+pub(super) fn timestamp<'a>(
+    text: &'a str,
+    is_json_number: bool,
+    limits: &TimeLimits,
+    options: &ColumnOptions,
+) -> Result<Value<'a>, Mismatch> {
+    let guesses_unit = matches!(limits.reader, TimeReader::Guessing { .. });
+    let Some(time) = parse(text, is_json_number, guesses_unit, options)? else {
+        return unknown_spelling(text, limits, options);
+    };
+    let offset = time.offset.unwrap_or(Offset::UTC);
+    let is_read_correctly = limits.reader == TimeReader::Strict
+        || limits.reader == TimeReader::StrictWithoutOffset && offset == Offset::UTC;
+    if time.is_standard && is_read_correctly {
+        return Ok(Value::Text(text.into()));
+    }
+    let utc = time
+        .local
+        .checked_sub(SignedDuration::from_secs(offset.seconds().into()));
+    let utc = limits.check(utc.map_err(|_| Mismatch::TimeOutOfRange)?)?;
+    let zone = if time.offset.is_some() { "Z" } else { "" };
+    let text = match limits.reader {
+        TimeReader::None => format!("{utc:.6}Z"),
+        TimeReader::Guessing {
+            early_fractions: false,
+        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => {
+            return Err(Mismatch::EarlyFraction);
+        }
+        TimeReader::Strict | TimeReader::StrictWithoutOffset | TimeReader::Guessing { .. } => {
+            format!("{utc}{zone}")
+        }
+    };
+    Ok(Value::Text(text.into()))
+}
+
+/// The value for a column of dates. A time gives the date that it is written with.
+pub(super) fn date<'a>(
+    text: &'a str,
+    is_json_number: bool,
+    limits: &TimeLimits,
+    options: &ColumnOptions,
+) -> Result<Value<'a>, Mismatch> {
+    match parse(text, is_json_number, false, options)? {
+        Some(time) => {
+            let day = limits.check(time.local.start_of_day())?;
+            Ok(Value::Text(day.date().to_string().into()))
+        }
+        None => unknown_spelling(text, limits, options),
+    }
+}
+
+/// Whether a time that is written in this format can be read again.
+pub(in crate::sinks::kit::table) fn is_format(format: &str) -> bool {
+    let sample = jiff::Timestamp::constant(1_798_240_615, 0).to_zoned(TimeZone::UTC);
+    strtime::format(format, &sample).is_ok_and(|text| with_format(&text, format).is_some())
+}
+
+/// `None`: jetsink does not know this spelling.
+fn parse(
+    text: &str,
+    is_json_number: bool,
+    guesses_unit: bool,
+    options: &ColumnOptions,
+) -> Result<Option<Parsed>, Mismatch> {
+    if let Some(time) = options
+        .time_format()
+        .and_then(|format| with_format(text, format))
+    {
+        return Ok(Some(time));
+    }
+    let Some(number) = Number::parse(text) else {
+        return Ok(standard(text).or_else(|| with_separate_zone(text)));
+    };
+    let guessed = || {
+        number
+            .plain_digits()
+            .and_then(unit_by_length)
+            .filter(|_| guesses_unit)
+    };
+    if let Some(unit) = options.unit.or_else(guessed) {
+        return since_1970(&number, unit).map(Some);
+    }
+    let compact = match text.len() {
+        8 if !is_json_number => with_format(text, "%Y%m%d"),
+        14 if !is_json_number => with_format(text, "%Y%m%d%H%M%S"),
+        _ => None,
+    };
+    compact.map(Some).ok_or(Mismatch::NoUnit)
+}
+
+/// The unit in which ClickHouse reads a number with so many digits.
+const fn unit_by_length(digits: usize) -> Option<Unit> {
+    match digits {
+        9 | 10 => Some(Unit::S),
+        13 => Some(Unit::Ms),
+        16 => Some(Unit::Us),
+        19 => Some(Unit::Ns),
+        _ => None,
+    }
+}
+
+fn since_1970(number: &Number<'_>, unit: Unit) -> Result<Parsed, Mismatch> {
+    let (places, factor) = match unit {
+        Unit::Days => (9, SECONDS_PER_DAY),
+        Unit::S => (9, 1),
+        Unit::Ms => (6, 1),
+        Unit::Us => (3, 1),
+        Unit::Ns => (0, 1),
+    };
+    let time = || {
+        let nanoseconds = number.shifted(places).ok()?.integer.parse::<i128>().ok()?;
+        let nanoseconds = nanoseconds.checked_mul(factor)?;
+        let seconds = i64::try_from(nanoseconds / NANOSECONDS).ok()?;
+        let rest = i32::try_from(nanoseconds % NANOSECONDS).ok()?;
+        EPOCH.checked_add(SignedDuration::new(seconds, rest)).ok()
+    };
+    Ok(Parsed {
+        local: time().ok_or(Mismatch::TimeOutOfRange)?,
+        offset: Some(Offset::UTC),
+        is_standard: false,
+    })
+}
+
+/// RFC 3339, also with a space for the `T`, without an offset, or without a time of day.
+fn standard(text: &str) -> Option<Parsed> {
+    let pieces = Pieces::parse(text).ok()?;
+    // The name of a zone would need the time zone database.
+    if pieces.time_zone_annotation().is_some() && pieces.offset().is_none() {
+        return None;
+    }
+    Some(Parsed {
+        local: pieces
+            .date()
+            .to_datetime(pieces.time().unwrap_or(Time::MIN)),
+        offset: pieces.to_numeric_offset(),
+        is_standard: pieces.time_zone_annotation().is_none(),
+    })
+}
+
+/// `2026-12-26 10:00:00 UTC` and `2026-12-26 10:00:00 +0200`.
+fn with_separate_zone(text: &str) -> Option<Parsed> {
+    let (time, zone) = text.rsplit_once(' ')?;
+    let offset = if matches!(zone, "UTC" | "GMT") {
+        "Z"
+    } else {
+        zone
+    };
+    let time = standard(&format!("{time}{offset}"))?;
+    offset.starts_with(['Z', '+', '-']).then_some(Parsed {
+        is_standard: false,
+        ..time
+    })
+}
+
+fn with_format(text: &str, format: &str) -> Option<Parsed> {
+    let fields = strtime::parse(format, text).ok()?;
+    if fields.iana_time_zone().is_some() {
+        return None;
+    }
+    let (local, offset) = match fields.timestamp() {
+        Some(time) => (Offset::UTC.to_datetime(time), Some(Offset::UTC)),
+        None => (fields.to_datetime().ok()?, fields.offset()),
+    };
+    Some(Parsed {
+        local,
+        offset,
+        is_standard: false,
+    })
+}
+
+/// Leaves a spelling such as `infinity` or `26 Dec 2026` to a database that can be trusted with it.
+fn unknown_spelling<'a>(
+    text: &'a str,
+    limits: &TimeLimits,
+    options: &ColumnOptions,
+) -> Result<Value<'a>, Mismatch> {
+    // The database could swap day and month of a text that misses the format by a little.
+    if options.time_format().is_some() {
+        return Err(Mismatch::NotInFormat);
+    }
+    let is_safe = match limits.reader {
+        TimeReader::None => false,
+        TimeReader::Strict | TimeReader::StrictWithoutOffset => true,
+        TimeReader::Guessing { .. } => has_year_within(text, limits) && !is_impossible_date(text),
+    };
+    if is_safe {
+        Ok(Value::Unchecked(Cow::Borrowed(text)))
+    } else {
+        Err(Mismatch::NotTime)
+    }
+}
+
+/// Whether the text has a day and a year, and the column holds all of that year.
+fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
+    let mut numbers = text.split(|sign: char| !sign.is_ascii_digit());
+    let has_day = numbers.clone().any(|digits| matches!(digits.len(), 1 | 2));
+    let year = numbers
+        .find(|digits| digits.len() == 4)
+        .and_then(|year| year.parse::<i16>().ok());
+    has_day && year.is_some_and(|year| (limits.first.year()..limits.last.year()).contains(&year))
+}
+
+/// Whether the text begins like RFC 3339 with a day or an hour that does not exist.
+fn is_impossible_date(text: &str) -> bool {
+    let has_shape = |start: &str, shape: &str| {
+        let mut pairs = start.bytes().zip(shape.bytes());
+        pairs.all(|(sign, wanted)| match wanted {
+            b'0' => sign.is_ascii_digit(),
+            b'T' => matches!(sign, b'T' | b't' | b' '),
+            wanted => sign == wanted,
+        })
+    };
+    ["0000-00-00", "0000-00-00T00:00:00"].iter().any(|shape| {
+        text.get(..shape.len())
+            .is_some_and(|start| has_shape(start, shape) && standard(start).is_none())
+    })
+}

@@ -1,0 +1,119 @@
+//! The long form of a column: `total = { from = "payload.total", type = "decimal" }`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::convert::time;
+use crate::base::value::{Checks, DataType, DataTypeName};
+use crate::message::record::FieldPath;
+
+/// The value of `format` for bytes.
+const BASE64: &str = "base64";
+
+/// A column as the configuration has it.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub(super) enum ColumnSetting {
+    Short(FieldPath),
+    Long {
+        /// The field path of the value.
+        from: FieldPath,
+        #[serde(flatten)]
+        options: ColumnOptions,
+    },
+}
+
+/// What the long form of a column says beside its field path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ColumnOptions {
+    /// The type with which jetsink creates the column: `text`, `integer`, `decimal`,
+    /// `decimal(12,2)`, `float`, `boolean`, `timestamp`, `date`, `uuid`, `json`, `bytes`, or an
+    /// array such as `text[]`.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<DataTypeName>")]
+    pub(super) data_type: Option<DataType>,
+    /// A number is a time since 1970 in this unit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unit: Option<Unit>,
+    /// How a time is written, as a format of strftime such as `%d.%m.%Y %H:%M`. For bytes: `base64`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) format: Option<String>,
+    /// A message without this value becomes a dead letter.
+    pub(super) required: bool,
+    /// An empty string counts as a missing value.
+    pub(super) empty_is_null: bool,
+    /// A missing value gets the column's `DEFAULT` instead of NULL.
+    pub(super) use_default: bool,
+}
+
+/// The unit of a time since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Unit {
+    Days,
+    S,
+    Ms,
+    Us,
+    Ns,
+}
+
+impl ColumnOptions {
+    /// Whether bytes come in base64.
+    pub(super) fn is_base64(&self) -> bool {
+        self.format.as_deref() == Some(BASE64)
+    }
+
+    /// The format of a time.
+    pub(super) fn time_format(&self) -> Option<&str> {
+        self.format.as_deref().filter(|_| !self.is_base64())
+    }
+
+    /// Whether `unit` or `format` says that the value is a time.
+    pub(super) fn describes_time(&self) -> bool {
+        self.unit.is_some() || self.time_format().is_some()
+    }
+
+    /// The type that `type` names, or else the one that `unit` or `format` implies.
+    pub(super) fn declared_type(&self) -> Option<DataType> {
+        self.data_type
+            .clone()
+            .or_else(|| self.describes_time().then_some(DataType::Timestamp))
+            .or_else(|| self.is_base64().then_some(DataType::Bytes))
+    }
+
+    /// Finds options that contradict each other.
+    pub(super) fn check(&self, column: &str, is_key: bool, checks: &mut Checks<'_>) {
+        let key = |name: &str| format!("columns.{column}.{name}");
+        let element = match self.declared_type() {
+            Some(DataType::Array(element)) => Some(*element),
+            scalar => scalar,
+        };
+        let is_time = matches!(element, Some(DataType::Timestamp | DataType::Date));
+        checks.require(
+            is_time || !self.describes_time(),
+            &[&key("unit"), &key("format")],
+            "describes a time, and the type is not one",
+            "write type = \"timestamp\" or \"date\"",
+        );
+        checks.require(
+            element == Some(DataType::Bytes) || !self.is_base64(),
+            &[&key("format")],
+            "base64 describes bytes, and the column has another type",
+            "write type = \"bytes\"",
+        );
+        checks.require(
+            self.time_format().is_none_or(time::is_format),
+            &[&key("format")],
+            "is not a format that gives a whole date",
+            "write one of strftime, such as \"%d.%m.%Y %H:%M:%S %z\", or \"base64\" for bytes",
+        );
+        checks.require(
+            !(self.use_default && (self.required || is_key)),
+            &[&key("use_default")],
+            "has no effect: a message without a value for a required column or a key is a dead letter",
+            "remove it",
+        );
+    }
+}

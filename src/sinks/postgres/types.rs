@@ -1,0 +1,68 @@
+//! PostgreSQL's names for types.
+
+use crate::base::value::{DataType, Digits};
+use crate::sinks::kit::table::{ColumnType, Elements, IntegerRange, TimeLimits, TimeReader};
+
+/// The type of a new column, as `format_type` names it.
+pub(super) fn sql_type(data_type: &DataType) -> String {
+    match data_type {
+        DataType::Text => "text".into(),
+        DataType::Integer => "bigint".into(),
+        DataType::Decimal(None) => "numeric".into(),
+        DataType::Decimal(Some(Digits { precision, scale })) => {
+            format!("numeric({precision},{scale})")
+        }
+        DataType::Float => "double precision".into(),
+        DataType::Boolean => "boolean".into(),
+        DataType::Timestamp => "timestamp with time zone".into(),
+        DataType::Date => "date".into(),
+        DataType::Uuid => "uuid".into(),
+        DataType::Json => "jsonb".into(),
+        DataType::Bytes => "bytea".into(),
+        DataType::Array(element) => format!("{}[]", sql_type(element)),
+    }
+}
+
+/// What a type holds. `name` is as `format_type` gives it.
+pub(super) fn column_type(name: &str) -> ColumnType {
+    // Boxes are the one type whose arrays have another delimiter than the comma.
+    if let Some(element) = name.strip_suffix("[]").filter(|element| *element != "box") {
+        let column_type = column_type(element);
+        // An array of a domain over an array has a spelling of its own.
+        if matches!(column_type, ColumnType::Array(_)) {
+            return ColumnType::Other;
+        }
+        return ColumnType::Array(Box::new(Elements {
+            column_type,
+            nullable: true,
+            any_dimensions: true,
+        }));
+    }
+    let times = |reader| TimeLimits {
+        reader,
+        ..TimeLimits::AS_TEXT
+    };
+    let (name, size) = name.split_at(name.find('(').unwrap_or(name.len()));
+    match name {
+        "smallint" => ColumnType::Integer(IntegerRange::I16),
+        "integer" => ColumnType::Integer(IntegerRange::I32),
+        "bigint" => ColumnType::Integer(IntegerRange::I64),
+        "numeric" => ColumnType::Decimal(Digits::parse(size)),
+        "real" => ColumnType::Float32,
+        "double precision" => ColumnType::Float64,
+        "boolean" => ColumnType::Boolean,
+        "timestamp with time zone" => ColumnType::Timestamp(times(TimeReader::Strict)),
+        "timestamp" if size.ends_with(" with time zone") => {
+            ColumnType::Timestamp(times(TimeReader::Strict))
+        }
+        "timestamp" | "timestamp without time zone" => {
+            ColumnType::Timestamp(times(TimeReader::StrictWithoutOffset))
+        }
+        "date" => ColumnType::Date(times(TimeReader::Strict)),
+        "uuid" => ColumnType::Uuid,
+        "json" | "jsonb" => ColumnType::Json,
+        "bytea" => ColumnType::Bytes,
+        "text" | "character varying" | "character" | "bpchar" | "citext" => ColumnType::Text,
+        _ => ColumnType::Other,
+    }
+}

@@ -1,0 +1,94 @@
+//! The statement that inserts a row, for the table as it is now.
+
+use rusqlite::Statement;
+use rusqlite::types::ValueRef;
+
+use super::SqliteSettings;
+use super::connection::read_table;
+use super::faults::cannot_use;
+use super::settings::DIALECT;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{Converter, Layout, Value, quoted};
+
+/// The SQL, and the conversion of its parameters.
+pub(super) struct Insert {
+    pub(super) sql: String,
+    pub(super) converter: Converter,
+    /// SQLite counts the changes of all tables.
+    schema_version: i64,
+}
+
+impl Insert {
+    /// Reads and checks the table.
+    pub(super) fn new(
+        connection: &rusqlite::Connection,
+        settings: &SqliteSettings,
+    ) -> Result<Self, Fault> {
+        let cannot_use = |error| cannot_use(settings, &error);
+        let schema_version = schema_version(connection).map_err(cannot_use)?;
+        let table = read_table(connection, &settings.table).map_err(cannot_use)?;
+        if let Some(missing) = settings.missing(table.as_ref()) {
+            return Err(Fault::sink_down(missing.text()));
+        }
+        let table = table.unwrap_or_default();
+        let layout = Layout::new(&settings.table);
+        let name = quoted(&settings.table.table);
+        let columns = layout.columns_in_sql();
+        let values = layout
+            .names()
+            .map(|column| table.value_or_default(&layout, column, "?"));
+        let values = values.collect::<Vec<_>>().join(", ");
+        let on_conflict = layout.on_conflict(&name, table.index_for(&layout).unwrap_or_default());
+        Ok(Self {
+            sql: format!("INSERT INTO {name} ({columns}) VALUES ({values}) {on_conflict}"),
+            converter: Converter::new(&layout, &table, DIALECT.text),
+            schema_version,
+        })
+    }
+
+    /// Reads the table again if it may have changed. Within a transaction it then stays as it is.
+    pub(super) fn refresh(
+        &mut self,
+        connection: &rusqlite::Connection,
+        settings: &SqliteSettings,
+    ) -> Result<(), Fault> {
+        if schema_version(connection).ok() != Some(self.schema_version) {
+            *self = Self::new(connection, settings)?;
+        }
+        Ok(())
+    }
+}
+
+/// Inserts one row. Returns how many rows have changed.
+pub(super) fn execute(insert: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<usize> {
+    for (index, value) in (1..).zip(values) {
+        let json;
+        let parameter = match value {
+            Value::Null => ValueRef::Null,
+            Value::Boolean(value) => ValueRef::Integer((*value).into()),
+            Value::Number(number) => numeric(number),
+            Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+                ValueRef::Text(text.as_bytes())
+            }
+            Value::Bytes(bytes) => ValueRef::Blob(bytes),
+            Value::Array(_) | Value::Map(_) => {
+                json = value.to_json();
+                ValueRef::Text(&json)
+            }
+        };
+        insert.raw_bind_parameter::<usize, _>(index, parameter)?;
+    }
+    insert.raw_execute()
+}
+
+fn numeric(number: &str) -> ValueRef<'_> {
+    match (number.parse(), number.parse()) {
+        (Ok(integer), _) => ValueRef::Integer(integer),
+        (_, Ok(float)) => ValueRef::Real(float),
+        _ => ValueRef::Text(number.as_bytes()),
+    }
+}
+
+fn schema_version(connection: &rusqlite::Connection) -> rusqlite::Result<i64> {
+    connection.pragma_query_value(None, "schema_version", |row| row.get(0))
+}
