@@ -9,8 +9,14 @@ pub(crate) mod root {
     pub use crate::base::value as setting;
     pub use crate::base::{clock, json, reason, secret, subject};
     pub use crate::jetstream::{preflight, watch};
-    pub use crate::message::{envelope, record};
+    pub use crate::message::envelope;
     pub use crate::stages as checks;
+
+    /// [`crate::message::record`], where `Record` is still the name of `RecordContent`.
+    pub mod record {
+        pub use crate::message::record::RecordContent as Record;
+        pub use crate::message::record::*;
+    }
 }
 
 pub(crate) mod jetstream {
@@ -35,7 +41,7 @@ pub(crate) mod nats {
 }
 
 pub(crate) mod sinks {
-    pub use crate::message::record::{PayloadMode, Record};
+    pub use crate::message::record::{PayloadMode, RecordContent as Record};
     #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
     pub use crate::sinks::kit::table;
     #[cfg(any(

@@ -15,7 +15,7 @@ use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record, RecordEncoder};
+use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{OpenError, SinkSettings};
 
@@ -98,7 +98,7 @@ impl Writer for AppendSink {
 
     fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
         (
-            RecordEncoder::new(Record::Full, PayloadMode::JsonOnly),
+            RecordEncoder::new(RecordContent::Full, PayloadMode::JsonOnly),
             Vec::new(),
         )
     }

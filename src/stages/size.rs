@@ -11,7 +11,7 @@ use super::settings::SizeLimits;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Metadata, SharedMetadata};
-use crate::message::record::{PayloadMode, Record, RecordEncoder};
+use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a payload.
 const FIXED: usize = 1024;
@@ -189,7 +189,7 @@ fn metadata_bytes(record: &Envelope) -> usize {
 /// Bytes of the record without the end of its line.
 fn record_bytes(record: &Envelope) -> usize {
     let mut line = Vec::new();
-    let mut encoder = RecordEncoder::new(Record::Full, PayloadMode::JsonOrEnvelope);
+    let mut encoder = RecordEncoder::new(RecordContent::Full, PayloadMode::JsonOrEnvelope);
     // This mode refuses no payload.
     let _written = encoder.write_line(record, &mut line);
     line.len().saturating_sub(1)

@@ -5,7 +5,7 @@ use proptest::prelude::{any, prop_assert, proptest};
 use super::super::keys;
 use super::{ConfigError, Environment, MINIMAL, load_text, problems, problems_if_any, with};
 use crate::dead_letter::RecordSettings;
-use crate::message::record::Record;
+use crate::message::record::RecordContent;
 use crate::nats::SignIn;
 use crate::runner::DeliverySettings;
 use crate::sinks::Partition;
@@ -268,7 +268,7 @@ fn one_file_per_message_of_version_0_1_is_the_files_sink() {
     assert_eq!(sink.name(), "files");
     let expected = FilesSettings {
         directory: "/var/lib/jetsink".into(),
-        record: Record::Payload,
+        record: RecordContent::Payload,
         partition: Partition::parse("day").unwrap(),
         ..FilesSettings::default()
     };

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::body::JsonBody;
 use super::line::RecordEncoder;
-use super::payload::{PayloadMode, Record};
+use super::payload::{PayloadMode, RecordContent};
 use crate::base::json;
 use crate::message::envelope::{Body, Envelope};
 
@@ -208,7 +208,7 @@ impl FieldPath {
             Fact::IdempotencyKey => Some(envelope.idempotency_key().into()),
             Fact::Headers => {
                 let mut json = Vec::new();
-                RecordEncoder::new(Record::Full, PayloadMode::default())
+                RecordEncoder::new(RecordContent::Full, PayloadMode::default())
                     .write_headers(&envelope.headers, &mut json);
                 String::from_utf8(json).ok().map(Cow::from)
             }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::payload::{PayloadMode, PayloadWriter, Record, write_base64};
+use super::payload::{PayloadMode, PayloadWriter, RecordContent, write_base64};
 use super::time_text::TimeText;
 use crate::base::json;
 use crate::disposition::Refusal;
@@ -22,16 +22,16 @@ const FEW_HEADERS: usize = 32;
 /// Encodes records, one line each.
 #[derive(Debug)]
 pub(crate) struct RecordEncoder {
-    record: Record,
+    content: RecordContent,
     payload: PayloadWriter,
     time: TimeText,
     text: String,
 }
 
 impl RecordEncoder {
-    pub(crate) fn new(record: Record, mode: PayloadMode) -> Self {
+    pub(crate) fn new(content: RecordContent, mode: PayloadMode) -> Self {
         Self {
-            record,
+            content,
             payload: PayloadWriter::new(mode),
             time: TimeText::default(),
             text: String::new(),
@@ -48,9 +48,9 @@ impl RecordEncoder {
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         let start = out.len();
-        let written = match self.record {
-            Record::Full => self.write_full(envelope, out),
-            Record::Payload => self.write_payload(envelope, out),
+        let written = match self.content {
+            RecordContent::Full => self.write_full(envelope, out),
+            RecordContent::Payload => self.write_payload(envelope, out),
         };
         if written.is_err() {
             out.truncate(start);
@@ -69,9 +69,9 @@ impl RecordEncoder {
         envelope: &Envelope,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        match self.record {
-            Record::Full => self.write_line(envelope, out),
-            Record::Payload => self.payload.write_alone(envelope, out),
+        match self.content {
+            RecordContent::Full => self.write_line(envelope, out),
+            RecordContent::Payload => self.payload.write_alone(envelope, out),
         }
     }
 
@@ -299,7 +299,7 @@ mod tests {
 
     fn line(envelope: &Envelope) -> Vec<u8> {
         let mut out = Vec::new();
-        RecordEncoder::new(Record::Full, PayloadMode::JsonOrEnvelope)
+        RecordEncoder::new(RecordContent::Full, PayloadMode::JsonOrEnvelope)
             .write_line(envelope, &mut out)
             .unwrap();
         out

@@ -10,7 +10,7 @@ mod template;
 pub(crate) mod time_text;
 
 pub use field_path::{FieldPath, PathError};
-pub use payload::{PayloadMode, Record};
+pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;

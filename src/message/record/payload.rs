@@ -13,8 +13,9 @@ use crate::message::envelope::{Body, Envelope};
 
 /// What is stored of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Record {
+// The JSON Schema of the configuration has published the name `Record`.
+#[serde(rename = "Record", rename_all = "snake_case")]
+pub enum RecordContent {
     /// One JSON object with subject, sequence, headers, payload and so on.
     #[default]
     Full,

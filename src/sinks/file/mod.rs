@@ -42,7 +42,7 @@ use segments::SegmentStore;
 // Paths of earlier releases. They are not in `old_paths`, since `disk` is private to the sinks.
 #[doc(hidden)]
 pub use crate::{
-    message::record::Record,
+    message::record::RecordContent as Record,
     sinks::kit::disk::{Layout, Partition},
 };
 

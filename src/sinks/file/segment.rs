@@ -15,7 +15,7 @@ use super::indexed::Ends;
 use super::memory::{SegmentKey, index_name};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
-use crate::message::record::Record;
+use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{FileFailure, Folder, Job, Part};
 
 /// The name of a segment that can still grow.
@@ -159,7 +159,7 @@ impl Segment {
     pub(super) fn write_jobs(
         &mut self,
         part: &Part,
-        record: Record,
+        record: RecordContent,
         folder: &Arc<Folder>,
         state: &Arc<Folder>,
     ) -> Option<(Vec<Job>, Ends)> {
@@ -187,7 +187,7 @@ impl Segment {
         };
         let write_data = move || data_target.write_data(&files.data, &data, ends.data);
         let written = index_target.write(&files.index, &frame, ends.index);
-        self.index_lags = record == Record::Full && self.unwritten.is_none();
+        self.index_lags = record == RecordContent::Full && self.unwritten.is_none();
         let jobs: Vec<Job> = if self.index_lags {
             let check_index = move || index_target.check_is_in_place(&files.index);
             vec![Box::new(move || {

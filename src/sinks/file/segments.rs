@@ -24,7 +24,7 @@ use super::settings::{Compression, FileSettings};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
-use crate::message::record::Record;
+use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{
     Crew, EncodedBatch, FileFailure, Folder, Job, Lock, Opened, Outcome, Part, Trouble, stem,
     with_parents,
@@ -91,7 +91,7 @@ impl SegmentStore {
             stream,
         } = opened;
         let lock = Arc::new(lock);
-        let records_of = (settings.record == Record::Full).then_some(&*stream);
+        let records_of = (settings.record == RecordContent::Full).then_some(&*stream);
         let found = Repair::new(&base, &state, records_of, settings.partition.depth().max(1))
             .run(lock.is_new)?;
         let threads = if settings.partition.is_none() {

@@ -12,7 +12,7 @@ use crate::base::value::{ByteSize, Checks, Span, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
 
@@ -32,7 +32,7 @@ pub struct FileSettings {
     pub layout: Option<Layout>,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
     /// the `payload`. See docs/reference/records.md.
-    pub record: Record,
+    pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
     /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
@@ -70,7 +70,7 @@ impl Default for FileSettings {
         Self {
             directory: PathBuf::new(),
             layout: Some(Layout::Segments),
-            record: Record::default(),
+            record: RecordContent::default(),
             payload_mode: PayloadMode::default(),
             partition: Partition::default(),
             rotate_bytes: ByteSize(128 << 20),
@@ -106,7 +106,7 @@ impl SinkSettings for FileSettings {
         if self.rotate_bytes.0 < SMALLEST_SEGMENT {
             checks.refuse("rotate_bytes", "is too small", "write \"64 KiB\" or more");
         }
-        if self.record == Record::Payload {
+        if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use super::settings::FilesSettings;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
-use crate::message::record::Record;
+use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{FileFailure, Folder, Partition, message_file, stream_part};
 
 /// Names the files of messages, and finds them again.
@@ -20,7 +20,7 @@ use crate::sinks::kit::disk::{FileFailure, Folder, Partition, message_file, stre
 pub(super) struct Memory {
     base: Arc<Folder>,
     partition: Partition,
-    record: Record,
+    record: RecordContent,
     stream_part: String,
     /// Files whose names are perhaps not on the disk, since jetsink could not sync the folder. It writes them again.
     pub(super) unproven: HashSet<String>,
@@ -43,8 +43,8 @@ impl Memory {
     /// The name of a message's file.
     pub(super) fn name(&self, identity: Identity) -> String {
         let ending = match self.record {
-            Record::Full => "json",
-            Record::Payload => "payload",
+            RecordContent::Full => "json",
+            RecordContent::Payload => "payload",
         };
         message_file(&self.stream_part, identity, ending)
     }
@@ -148,11 +148,13 @@ impl Memory {
         let file = folder.open_to_read(name)?;
         let failure = |cause| FileFailure::new("read", &folder.path().join(name), cause);
         match self.record {
-            Record::Payload => Ok(file.metadata().map_err(failure)?.len() > 0),
-            Record::Full => match serde_json::from_reader::<_, IgnoredAny>(BufReader::new(file)) {
-                Err(error) if error.is_io() => Err(failure(std::io::Error::from(error))),
-                read => Ok(read.is_ok()),
-            },
+            RecordContent::Payload => Ok(file.metadata().map_err(failure)?.len() > 0),
+            RecordContent::Full => {
+                match serde_json::from_reader::<_, IgnoredAny>(BufReader::new(file)) {
+                    Err(error) if error.is_io() => Err(failure(std::io::Error::from(error))),
+                    read => Ok(read.is_ok()),
+                }
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
 
@@ -25,7 +25,7 @@ pub struct FilesSettings {
     pub directory: PathBuf,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
     /// the `payload`. See docs/reference/records.md.
-    pub record: Record,
+    pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
     /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
@@ -53,7 +53,7 @@ impl SinkSettings for FilesSettings {
             "write the directory that the files go to",
         );
         self.partition.check(checks);
-        if self.record == Record::Payload {
+        if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::delivery::Sink as _;
 use crate::message::envelope::Envelope;
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::file::tests::{contents, retry, sequences, write_ok};
 use crate::sinks::kit::disk::Partition;
 use crate::testing::conformance::{self, Rig, large_message, message, messages};
@@ -56,7 +56,7 @@ async fn files_conform() {
 /// An interrupted copy or a file system check leaves only the beginning of a file.
 #[tokio::test]
 async fn half_a_file_is_no_commit() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FilesSettings {
             record,
@@ -82,7 +82,7 @@ async fn half_a_file_is_no_commit() {
 async fn a_file_of_its_own_holds_the_payload_as_it_came() {
     let folder = TempDir::new().unwrap();
     let settings = FilesSettings {
-        record: Record::Payload,
+        record: RecordContent::Payload,
         ..settings(folder.path())
     };
     let sink = open(&settings);
@@ -133,7 +133,7 @@ async fn files_in_the_date_folders_of_version_0_1_are_recognized() {
 async fn stored_messages_are_found_in_every_kind_of_folder() {
     let always = || Timestamp(0)..=Timestamp(i64::MAX);
     for template in ["none", "subject", "day", "{timestamp:%Y}/{subject}"] {
-        for record in [Record::Full, Record::Payload] {
+        for record in [RecordContent::Full, RecordContent::Payload] {
             let folder = TempDir::new().unwrap();
             let partition = Partition::parse(template).unwrap();
             let settings = FilesSettings {

@@ -20,7 +20,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
-use crate::message::record::{Record, RecordEncoder, Template};
+use crate::message::record::{RecordContent, RecordEncoder, Template};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -91,7 +91,7 @@ impl Draft {
     ) -> Result<Destination, Refusal> {
         let address = url.of(envelope)?;
         self.encoder.write_alone(envelope, &mut self.body)?;
-        let content_type = if settings.record == Record::Full {
+        let content_type = if settings.record == RecordContent::Full {
             JSON
         } else {
             content_type(&self.body, envelope)

@@ -18,7 +18,7 @@ use crate::base::value::{Checks, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record, Template};
+use crate::message::record::{PayloadMode, RecordContent, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
@@ -41,7 +41,7 @@ pub struct HttpSettings {
     pub batch: Batching,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
     /// the `payload`. See docs/reference/records.md.
-    pub record: Record,
+    pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
     /// Request headers. A header is omitted if the message lacks its value.
@@ -130,7 +130,7 @@ impl Default for HttpSettings {
             url_source: UrlSource::default(),
             method: Method::default(),
             batch: Batching::default(),
-            record: Record::Payload,
+            record: RecordContent::Payload,
             payload_mode: PayloadMode::default(),
             headers: BTreeMap::new(),
             secret_headers: SecretHeaders::default(),
@@ -213,7 +213,7 @@ impl SinkSettings for HttpSettings {
             "has a key that is not a status",
             "write it like { 409 = \"stored\" }",
         );
-        if self.record == Record::Payload {
+        if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "sink.http.record = \"full\"");
         }
     }

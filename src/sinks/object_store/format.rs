@@ -15,7 +15,7 @@ use super::settings::ObjectStoreSettings;
 use crate::base::clock::Timestamp;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
+use crate::message::record::{BYTES_PER_RECORD, RecordContent, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,7 +67,10 @@ impl Object {
                 Self::Columns(Box::new(Columns::new(&settings.columns, messages.len())))
             }
             format @ (Format::Ndjson | Format::NdjsonGzip | Format::NdjsonZstd) => {
-                let encoder = Box::new(RecordEncoder::new(Record::Full, settings.payload_mode));
+                let encoder = Box::new(RecordEncoder::new(
+                    RecordContent::Full,
+                    settings.payload_mode,
+                ));
                 let bytes = messages
                     .map(|message| message.weight() + BYTES_PER_RECORD)
                     .sum();

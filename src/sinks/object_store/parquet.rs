@@ -24,7 +24,7 @@ use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Body, Envelope, Identity};
-use crate::message::record::{FieldPath, JsonBody, PayloadMode, Record, RecordEncoder};
+use crate::message::record::{FieldPath, JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 /// The columns that each object begins with. Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
@@ -131,7 +131,7 @@ impl Columns {
                 text(),
             ],
             declared,
-            encoder: RecordEncoder::new(Record::Full, PayloadMode::default()),
+            encoder: RecordEncoder::new(RecordContent::Full, PayloadMode::default()),
             headers: Vec::new(),
             block: BytesMut::with_capacity(BLOCK_BYTES),
         }

@@ -167,7 +167,7 @@ mod tests {
     use std::sync::Mutex as StdMutex;
 
     use super::*;
-    use crate::message::record::{PayloadMode, Record};
+    use crate::message::record::{PayloadMode, RecordContent};
     use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
     /// A pipe that takes a number of bytes and then breaks, until the test gives it more room.
@@ -204,7 +204,7 @@ mod tests {
         conformance::run(async || {
             let pipe = pipe(usize::MAX);
             let settings = StdoutSettings {
-                record: Record::Full,
+                record: RecordContent::Full,
                 payload_mode: PayloadMode::JsonOnly,
             };
             let sequences = |text: String| {
@@ -232,7 +232,7 @@ mod tests {
     async fn a_closed_pipe_is_a_sink_that_is_down_and_a_torn_line_is_ended() {
         let pipe = pipe(20);
         let settings = StdoutSettings {
-            record: Record::Payload,
+            record: RecordContent::Payload,
             ..StdoutSettings::default()
         };
         let sink = StdoutSink::with_output(settings, Box::new(pipe.clone()));

@@ -10,7 +10,7 @@ use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record, RecordEncoder};
+use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
 use crate::sinks::{OpenError, SinkSettings};
 
 /// Writes each message to standard output.
@@ -19,14 +19,14 @@ use crate::sinks::{OpenError, SinkSettings};
 pub struct StdoutSettings {
     /// What is written for a message: the `full` record with subject, headers and payload, or only
     /// the `payload`. See docs/reference/records.md.
-    pub record: Record,
+    pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
 }
 
 impl SinkSettings for StdoutSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        if self.record == Record::Payload {
+        if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

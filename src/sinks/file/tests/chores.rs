@@ -77,9 +77,13 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(record: Record, compression: Compression) -> Self {
+    fn new(record: RecordContent, compression: Compression) -> Self {
         let folder = TempDir::new().unwrap();
-        let rotate_bytes = ByteSize(if record == Record::Full { 6_000 } else { 250 });
+        let rotate_bytes = ByteSize(if record == RecordContent::Full {
+            6_000
+        } else {
+            250
+        });
         let settings = FileSettings {
             rotate_bytes,
             record,
@@ -179,7 +183,7 @@ impl Scene {
                     .path()
                     .join(format!("{stem}.ndjson.open"))
                     .exists();
-                self.may_double |= !is_open || self.settings.record == Record::Payload;
+                self.may_double |= !is_open || self.settings.record == RecordContent::Payload;
             }
             Meanwhile::Torn => {
                 let Some(open) = self.segments(".open").pop() else {
@@ -204,7 +208,7 @@ impl Scene {
                     let stem = Path::new(name).file_stem().unwrap().to_str().unwrap();
                     let is_there =
                         |ending| self.folder.path().join(format!("{stem}.{ending}")).exists();
-                    self.may_double |= self.settings.record == Record::Payload
+                    self.may_double |= self.settings.record == RecordContent::Payload
                         || !(is_there("ndjson") || is_there("ndjson.open"));
                 }
                 let copy =
@@ -253,7 +257,7 @@ proptest! {
     #[test]
     fn no_chore_costs_or_doubles_a_record(chores in chores(), compresses in any::<bool>(), is_full in any::<bool>()) {
         let mut scene = Scene::new(
-            if is_full { Record::Full } else { Record::Payload },
+            if is_full { RecordContent::Full } else { RecordContent::Payload },
             if compresses { Compression::Zstd } else { Compression::None });
         let mut sink = open(&scene.settings);
         for chore in chores {

@@ -84,7 +84,7 @@ fn a_flipped_bit_in_the_index_of_an_open_segment_doubles_nothing() {
 fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
     for closed in [false, true] {
         let payload = FileSettings {
-            record: Record::Payload,
+            record: RecordContent::Payload,
             ..settings(Path::new(""))
         };
         let scene = scene_of(&payload, closed);
@@ -193,7 +193,7 @@ async fn records_that_an_older_index_does_not_know_are_taken_over() {
 /// last batch is incomplete.
 #[test]
 fn of_a_segment_cut_short_every_whole_record_stays() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let settings = FileSettings {
             record,
             ..settings(Path::new(""))

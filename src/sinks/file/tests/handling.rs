@@ -101,7 +101,7 @@ async fn who_keeps_both_files_keeps_both() {
 #[tokio::test]
 async fn a_copy_of_the_open_segment_does_not_take_its_place() {
     for crash in [true, false] {
-        for record in [Record::Full, Record::Payload] {
+        for record in [RecordContent::Full, RecordContent::Payload] {
             for ending in ["", ".gz"] {
                 let folder = TempDir::new().unwrap();
                 let settings = FileSettings {
@@ -139,7 +139,7 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
 /// Another file has the final name of the segment. jetsink does not replace this file.
 #[tokio::test(start_paused = true)]
 async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FileSettings {
             rotate_bytes: ByteSize(1),
@@ -164,7 +164,7 @@ async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
         assert_eq!(fs::read(&other).unwrap(), b"notes\n");
         assert_eq!(fs::read(&open).unwrap(), text);
         fs::remove_file(&other).unwrap();
-        if record == Record::Full {
+        if record == RecordContent::Full {
             sink.note_ack_floor(10).await;
         } else {
             assert_eq!(sink.close(DEADLINE).await, Ok(()));
@@ -178,7 +178,7 @@ async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
 /// records go to a new segment.
 #[tokio::test]
 async fn an_open_segment_that_was_moved_gets_no_more_records() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let elsewhere = TempDir::new_in(folder.path().parent().unwrap()).unwrap();
         let settings = FileSettings {
@@ -352,7 +352,7 @@ async fn a_removed_lock_lets_no_second_writer_in() {
 
 #[tokio::test]
 async fn a_removed_index_costs_no_record() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
@@ -439,7 +439,7 @@ async fn messages_of_an_earlier_stream_are_not_counted_as_remembered() {
 /// A file of somebody else has a name like a segment.
 #[tokio::test]
 async fn a_file_of_somebody_else_is_not_destroyed() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         for text in ["notes", "notes\n", "{\"a\":1}\nnotes"] {
             let folder = TempDir::new().unwrap();
             let settings = FileSettings {

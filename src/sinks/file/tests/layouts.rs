@@ -300,10 +300,10 @@ async fn any_payload_is_one_line_that_parses_alone() {
         large.as_bytes(),
     ];
     for (record, mode) in [
-        (Record::Full, PayloadMode::JsonOrEnvelope),
-        (Record::Payload, PayloadMode::JsonOrEnvelope),
-        (Record::Payload, PayloadMode::TextEnvelope),
-        (Record::Full, PayloadMode::BytesEnvelope),
+        (RecordContent::Full, PayloadMode::JsonOrEnvelope),
+        (RecordContent::Payload, PayloadMode::JsonOrEnvelope),
+        (RecordContent::Payload, PayloadMode::TextEnvelope),
+        (RecordContent::Full, PayloadMode::BytesEnvelope),
     ] {
         let folder = TempDir::new().unwrap();
         let sink = open(&FileSettings {
@@ -322,7 +322,7 @@ async fn any_payload_is_one_line_that_parses_alone() {
         assert_eq!(text.matches('\n').count(), 10);
         for (line, payload) in text.lines().zip(payloads) {
             let parsed: serde_json::Value = serde_json::from_str(line).unwrap();
-            let value = if record == Record::Full {
+            let value = if record == RecordContent::Full {
                 &parsed["payload"]
             } else {
                 &parsed

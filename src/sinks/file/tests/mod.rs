@@ -21,7 +21,7 @@ use super::*;
 use crate::base::value::ByteSize;
 use crate::delivery::Sink;
 use crate::message::envelope::Envelope;
-use crate::message::record::PayloadMode;
+use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::SinkTable;
 use crate::sinks::files::FilesSink;
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
@@ -201,7 +201,7 @@ async fn a_second_daemon_waits_and_another_pipeline_is_refused() {
         Err(OpenError::Locked(_))
     ));
     let payload = FileSettings {
-        record: Record::Payload,
+        record: RecordContent::Payload,
         ..settings.clone()
     };
     let files = FileSettings {
@@ -281,7 +281,7 @@ pub(in crate::sinks) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>
 
 #[tokio::test]
 async fn what_is_written_is_known_after_a_restart() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
@@ -300,7 +300,7 @@ async fn what_is_written_is_known_after_a_restart() {
         assert_eq!(files.len(), 1);
         let lines: Vec<_> = files.values().next().unwrap().lines().collect();
         assert_eq!(lines.len(), 150);
-        if record == Record::Payload {
+        if record == RecordContent::Payload {
             assert_eq!(lines[149], "{\"n\":150}");
         }
     }

@@ -123,7 +123,7 @@ fn every_cut_of_data_or_index_leaves_the_whole_records() {
 #[test]
 fn of_payloads_every_cut_of_the_data_leaves_the_complete_batches() {
     let settings = FileSettings {
-        record: Record::Payload,
+        record: RecordContent::Payload,
         ..settings(Path::new(""))
     };
     let scene = scene_of(&settings, false);
@@ -353,7 +353,7 @@ async fn a_segment_of_which_one_name_is_missing_costs_and_doubles_no_record() {
 async fn payloads_without_an_index_are_put_aside() {
     let folder = TempDir::new().unwrap();
     let settings = FileSettings {
-        record: Record::Payload,
+        record: RecordContent::Payload,
         ..settings(folder.path())
     };
     for number in 0..3 {

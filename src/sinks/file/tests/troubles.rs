@@ -147,7 +147,7 @@ async fn a_directory_that_is_replaced_is_no_place_to_write_to() {
 /// in the copy.
 #[tokio::test]
 async fn an_open_segment_that_is_removed_is_written_again() {
-    for record in [Record::Full, Record::Payload] {
+    for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
@@ -327,7 +327,7 @@ async fn a_partition_may_be_on_another_disk() {
             compression: Compression::Zstd,
             ..settings(outer.path())
         };
-        for record in [Record::Full, Record::Payload] {
+        for record in [RecordContent::Full, RecordContent::Payload] {
             let settings = FileSettings {
                 record,
                 ..settings.clone()
@@ -346,7 +346,7 @@ async fn a_partition_may_be_on_another_disk() {
             drop(sink);
             let names = record_files(&partition);
             let expected = if layout == Layout::Segments {
-                1 + usize::from(record == Record::Full)
+                1 + usize::from(record == RecordContent::Full)
             } else {
                 6
             };

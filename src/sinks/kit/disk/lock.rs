@@ -16,7 +16,7 @@ use super::folder::Folder;
 use super::name::STATE_FOLDER;
 use super::{Directory, Layout};
 use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
+use crate::message::record::RecordContent;
 use crate::sinks::OpenError;
 
 const NAME: &str = "lock";
@@ -44,8 +44,8 @@ pub(in crate::sinks) struct Owner {
 impl Owner {
     pub(in crate::sinks) fn new(source: &SourceNames, directory: &Directory) -> Self {
         let record = match directory.record {
-            Record::Full => "full",
-            Record::Payload => "payload",
+            RecordContent::Full => "full",
+            RecordContent::Payload => "payload",
         };
         let layout = match directory.layout {
             Layout::Segments => "segments",

@@ -37,14 +37,14 @@ pub(in crate::sinks) use trouble::Trouble;
 
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{PayloadMode, RecordContent};
 
 /// A directory and what is written there.
 #[derive(Clone, Debug)]
 pub(in crate::sinks) struct Directory {
     pub(in crate::sinks) path: PathBuf,
     pub(in crate::sinks) layout: Layout,
-    pub(in crate::sinks) record: Record,
+    pub(in crate::sinks) record: RecordContent,
     pub(in crate::sinks) payload_mode: PayloadMode,
     pub(in crate::sinks) partition: Partition,
 }

@@ -11,7 +11,9 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Body, Envelope};
 use crate::message::record::payload::PayloadWriter;
 use crate::message::record::time_text::TimeText;
-use crate::message::record::{FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordEncoder};
+use crate::message::record::{
+    FieldPath, JsonBody, PathValue, PayloadMode, RecordContent, RecordEncoder,
+};
 
 /// Turns messages into rows.
 pub(super) struct RowEncoder<'a> {
@@ -38,7 +40,7 @@ impl<'a> RowEncoder<'a> {
             layout,
             epochs,
             payload: is_always_json.then(|| PayloadWriter::new(mode)),
-            record: RecordEncoder::new(Record::Full, mode),
+            record: RecordEncoder::new(RecordContent::Full, mode),
             time: TimeText::default(),
         }
     }
