@@ -19,7 +19,7 @@
 //! | the way of a message | |
 //! |---|---|
 //! | [`nats`] | Talks to the server: connects, pulls, acknowledges, publishes. |
-//! | [`message`] | The envelope that the server delivered, and the record that a sink stores. |
+//! | [`message`] | The envelope that the server delivered, and the record that stages and sinks read. |
 //! | [`delivery`] | The states of a delivery and the only transitions between them. |
 //! | [`runner`] | The loop that moves batches through these states. |
 //! | [`stages`] | What a message must pass before the sink: authenticity, size, policy. |

@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::message::envelope::SourceNames;
+use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{OpenError, SinkSettings};
 
@@ -96,7 +96,7 @@ impl Writer for AppendSink {
         Grouping::Batch
     }
 
-    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, _messages: &[&Record]) -> Self::Request {
         (
             RecordEncoder::new(RecordContent::Full, PayloadMode::JsonOnly),
             Vec::new(),
@@ -107,10 +107,10 @@ impl Writer for AppendSink {
     fn encode(
         &self,
         (encoder, lines): &mut Self::Request,
-        envelope: &Envelope,
+        record: &Record,
     ) -> Result<Destination, Refusal> {
         encoder
-            .write_line(envelope, lines)
+            .write_record(record, lines)
             .map(|()| Destination::default())
     }
 
@@ -153,6 +153,7 @@ impl Sink for AppendSink {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::envelope::Envelope;
     use crate::testing::conformance::{self, Rig, large_message, message};
 
     /// The sequences in the file, line by line.

@@ -14,12 +14,13 @@ use super::turn::Turn;
 use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::Record;
 
 /// A delivery that passed the gate and can be written.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub struct Admitted {
-    envelope: Box<Envelope>,
+    record: Box<Record>,
     handle: Handle,
     warning: Option<Box<Rejection>>,
     /// Boxed, since most records never fail.
@@ -28,12 +29,12 @@ pub struct Admitted {
 
 impl Admitted {
     pub(super) const fn new(
-        envelope: Box<Envelope>,
+        record: Box<Record>,
         handle: Handle,
         warning: Option<Box<Rejection>>,
     ) -> Self {
         Self {
-            envelope,
+            record,
             handle,
             warning,
             last_failure: None,
@@ -49,7 +50,13 @@ impl Admitted {
     /// What is known about the message.
     #[must_use]
     pub const fn envelope(&self) -> &Envelope {
-        &self.envelope
+        self.record.envelope()
+    }
+
+    /// The message as the sink gets it.
+    #[must_use]
+    pub const fn record(&self) -> &Record {
+        &self.record
     }
 
     /// The identity of the message.
@@ -87,7 +94,7 @@ impl Admitted {
         rejection.quote = rejection
             .quote
             .or_else(|| self.last_failure.and_then(|failure| failure.1.quote));
-        Rejected::new(self.envelope, self.handle, rejection)
+        Rejected::new(self.record.into_envelope(), self.handle, rejection)
     }
 
     /// Rejects a record that the sink refused.
@@ -262,7 +269,7 @@ pub(crate) async fn write_paced(
     for (mut record, (slot, destination)) in batch.into_records().into_iter().zip(slots) {
         match slot {
             Slot::Committed => {
-                let stored_anew_at = (record.envelope.delivery_count <= 1).then_some(destination);
+                let stored_anew_at = (record.envelope().delivery_count <= 1).then_some(destination);
                 outcome.committed.push(Committed {
                     handle: record.handle,
                     stored_anew_at,

@@ -6,8 +6,9 @@ use super::admitted::Admitted;
 use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 
-/// The records of one write. A sink sees only the envelopes. It cannot settle the messages.
+/// The records of one write. A sink can read them, but cannot settle the messages.
 #[derive(Debug)]
 pub struct WriteBatch {
     records: Vec<Admitted>,
@@ -57,9 +58,14 @@ impl WriteBatch {
         self.order == BatchOrder::Strict
     }
 
-    /// The envelopes in order.
+    /// The records in order.
+    pub fn records(&self) -> impl ExactSizeIterator<Item = &Record> {
+        self.records.iter().map(Admitted::record)
+    }
+
+    /// The envelopes of the records, in order.
     pub fn envelopes(&self) -> impl ExactSizeIterator<Item = &Envelope> {
-        self.records.iter().map(Admitted::envelope)
+        self.records().map(Record::envelope)
     }
 
     /// How many records there are.

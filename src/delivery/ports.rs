@@ -15,6 +15,7 @@ use super::turn::Turn;
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, LeftBehind};
 use crate::message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
+use crate::message::record::Record;
 
 /// A boxed future. It costs one allocation for each batch, not for each message.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -145,6 +146,12 @@ pub trait ConsumerWatch: Send + Sync {
 pub trait Gate: Send + Sync {
     /// Judges one envelope.
     fn judge(&self, envelope: &Envelope) -> Judgement;
+
+    /// As [`judge`](Self::judge), and what jetsink calls. A gate that reads the body as JSON
+    /// implements it, so that the sink need not parse the body again.
+    fn check_record(&self, record: &Record) -> Judgement {
+        self.judge(record)
+    }
 
     /// Whether a check is so slow (a public-key signature) that batches belong on the blocking pool.
     fn is_heavy(&self) -> bool {

@@ -9,13 +9,14 @@ use super::ports::{Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
 use crate::message::envelope::{Envelope, Identity, Incarnation};
+use crate::message::record::Record;
 
 /// A delivery that no check has judged yet.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub struct Received {
     /// Boxed: jetsink moves each message many times, and a pointer moves faster.
-    envelope: Box<Envelope>,
+    record: Box<Record>,
     handle: Handle,
     /// The reason, if it is already known that the message can only be dead-lettered.
     verdict: Option<Box<Rejection>>,
@@ -26,7 +27,7 @@ impl Received {
     pub(crate) fn new(envelope: Envelope, reply: Bytes, incarnation: Incarnation) -> Self {
         let identity = envelope.identity();
         Self {
-            envelope: Box::new(envelope),
+            record: Box::new(Record::new(envelope)),
             handle: Handle {
                 reply,
                 identity,
@@ -54,7 +55,7 @@ impl Received {
     /// What is known about the message.
     #[must_use]
     pub const fn envelope(&self) -> &Envelope {
-        &self.envelope
+        self.record.envelope()
     }
 
     /// The identity of the message.
@@ -97,20 +98,20 @@ impl Received {
                 .map_or_else(|own| own.admit(gate), |own| Err(Box::new(own)));
         }
         let Self {
-            mut envelope,
-            handle,
-            ..
+            mut record, handle, ..
         } = self;
-        let judgement = gate.judge(&envelope);
-        envelope.metadata = judgement.metadata;
+        let judgement = gate.check_record(&record);
+        record.set_metadata(judgement.metadata);
         match judgement.verdict {
-            Verdict::Permitted => Ok(Admitted::new(envelope, handle, None)),
+            Verdict::Permitted => Ok(Admitted::new(record, handle, None)),
             Verdict::PermittedWithWarning(warning) => {
-                Ok(Admitted::new(envelope, handle, Some(warning)))
+                Ok(Admitted::new(record, handle, Some(warning)))
             }
-            Verdict::Rejected(rejection) => {
-                Err(Box::new(Rejected::new(envelope, handle, rejection)))
-            }
+            Verdict::Rejected(rejection) => Err(Box::new(Rejected::new(
+                record.into_envelope(),
+                handle,
+                rejection,
+            ))),
         }
     }
 
@@ -126,7 +127,7 @@ impl Received {
     /// Rejects the message without reading it, since it seems to crash each process that reads it
     /// (`delivery.crash_limit`).
     pub fn reject_unread(self, rejection: Rejection) -> Rejected {
-        Rejected::new(self.envelope, self.handle, rejection)
+        Rejected::new(self.record.into_envelope(), self.handle, rejection)
     }
 
     /// Recognises a deletion marker of the stream itself: the stream makes markers, the body is empty, and all
@@ -135,7 +136,7 @@ impl Received {
     /// # Errors
     /// The delivery itself, when it is data.
     pub fn into_marker(self, stream_makes_markers: bool) -> Result<Marker, Box<Self>> {
-        if stream_makes_markers && self.envelope.looks_like_a_marker() {
+        if stream_makes_markers && self.record.looks_like_a_marker() {
             Ok(Marker {
                 handle: self.handle,
             })

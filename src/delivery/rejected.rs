@@ -51,9 +51,9 @@ pub struct Rejected {
 }
 
 impl Rejected {
-    pub(super) const fn new(envelope: Box<Envelope>, handle: Handle, rejection: Rejection) -> Self {
+    pub(super) fn new(envelope: Envelope, handle: Handle, rejection: Rejection) -> Self {
         Self {
-            envelope,
+            envelope: Box::new(envelope),
             handle,
             rejection,
         }

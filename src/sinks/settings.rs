@@ -11,6 +11,7 @@ use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::nats::ConnectionSettings;
 
 /// The settings of one sink.
@@ -59,7 +60,7 @@ pub trait SinkSettings: Send + Sync {
     ///
     /// # Errors
     /// A value does not fit its column.
-    fn row(&self, _envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
+    fn row(&self, _record: &Record) -> Result<Vec<RowValue>, Refusal> {
         Ok(Vec::new())
     }
 

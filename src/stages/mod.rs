@@ -21,6 +21,7 @@ use self::metadata::{MetadataReader, Reading};
 use self::policy::{PolicyCheck, PolicyError};
 use crate::delivery::{self, Judgement, Rejection, Verdict};
 use crate::message::envelope::Envelope;
+use crate::message::record::{JsonBody, Record};
 
 /// The checks that [`crate::delivery::Received::admit`] runs.
 #[derive(Debug)]
@@ -100,22 +101,9 @@ impl Present {
         })
     }
 
-    fn pass(
-        &self,
-        envelope: &Envelope,
-        reading: &Reading,
-    ) -> Result<policy::Permitted, Box<Rejection>> {
-        let authentic = self.authenticity.check(envelope, reading)?;
-        let bounded = size::check(authentic, &self.size, self.metadata.headers())?;
-        self.policy.check(&bounded)
-    }
-}
-
-impl delivery::Gate for Gate {
-    fn judge(&self, envelope: &Envelope) -> Judgement {
-        let present = self.present();
-        let reading = present.metadata.read(envelope);
-        let verdict = match present.pass(envelope, &reading) {
+    fn check(&self, envelope: &Envelope, body: &JsonBody<'_>) -> Judgement {
+        let reading = self.metadata.read(envelope);
+        let verdict = match self.pass(envelope, body, &reading) {
             Ok(policy::Permitted { warning: None }) => Verdict::Permitted,
             Ok(policy::Permitted {
                 warning: Some(warning),
@@ -126,6 +114,28 @@ impl delivery::Gate for Gate {
             verdict,
             metadata: reading.metadata,
         }
+    }
+
+    fn pass(
+        &self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        reading: &Reading,
+    ) -> Result<policy::Permitted, Box<Rejection>> {
+        let authentic = self.authenticity.check(envelope, reading)?;
+        let bounded = size::check(authentic, body, &self.size, self.metadata.headers())?;
+        self.policy.check(&bounded, body)
+    }
+}
+
+impl delivery::Gate for Gate {
+    fn judge(&self, envelope: &Envelope) -> Judgement {
+        let body = JsonBody::new(&envelope.payload);
+        self.present().check(envelope, &body)
+    }
+
+    fn check_record(&self, record: &Record) -> Judgement {
+        self.present().check(record, &record.json_body())
     }
 
     fn is_heavy(&self) -> bool {

@@ -11,7 +11,7 @@ use super::settings::SizeLimits;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Metadata, SharedMetadata};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a payload.
 const FIXED: usize = 1024;
@@ -32,6 +32,7 @@ impl<'a> Bounded<'a> {
 
 pub(super) fn check<'a>(
     authentic: Authentic<'a>,
+    body: &JsonBody<'_>,
     limits: &SizeLimits,
     names: &MetadataHeaders,
 ) -> Result<Bounded<'a>, Box<Rejection>> {
@@ -127,12 +128,13 @@ pub(super) fn check<'a>(
     if let Some(rejection) = &reading.malformed {
         return Err(rejection.clone());
     }
-    check_record(envelope, &reading.metadata, limits)?;
+    check_record(envelope, body, &reading.metadata, limits)?;
     Ok(Bounded { authentic })
 }
 
 fn check_record(
     envelope: &Envelope,
+    body: &JsonBody<'_>,
     metadata: &SharedMetadata,
     limits: &SizeLimits,
 ) -> Result<(), Box<Rejection>> {
@@ -154,7 +156,7 @@ fn check_record(
         ReasonCode::StandardMetadataTooLarge,
     )?;
     within(
-        record_bytes(&record),
+        record_bytes(&record, body),
         limits.max_normalized_record_bytes,
         "the record has {} bytes",
         ReasonCode::NormalizedRecordTooLarge,
@@ -178,20 +180,23 @@ fn metadata_bound(envelope: &Envelope, fields: &Metadata) -> usize {
 
 /// Bytes of the record without its payload.
 fn metadata_bytes(record: &Envelope) -> usize {
-    let payload = Bytes::from_static(b"0");
-    record_bytes(&Envelope {
-        payload,
+    let stand_in = Envelope {
+        payload: Bytes::from_static(b"0"),
         body: Body::Present,
         ..record.clone()
-    }) - 1
+    };
+    record_bytes(
+        &stand_in,
+        &JsonBody::with_validity(&stand_in.payload, Some(true)),
+    ) - 1
 }
 
 /// Bytes of the record without the end of its line.
-fn record_bytes(record: &Envelope) -> usize {
+fn record_bytes(record: &Envelope, body: &JsonBody<'_>) -> usize {
     let mut line = Vec::new();
     let mut encoder = RecordEncoder::new(RecordContent::Full, PayloadMode::JsonOrEnvelope);
     // This mode refuses no payload.
-    let _written = encoder.write_line(record, &mut line);
+    let _written = encoder.write_line_with(record, body, &mut line);
     line.len().saturating_sub(1)
 }
 
@@ -247,7 +252,8 @@ mod tests {
             AuthenticityCheck::open(Authenticity::NotRequired, &MetadataSettings::default());
         let authenticity = authenticity.unwrap();
         let authentic = authenticity.check(envelope, &reading).unwrap();
-        check(authentic, limits, reader.headers())
+        let body = JsonBody::new(&envelope.payload);
+        check(authentic, &body, limits, reader.headers())
             .err()
             .map(|rejection| *rejection)
     }
@@ -456,7 +462,7 @@ mod tests {
             let at_most = metadata_bound(&envelope, &fields);
             let record = Envelope { metadata: SharedMetadata::new(fields), ..envelope };
             prop_assert!(metadata_bytes(&record) <= at_most);
-            prop_assert!(record_bytes(&record) <= at_most + payload.len() * WORST_CASE + FIXED);
+            prop_assert!(record_bytes(&record, &JsonBody::new(&payload)) <= at_most + payload.len() * WORST_CASE + FIXED);
         }
     }
 }

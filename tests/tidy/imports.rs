@@ -13,12 +13,13 @@ const GROUND: &[&str] = &["base", "message::envelope", "jetstream::api"];
 fn may_import(layer: &str) -> Option<&'static [&'static str]> {
     Some(match layer {
         ground if GROUND.contains(&ground) => &[],
-        "disposition" | "telemetry" | "message" | "jetstream" | "jetstream::preflight" => &[],
+        "disposition" | "telemetry" | "jetstream" | "jetstream::preflight" => &[],
         "jetstream::watch" => &["jetstream::preflight", "telemetry"],
         "admin" => &["telemetry"],
-        "delivery" | "message::record" => &["disposition"],
+        "message" => &["message::record"],
+        "message::record" => &["disposition"],
+        "delivery" => &["disposition", "message::record"],
         "dead_letter" => &["delivery", "disposition"],
-        // The size policy measures the record that a sink would write.
         "stages" => &["delivery", "disposition", "message::record"],
         // A sink reports problems of its destination as findings. The nats sink publishes.
         "sinks" => &[

@@ -15,5 +15,7 @@ pub use document::{JsonError, MAX_INTEGER, Object};
 pub(crate) use fault::{describe, why_not_strict};
 pub use lookup::{field, item};
 pub(crate) use lookup::{fields, items, string};
+#[cfg(test)]
+pub(crate) use strict::validations;
 pub use strict::{MAX_DEPTH, strict};
 pub use write::{write_canonical_string, write_hex, write_number, write_on_one_line, write_string};

@@ -16,9 +16,22 @@ pub const MAX_DEPTH: usize = 126;
 /// Room for the keys of usual payloads, so that one allocation is enough.
 pub(super) const USUAL_KEYS: usize = 16;
 
+#[cfg(test)]
+thread_local! {
+    static VALIDATIONS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// How often this thread has called [`strict`].
+#[cfg(test)]
+pub(crate) fn validations() -> usize {
+    VALIDATIONS.get()
+}
+
 /// The payload as text without the white space around it, if it is one strict JSON value.
 #[must_use]
 pub fn strict(payload: &[u8]) -> Option<&str> {
+    #[cfg(test)]
+    VALIDATIONS.set(VALIDATIONS.get() + 1);
     let text = std::str::from_utf8(payload).ok()?;
     check(text).ok()?;
     Some(text.trim_matches([' ', '\t', '\n', '\r']))

@@ -50,7 +50,7 @@ struct Field {
 impl Sample {
     /// Adds a message. One without a body, such as a delete of a key-value bucket, says nothing.
     pub(super) fn add(&mut self, body: &[u8], stored_at: Timestamp) {
-        match JsonBody::skipping_byte_order_mark(body).text() {
+        match JsonBody::new(body).skipping_byte_order_mark().text() {
             Some(json) => self.body.add(json, stored_at, 0),
             None if body.is_empty() => {}
             None if std::str::from_utf8(body).is_ok() => self.texts += 1,

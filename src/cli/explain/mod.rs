@@ -17,6 +17,7 @@ use crate::config::{Effective, Loaded, Settings};
 use crate::dead_letter::Format as LetterFormat;
 use crate::delivery::Verdict;
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
@@ -91,10 +92,10 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
         Ok(verdict) => {
-            let checked = Envelope {
+            let checked = Record::new(Envelope {
                 metadata: explanation.metadata.clone(),
                 ..envelope.clone()
-            };
+            });
             let sink = settings.sink.chosen();
             match sink
                 .refuses(&checked)

@@ -9,6 +9,7 @@ use std::fmt;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::Record;
 use super::body::JsonBody;
 use super::line::RecordEncoder;
 use super::payload::{PayloadMode, RecordContent};
@@ -170,11 +171,17 @@ impl FieldPath {
     /// Appends the value as text: a JSON string without its quotes, any other JSON as it is written, a time as RFC 3339.
     /// Returns false, and appends nothing, if the message has no such value or its value is `null`.
     #[must_use]
+    pub fn write_record(&self, record: &Record, out: &mut String) -> bool {
+        self.write_with(record, &record.json_body(), out)
+    }
+
+    /// As [`write_record`](Self::write_record), for an envelope. Each call parses the body anew.
+    #[must_use]
     pub fn write(&self, envelope: &Envelope, out: &mut String) -> bool {
         self.write_with(envelope, &JsonBody::new(&envelope.payload), out)
     }
 
-    /// As [`FieldPath::write`], for several paths that share the parsed body.
+    /// As [`write_record`](Self::write_record), for several paths that share a view of the body.
     pub(crate) fn write_with<'a>(
         &self,
         envelope: &'a Envelope,

@@ -7,6 +7,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
+use super::Record;
+use super::body::JsonBody;
 use super::payload::{PayloadMode, PayloadWriter, RecordContent, write_base64};
 use super::time_text::TimeText;
 use crate::base::json;
@@ -42,15 +44,34 @@ impl RecordEncoder {
     ///
     /// # Errors
     /// The payload is not allowed in a record. The buffer is unchanged.
+    pub(crate) fn write_record(
+        &mut self,
+        record: &Record,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        self.write_line_with(record, &record.json_body(), out)
+    }
+
+    /// As [`write_record`](Self::write_record), for an envelope. Its body is parsed anew.
     pub(crate) fn write_line(
         &mut self,
         envelope: &Envelope,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
+        self.write_line_with(envelope, &JsonBody::new(&envelope.payload), out)
+    }
+
+    /// As [`write_record`](Self::write_record), for an envelope and a view of its body.
+    pub(crate) fn write_line_with(
+        &mut self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         let start = out.len();
         let written = match self.content {
-            RecordContent::Full => self.write_full(envelope, out),
-            RecordContent::Payload => self.write_payload(envelope, out),
+            RecordContent::Full => self.write_full(envelope, body, out),
+            RecordContent::Payload => self.write_payload(envelope, body, out),
         };
         if written.is_err() {
             out.truncate(start);
@@ -63,21 +84,26 @@ impl RecordEncoder {
     /// Appends the content of a file for one message: a full record as a line, or the payload alone.
     ///
     /// # Errors
-    /// As [`RecordEncoder::write_line`].
+    /// As [`RecordEncoder::write_record`].
     pub(crate) fn write_alone(
         &mut self,
-        envelope: &Envelope,
+        record: &Record,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         match self.content {
-            RecordContent::Full => self.write_line(envelope, out),
-            RecordContent::Payload => self.payload.write_alone(envelope, out),
+            RecordContent::Full => self.write_record(record, out),
+            RecordContent::Payload => self.payload.write_alone(record, out),
         }
     }
 
-    fn write_payload(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn write_payload(
+        &mut self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         if envelope.body == Body::Present {
-            return self.payload.write(envelope, out);
+            return self.payload.write(envelope, body, out);
         }
         out.extend_from_slice(b"{\"_nats_sinks\":");
         write_omitted(envelope, out);
@@ -85,7 +111,12 @@ impl RecordEncoder {
         Ok(())
     }
 
-    fn write_full(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn write_full(
+        &mut self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         out.extend_from_slice(b"{\"subject\":");
         json::write_string(&envelope.subject, out);
         out.extend_from_slice(b",\"stream\":");
@@ -111,7 +142,7 @@ impl RecordEncoder {
             write_omitted(envelope, out);
         }
         out.extend_from_slice(b",\"payload\":");
-        self.payload.write(envelope, out)?;
+        self.payload.write(envelope, body, out)?;
         out.push(b'}');
         Ok(())
     }

@@ -1,6 +1,8 @@
-//! What sinks store of a message: the record as one line of JSON, and single values of a message by their field paths.
+//! The [`Record`] that stages and sinks read, and what sinks make of it: one line of JSON, or
+//! single values by their field paths.
 //!
-//! docs/reference/records.md describes the record, docs/reference/field-paths.md the paths and templates.
+//! docs/reference/records.md describes the line, docs/reference/field-paths.md the paths and
+//! templates.
 
 mod body;
 mod field_path;
@@ -9,6 +11,9 @@ pub(crate) mod payload;
 mod template;
 pub(crate) mod time_text;
 
+use std::fmt;
+use std::ops::Deref;
+
 pub use field_path::{FieldPath, PathError};
 pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
@@ -16,3 +21,86 @@ pub use template::{Missing, Template, TemplateError};
 pub(crate) use body::JsonBody;
 pub(crate) use field_path::{PathValue, child_path};
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
+
+use self::body::ParseCache;
+use crate::message::envelope::{Envelope, SharedMetadata};
+
+/// A message on its way to the sink: its envelope, and a body that is parsed once, on demand.
+///
+/// Stages, field paths and sinks share that parse. A record dereferences to its [`Envelope`], but
+/// never mutably, so the body cannot change behind the parse. Another body needs another record.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Record {
+    envelope: Envelope,
+    cache: ParseCache,
+}
+
+impl Record {
+    /// Wraps an envelope. This neither parses nor allocates.
+    #[must_use]
+    pub fn new(envelope: Envelope) -> Self {
+        Self {
+            envelope,
+            cache: ParseCache::default(),
+        }
+    }
+
+    /// The envelope.
+    #[must_use]
+    pub const fn envelope(&self) -> &Envelope {
+        &self.envelope
+    }
+
+    /// The body without the white space around it, if it is [strict](crate::base::json::strict)
+    /// JSON.
+    #[must_use]
+    pub fn json(&self) -> Option<&str> {
+        self.json_body().text()
+    }
+
+    pub(crate) fn json_body(&self) -> JsonBody<'_> {
+        JsonBody::cached(&self.envelope.payload, &self.cache)
+    }
+
+    pub(crate) fn set_metadata(&mut self, metadata: SharedMetadata) {
+        self.envelope.metadata = metadata;
+    }
+
+    pub(crate) fn into_envelope(self) -> Envelope {
+        self.envelope
+    }
+}
+
+impl Deref for Record {
+    type Target = Envelope;
+
+    fn deref(&self) -> &Envelope {
+        &self.envelope
+    }
+}
+
+/// Shows where the message is, but nothing of its content.
+impl fmt::Debug for Record {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Record")
+            .field("envelope", &self.envelope)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::builders::envelope;
+
+    #[test]
+    fn debug_shows_no_payload() {
+        let record = Record::new(envelope(7).payload(r#" {"CANARY":1} "#).build());
+        assert_eq!(record.json(), Some(r#"{"CANARY":1}"#));
+        let shown = format!("{record:?}");
+        assert!(shown.contains("stream_sequence: 7"), "{shown}");
+        assert!(!shown.contains("CANARY"), "{shown}");
+    }
+}

@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::Record;
+use super::body::JsonBody;
 use crate::base::json;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
@@ -57,29 +59,36 @@ impl PayloadWriter {
     ///
     /// # Errors
     /// The mode requires JSON and the payload is not JSON. Nothing was appended.
-    pub(crate) fn write(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(crate) fn write(
+        &mut self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         if envelope.body != Body::Present {
             out.extend_from_slice(b"null");
             return Ok(());
         }
-        self.write_body(&envelope.payload, out)
+        self.write_body(body, out)
     }
 
     /// Appends a body that is present.
     ///
     /// # Errors
     /// As [`PayloadWriter::write`].
-    pub(crate) fn write_body(&mut self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Refusal> {
+    pub(crate) fn write_body(
+        &mut self,
+        body: &JsonBody<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        let payload = body.bytes();
         match self.mode {
-            PayloadMode::JsonOrEnvelope => match json::strict(payload) {
+            PayloadMode::JsonOrEnvelope => match body.text() {
                 Some(value) => json::write_on_one_line(value, out),
                 None => self.write_envelope(payload, true, out),
             },
             PayloadMode::JsonOnly => {
-                json::write_on_one_line(
-                    json::strict(payload).ok_or_else(|| not_json(payload))?,
-                    out,
-                );
+                json::write_on_one_line(body.text().ok_or_else(|| not_json(body))?, out);
             }
             PayloadMode::TextEnvelope => self.write_envelope(payload, true, out),
             PayloadMode::BytesEnvelope => self.write_envelope(payload, false, out),
@@ -93,18 +102,21 @@ impl PayloadWriter {
     /// As [`PayloadWriter::write`].
     pub(crate) fn write_alone(
         &mut self,
-        envelope: &Envelope,
+        record: &Record,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
+        let body = record.json_body();
         match self.mode {
-            PayloadMode::JsonOrEnvelope => out.extend_from_slice(&envelope.payload),
+            PayloadMode::JsonOrEnvelope => out.extend_from_slice(&record.payload),
             PayloadMode::JsonOnly => {
-                if envelope.body == Body::Present && json::strict(&envelope.payload).is_none() {
-                    return Err(not_json(&envelope.payload));
+                if record.body == Body::Present && !body.is_json() {
+                    return Err(not_json(&body));
                 }
-                out.extend_from_slice(&envelope.payload);
+                out.extend_from_slice(&record.payload);
             }
-            PayloadMode::TextEnvelope | PayloadMode::BytesEnvelope => self.write(envelope, out)?,
+            PayloadMode::TextEnvelope | PayloadMode::BytesEnvelope => {
+                self.write(record, &body, out)?
+            }
         }
         Ok(())
     }
@@ -149,8 +161,8 @@ pub(super) fn write_base64(bytes: &[u8], text: &mut String, out: &mut Vec<u8>) {
 }
 
 #[cold]
-fn not_json(payload: &[u8]) -> Refusal {
-    let cause = json::why_not_strict(payload);
+fn not_json(body: &JsonBody<'_>) -> Refusal {
+    let cause = body.why_not_json();
     Refusal {
         reason: ReasonCode::PayloadNotJson,
         detail: format!("payload_mode is json_only and the payload is not strict JSON: {cause}"),

@@ -6,6 +6,8 @@ use std::fmt;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::Record;
+use super::body::JsonBody;
 use super::field_path::{FieldPath, PathError};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Envelope;
@@ -97,11 +99,30 @@ impl Template {
     ///
     /// # Errors
     /// A value is missing. Part of the text may have been appended.
+    pub fn write_record(&self, record: &Record, out: &mut String) -> Result<(), Missing<'_>> {
+        self.write_with(record, &record.json_body(), out)
+    }
+
+    /// As [`write_record`](Self::write_record), for an envelope. Each call parses the body anew.
+    ///
+    /// # Errors
+    /// A value is missing. Part of the text may have been appended.
     pub fn write(&self, envelope: &Envelope, out: &mut String) -> Result<(), Missing<'_>> {
+        self.write_with(envelope, &JsonBody::new(&envelope.payload), out)
+    }
+
+    fn write_with<'a>(
+        &self,
+        envelope: &'a Envelope,
+        body: &JsonBody<'a>,
+        out: &mut String,
+    ) -> Result<(), Missing<'_>> {
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.push_str(text),
-                Part::Value(path) if !path.write(envelope, out) => return Err(Missing(path)),
+                Part::Value(path) if !path.write_with(envelope, body, out) => {
+                    return Err(Missing(path));
+                }
                 Part::Value(_) => {}
                 Part::Time(format) => {
                     out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default())
@@ -111,29 +132,31 @@ impl Template {
         Ok(())
     }
 
-    /// As [`write`](Self::write), but `escape` appends each value of the message. It returns false if the value cannot be used.
+    /// As [`write_record`](Self::write_record), but `escape` appends each value of the message. It
+    /// returns false if the value cannot be used.
     ///
     /// # Errors
     /// A value is missing or cannot be used.
     #[cfg(feature = "http")]
     pub(crate) fn write_escaped(
         &self,
-        envelope: &Envelope,
+        record: &Record,
         out: &mut String,
         escape: impl Fn(&str, &mut String) -> bool,
     ) -> Result<(), Missing<'_>> {
+        let body = record.json_body();
         let mut value = String::new();
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.push_str(text),
                 Part::Value(path) => {
                     value.clear();
-                    if !(path.write(envelope, &mut value) && escape(&value, out)) {
+                    if !(path.write_with(record, &body, &mut value) && escape(&value, out)) {
                         return Err(Missing(path));
                     }
                 }
                 Part::Time(format) => {
-                    out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default())
+                    out.push_str(&record.stored_at.strftime(format).unwrap_or_default())
                 }
             }
         }

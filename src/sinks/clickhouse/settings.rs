@@ -15,6 +15,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -153,8 +154,8 @@ impl SinkSettings for ClickhouseSettings {
         self.table.refuses(envelope)
     }
 
-    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
-        dialect("", "").preview(&self.table, envelope)
+    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+        dialect("", "").preview(&self.table, record)
     }
 
     fn check_destination<'a>(

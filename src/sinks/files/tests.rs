@@ -4,16 +4,21 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
-use crate::delivery::Sink as _;
-use crate::message::envelope::Envelope;
+use crate::base::json;
+use crate::base::subject::SubjectPattern;
+use crate::delivery::{self, BatchOrder, Received, Sink as _, Turn};
+use crate::message::envelope::{Envelope, Incarnation};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::file::tests::{contents, retry, sequences, write_ok};
 use crate::sinks::kit::disk::Partition;
+use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
+use crate::stages::{Gate, GateSettings, SizeLimits};
 use crate::testing::conformance::{self, Rig, large_message, message, messages};
 
 fn settings(directory: &Path) -> FilesSettings {
@@ -196,4 +201,43 @@ async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_ans
             .await,
         None
     );
+}
+
+#[tokio::test]
+async fn size_limit_policy_partition_and_encoder_share_one_parse() {
+    let folder = TempDir::new().unwrap();
+    let sink = open(&FilesSettings {
+        partition: Partition::parse("{payload.region}/{payload.n}").unwrap(),
+        ..settings(folder.path())
+    });
+    let mut rule = PolicyRule::new(SubjectPattern::parse(">").unwrap());
+    rule.require_json = true;
+    let gate = Gate::open(GateSettings {
+        // So low that the stage encodes the record to measure it.
+        size: SizeLimits {
+            max_normalized_record_bytes: 1000,
+            ..SizeLimits::default()
+        },
+        policy: Policy::Required(PolicySettings {
+            only_warns: false,
+            allow_unmatched: false,
+            rules: vec![rule],
+        }),
+        ..GateSettings::default()
+    })
+    .unwrap();
+    let envelope = Envelope {
+        payload: r#"{"n":1,"region":"eu"}"#.into(),
+        ..message(1)
+    };
+
+    let before = json::validations();
+    let received = Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
+    let batch = vec![received.admit(&gate).unwrap()];
+    let timeout = Duration::from_secs(30);
+    let outcome = delivery::write(batch, &sink, Turn::now(), timeout, BatchOrder::Kept).await;
+
+    assert_eq!(json::validations() - before, 1);
+    assert_eq!(outcome.committed.len(), 1);
+    assert!(folder.path().join("eu/1").is_dir());
 }

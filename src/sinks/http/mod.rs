@@ -28,7 +28,7 @@ use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::web;
 
@@ -116,12 +116,12 @@ impl Writer for Sender<'_> {
         self.sink.settings.concurrency
     }
 
-    fn begin(&self, _messages: &[&Envelope]) -> Draft {
+    fn begin(&self, _messages: &[&Record]) -> Draft {
         Draft::new(&self.sink.settings)
     }
 
-    fn encode(&self, draft: &mut Draft, envelope: &Envelope) -> Result<Destination, Refusal> {
-        draft.add(&self.sink.settings, &self.url, envelope)
+    fn encode(&self, draft: &mut Draft, record: &Record) -> Result<Destination, Refusal> {
+        draft.add(&self.sink.settings, &self.url, record)
     }
 
     fn store<'a>(

@@ -20,7 +20,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
-use crate::message::record::{RecordContent, RecordEncoder, Template};
+use crate::message::record::{Record, RecordContent, RecordEncoder, Template};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -60,10 +60,10 @@ impl Draft {
         &mut self,
         settings: &HttpSettings,
         url: &UrlTemplate,
-        envelope: &Envelope,
+        record: &Record,
     ) -> Result<Destination, Refusal> {
         if settings.batch == Batching::None {
-            return self.add_only_message(settings, url, envelope);
+            return self.add_only_message(settings, url, record);
         }
         if self.head.is_none() {
             let content_type = if settings.batch == Batching::JsonArray {
@@ -72,10 +72,10 @@ impl Draft {
                 HeaderValue::from_static("application/x-ndjson")
             };
             let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
-            add_configured(&mut headers, &settings.headers, envelope)?;
-            self.head = Some((url.of(envelope)?, headers));
+            add_configured(&mut headers, &settings.headers, record)?;
+            self.head = Some((url.of(record)?, headers));
         }
-        self.encoder.write_line(envelope, &mut self.body)?;
+        self.encoder.write_record(record, &mut self.body)?;
         if settings.batch == Batching::JsonArray {
             self.body.pop();
             self.body.push(b',');
@@ -87,22 +87,22 @@ impl Draft {
         &mut self,
         settings: &HttpSettings,
         url: &UrlTemplate,
-        envelope: &Envelope,
+        record: &Record,
     ) -> Result<Destination, Refusal> {
-        let address = url.of(envelope)?;
-        self.encoder.write_alone(envelope, &mut self.body)?;
+        let address = url.of(record)?;
+        self.encoder.write_alone(record, &mut self.body)?;
         let content_type = if settings.record == RecordContent::Full {
             JSON
         } else {
-            content_type(&self.body, envelope)
+            content_type(&self.body, record)
         };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
-        if let Some(trace) = TraceParent::of(&envelope.headers)
+        if let Some(trace) = TraceParent::of(&record.headers)
             .and_then(|trace| HeaderValue::from_str(trace.as_str()).ok())
         {
             headers.insert(TRACEPARENT, trace);
         }
-        add_configured(&mut headers, &settings.headers, envelope)?;
+        add_configured(&mut headers, &settings.headers, record)?;
         let destination = if url.is_per_message() {
             Destination::named(address.as_str())
         } else {
@@ -116,7 +116,7 @@ impl Draft {
     pub(super) async fn finish(
         &mut self,
         settings: &HttpSettings,
-        messages: &[&Envelope],
+        messages: &[&Record],
         secrets: &Secrets,
     ) -> Result<Request, Fault> {
         let (url, mut headers) = self
@@ -180,11 +180,13 @@ impl Request {
 }
 
 /// A body that is JSON is always called so, since that is what most endpoints insist on.
-fn content_type(body: &[u8], envelope: &Envelope) -> HeaderValue {
-    if serde_json::from_slice::<IgnoredAny>(body).is_ok() {
+fn content_type(body: &[u8], record: &Record) -> HeaderValue {
+    // More than strict JSON counts here, so only a positive result of the record's parse decides.
+    let is_strict = record.json_body().validity() == Some(true);
+    if is_strict || serde_json::from_slice::<IgnoredAny>(body).is_ok() {
         return JSON;
     }
-    let stated = envelope.headers.all_ignoring_case("Content-Type").next();
+    let stated = record.headers.all_ignoring_case("Content-Type").next();
     stated
         .and_then(|stated| HeaderValue::from_bytes(stated).ok())
         .unwrap_or(HeaderValue::from_static("application/octet-stream"))
@@ -194,13 +196,13 @@ fn content_type(body: &[u8], envelope: &Envelope) -> HeaderValue {
 fn add_configured(
     headers: &mut HeaderMap,
     templates: &BTreeMap<String, Template>,
-    envelope: &Envelope,
+    record: &Record,
 ) -> Result<(), Refusal> {
     for (name, template) in templates {
         let mut value = String::new();
         let (Ok(header), Ok(())) = (
             HeaderName::try_from(name),
-            template.write(envelope, &mut value),
+            template.write_record(record, &mut value),
         ) else {
             continue;
         };
@@ -239,7 +241,7 @@ fn message_id(envelope: &Envelope) -> String {
 }
 
 /// Names exactly these messages.
-fn batch_id(messages: &[&Envelope]) -> String {
+fn batch_id(messages: &[&Record]) -> String {
     let mut identities = Sha256::new();
     for message in messages {
         identities.update(message.stream_sequence.to_be_bytes());
@@ -277,6 +279,7 @@ mod tests {
     async fn request(lines: &str, messages: &[Envelope]) -> Result<Request, Refusal> {
         let settings = toml::from_str(lines).unwrap();
         let url = UrlTemplate::parse("http://localhost/hook").unwrap();
+        let messages: Vec<_> = messages.iter().cloned().map(Record::new).collect();
         let mut draft = Draft::new(&settings);
         messages
             .iter()

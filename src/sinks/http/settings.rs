@@ -18,7 +18,7 @@ use crate::base::value::{Checks, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent, Template};
+use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
@@ -236,7 +236,11 @@ impl SinkSettings for HttpSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Draft::new(self)
-            .add(self, &self.url_template().ok()?, envelope)
+            .add(
+                self,
+                &self.url_template().ok()?,
+                &Record::new(envelope.clone()),
+            )
             .err()
     }
 

@@ -4,8 +4,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::message::envelope::Envelope;
-use crate::message::record::{Template, TemplateError};
+use crate::message::record::{Record, Template, TemplateError};
 
 /// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -85,7 +84,7 @@ impl UrlTemplate {
     }
 
     /// The URL for a message.
-    pub(super) fn of(&self, envelope: &Envelope) -> Result<reqwest::Url, Refusal> {
+    pub(super) fn of(&self, record: &Record) -> Result<reqwest::Url, Refusal> {
         let template = match self {
             Self::Fixed(url) => return Ok(url.clone()),
             Self::PerMessage(template) => template,
@@ -96,7 +95,7 @@ impl UrlTemplate {
         };
         let mut text = String::new();
         template
-            .write_escaped(envelope, &mut text, append_value)
+            .write_escaped(record, &mut text, append_value)
             .map_err(|missing| refuse(format!("{missing}, which sink.http.url needs")))?;
         // The HTTP library takes no longer URL.
         parse(&text)
@@ -129,6 +128,7 @@ fn append_value(value: &str, url: &mut String) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::envelope::Envelope;
     use crate::testing::conformance::message;
 
     fn url(template: &str, id: &str) -> Option<String> {
@@ -138,7 +138,7 @@ mod tests {
         };
         UrlTemplate::parse(template)
             .unwrap()
-            .of(&envelope)
+            .of(&Record::new(envelope))
             .ok()
             .map(String::from)
     }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::suspects::Suspects;
 use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::Record;
 
 const MOST_COPIES: usize = 16;
 /// A message that has not come back within this time is perhaps settled, or with another daemon.
@@ -45,7 +46,7 @@ impl Copies {
     /// The copies to try during a write of these messages.
     pub(super) fn besides(
         &mut self,
-        messages: &[&Envelope],
+        messages: &[&Record],
         suspects: &Suspects,
     ) -> Vec<Arc<SuspectCopy>> {
         self.drop_expired();

@@ -36,7 +36,8 @@ use self::topic::Topics;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct MqttSink {
@@ -105,20 +106,16 @@ impl Writer for MqttSink {
         Grouping::Pipeline
     }
 
-    fn begin(&self, messages: &[&Envelope]) -> Vec<String> {
+    fn begin(&self, messages: &[&Record]) -> Vec<String> {
         Vec::with_capacity(messages.len())
     }
 
-    fn encode(
-        &self,
-        topics: &mut Vec<String>,
-        envelope: &Envelope,
-    ) -> Result<Destination, Refusal> {
-        let topic = self.topics.topic_of(envelope)?;
+    fn encode(&self, topics: &mut Vec<String>, record: &Record) -> Result<Destination, Refusal> {
+        let topic = self.topics.topic_of(record)?;
         // nats-server's gateway would publish the message to the subject that it came from.
-        if !envelope.headers.is_empty()
+        if !record.headers.is_empty()
             && self.facts.borrow().refused_mqtt_5
-            && envelope
+            && record
                 .mqtt()
                 .and_then(|mqtt| mqtt.topic())
                 .is_some_and(|original| original == topic)

@@ -18,7 +18,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Template;
+use crate::message::record::{Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
@@ -292,7 +292,9 @@ impl SinkSettings for MqttSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        Topics::new(self).topic_of(envelope).err()
+        Topics::new(self)
+            .topic_of(&Record::new(envelope.clone()))
+            .err()
     }
 
     fn check_destination<'a>(

@@ -3,8 +3,8 @@
 use super::settings::MqttSettings;
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Refusal};
-use crate::message::envelope::{Envelope, subject_to_topic};
-use crate::message::record::Template;
+use crate::message::envelope::subject_to_topic;
+use crate::message::record::{Record, Template};
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const LONGEST: usize = 65_535;
@@ -53,24 +53,24 @@ impl Topics {
         }
     }
 
-    pub(super) fn topic_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
+    pub(super) fn topic_of(&self, record: &Record) -> Result<String, Refusal> {
         let refuse = |detail: &str| Refusal {
             reason: ReasonCode::SinkRefused,
             detail: detail.to_owned(),
         };
-        if self.needs_body && envelope.payload.is_empty() {
+        if self.needs_body && record.payload.is_empty() {
             return Err(refuse(
                 "the body is empty and would delete the retained message of its topic: if this is meant, set \
                  sink.mqtt.delete_retained = true",
             ));
         }
         let topic = match &self.template {
-            None => subject_to_topic(&envelope.subject).ok_or_else(|| {
+            None => subject_to_topic(&record.subject).ok_or_else(|| {
                 refuse("no MQTT topic belongs to this subject: set sink.mqtt.topic")
             })?,
             Some(template) => {
                 let mut topic = String::new();
-                let written = template.write(envelope, &mut topic);
+                let written = template.write_record(record, &mut topic);
                 written.map_err(|missing| {
                     refuse(&format!("{missing}, which sink.mqtt.topic needs"))
                 })?;
@@ -132,7 +132,9 @@ mod tests {
     ) -> Result<String, String> {
         let topics = Topics::new(settings);
         topics
-            .topic_of(&envelope(1).subject(subject).payload(payload).build())
+            .topic_of(&Record::new(
+                envelope(1).subject(subject).payload(payload).build(),
+            ))
             .map_err(|refusal| refusal.detail)
     }
 
@@ -171,7 +173,8 @@ mod tests {
             assert!(!refusal.contains("SYS"), "{refusal}");
         }
         let long = format!(r#"{{"topic":"{}"}}"#, "x".repeat(LONGEST + 1));
-        let refused = Topics::new(&of_body).topic_of(&envelope(1).payload(long).build());
+        let refused =
+            Topics::new(&of_body).topic_of(&Record::new(envelope(1).payload(long).build()));
         assert_eq!(refused.unwrap_err().reason, ReasonCode::NameTooLong);
     }
 

@@ -11,7 +11,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{
     COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, SourceNames, is_command,
 };
-use crate::message::record::Template;
+use crate::message::record::{Record, Template};
 
 /// How many nats sinks the message has passed.
 const COPIES: &str = "Jetsink-Copies";
@@ -39,27 +39,27 @@ impl<'a> Copies<'a> {
 
     /// # Errors
     /// No stream could ever store the copy, or the message goes round.
-    pub(super) fn copy(self, envelope: &Envelope) -> Result<Copy, Refusal> {
-        let subject = self.subject_of(envelope).map_err(refusal)?;
-        let copies = copies(envelope);
+    pub(super) fn copy(self, record: &Record) -> Result<Copy, Refusal> {
+        let subject = self.subject_of(record).map_err(refusal)?;
+        let copies = copies(record);
         if copies >= MOST_COPIES {
             return Err(refusal(format!(
                 "its header {COPIES} says that nats sinks have copied it {copies} times: perhaps stream {} leads back to stream {}",
-                self.stream, envelope.source.stream
+                self.stream, record.source.stream
             )));
         }
         Ok(Copy {
             subject,
-            headers: headers(envelope, copies + 1),
-            body: envelope.payload.clone(),
+            headers: headers(record, copies + 1),
+            body: record.payload.clone(),
         })
     }
 
-    fn subject_of(&self, envelope: &Envelope) -> Result<String, String> {
+    fn subject_of(&self, record: &Record) -> Result<String, String> {
         let mut subject = String::new();
         let template = self.subject;
         template
-            .write(envelope, &mut subject)
+            .write_record(record, &mut subject)
             .map_err(|missing| format!("{missing}, which subject = \"{template}\" needs"))?;
         let fault = match SubjectPattern::parse(&subject) {
             Err(error) => error.to_string(),
@@ -150,7 +150,7 @@ mod tests {
     fn copy(template: &str, envelope: &Envelope) -> Result<Copy, String> {
         let template = Template::parse(template).unwrap();
         Copies::new(&template, "ARCHIVE")
-            .copy(envelope)
+            .copy(&Record::new(envelope.clone()))
             .map_err(|refusal| refusal.detail)
     }
 

@@ -20,8 +20,7 @@ use self::copy::{Copies, Copy, refusal};
 use self::target::Target;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::message::record::Template;
+use crate::message::record::{Record, Template};
 use crate::nats::{
     Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored,
     Ticket,
@@ -231,16 +230,12 @@ impl Writer for Publisher<'_> {
         usize::MAX
     }
 
-    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, messages: &[&Record]) -> Self::Request {
         Vec::with_capacity(messages.len())
     }
 
-    fn encode(
-        &self,
-        copies: &mut Self::Request,
-        envelope: &Envelope,
-    ) -> Result<Destination, Refusal> {
-        copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(envelope)?);
+    fn encode(&self, copies: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
+        copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(record)?);
         Ok(Destination::default())
     }
 

@@ -17,7 +17,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Template;
+use crate::message::record::{Record, Template};
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
@@ -203,7 +203,7 @@ impl SinkSettings for NatsSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Copies::new(&self.subject, &self.stream)
-            .copy(envelope)
+            .copy(&Record::new(envelope.clone()))
             .err()
     }
 

@@ -14,8 +14,8 @@ use super::parquet::Columns;
 use super::settings::ObjectStoreSettings;
 use crate::base::clock::Timestamp;
 use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::{BYTES_PER_RECORD, RecordContent, RecordEncoder};
+use crate::message::envelope::Identity;
+use crate::message::record::{BYTES_PER_RECORD, Record, RecordContent, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,7 +60,7 @@ impl Object {
     /// An empty object with room for these messages.
     pub(super) fn new<'a>(
         settings: &ObjectStoreSettings,
-        messages: impl ExactSizeIterator<Item = &'a Envelope>,
+        messages: impl ExactSizeIterator<Item = &'a Record>,
     ) -> Self {
         match settings.format {
             Format::Parquet => {
@@ -87,10 +87,10 @@ impl Object {
     ///
     /// # Errors
     /// The object cannot have this message.
-    pub(super) fn add(&mut self, envelope: &Envelope) -> Result<(), Refusal> {
+    pub(super) fn add(&mut self, record: &Record) -> Result<(), Refusal> {
         match self {
-            Self::Lines { lines, encoder, .. } => encoder.write_line(envelope, lines),
-            Self::Columns(columns) => columns.add(envelope),
+            Self::Lines { lines, encoder, .. } => encoder.write_record(record, lines),
+            Self::Columns(columns) => columns.add(record),
         }
     }
 

@@ -23,8 +23,8 @@ use super::format::Entry;
 use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Envelope, Identity};
-use crate::message::record::{FieldPath, JsonBody, PayloadMode, RecordContent, RecordEncoder};
+use crate::message::envelope::{Body, Identity};
+use crate::message::record::{FieldPath, PayloadMode, Record, RecordContent, RecordEncoder};
 
 /// The columns that each object begins with. Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
 const OWN: &str = "REQUIRED INT64 stream_sequence; REQUIRED INT64 timestamp_ns; REQUIRED INT64 timestamp (TIMESTAMP(MICROS,true)); \
@@ -138,15 +138,15 @@ impl Columns {
     }
 
     /// Adds a message.
-    pub(super) fn add(&mut self, envelope: &Envelope) -> std::result::Result<(), Refusal> {
+    pub(super) fn add(&mut self, record: &Record) -> std::result::Result<(), Refusal> {
         // All values first: a message that is refused must leave nothing behind.
-        let body = JsonBody::new(&envelope.payload);
+        let body = record.json_body();
         let mut declared = Vec::with_capacity(self.declared.len());
         for (name, column, _) in &self.declared {
             let mut text = String::new();
             let text = column
                 .value
-                .write_with(envelope, &body, &mut text)
+                .write_with(record, &body, &mut text)
                 .then_some(text);
             declared.push(
                 text.map(|text| Value::parse(name, column.kind, text))
@@ -158,22 +158,22 @@ impl Columns {
         }
         self.headers.clear();
         self.encoder
-            .write_headers(&envelope.headers, &mut self.headers);
-        let Timestamp(stored_at) = envelope.stored_at;
-        let is_text = std::str::from_utf8(&envelope.payload).is_ok();
-        let payload = (envelope.body == Body::Present).then_some(&envelope.payload);
+            .write_headers(&record.headers, &mut self.headers);
+        let Timestamp(stored_at) = record.stored_at;
+        let is_text = std::str::from_utf8(&record.payload).is_ok();
+        let payload = (record.body == Body::Present).then_some(&record.payload);
         let mut text = |text: &[u8]| {
             self.block.extend_from_slice(text);
             Some(Value::Text(self.block.split().freeze().into()))
         };
         let own = [
-            i64::try_from(envelope.stream_sequence)
+            i64::try_from(record.stream_sequence)
                 .ok()
                 .map(Value::Integer),
             Some(Value::Integer(stored_at)),
             Some(Value::Integer(stored_at.div_euclid(1000))),
-            text(envelope.subject.as_bytes()),
-            envelope.message_id().and_then(|id| text(id.as_bytes())),
+            text(record.subject.as_bytes()),
+            record.message_id().and_then(|id| text(id.as_bytes())),
             text(&self.headers),
             payload
                 .filter(|_| is_text)

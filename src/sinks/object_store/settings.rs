@@ -23,7 +23,7 @@ use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::PayloadMode;
+use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
@@ -122,8 +122,8 @@ impl Default for ObjectStoreSettings {
 
 impl ObjectStoreSettings {
     /// The folder of a message below the URL.
-    pub(super) fn folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        let folder = self.partition.table_folder_of(envelope)?;
+    pub(super) fn folder_of(&self, record: &Record) -> Result<String, Refusal> {
+        let folder = self.partition.table_folder_of(record)?;
         let bytes = self.url.expose().len() + folder.len();
         if bytes > LONGEST_PATH {
             let detail = format!(
@@ -324,9 +324,10 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let settings = self.with_current_url();
-        let folder = settings.as_ref().unwrap_or(self).folder_of(envelope);
+        let record = Record::new(envelope.clone());
+        let folder = settings.as_ref().unwrap_or(self).folder_of(&record);
         folder
-            .and_then(|_| Object::new(self, [envelope].into_iter()).add(envelope))
+            .and_then(|_| Object::new(self, [&record].into_iter()).add(&record))
             .err()
     }
 

@@ -15,7 +15,8 @@ use super::name::Name;
 use super::settings::ObjectStoreSettings;
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, Identity};
+use crate::message::envelope::Identity;
+use crate::message::record::Record;
 use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 /// Uploads at the same time, over all batches.
@@ -94,7 +95,7 @@ impl<'a> BatchWriter<'a> {
         &self,
         folder: &str,
         call: &Call<'m>,
-    ) -> Result<Vec<(Identity, &'m Envelope)>, Fault> {
+    ) -> Result<Vec<(Identity, &'m Record)>, Fault> {
         let messages = call.messages();
         let wanted = messages.iter().map(|message| Wanted {
             identity: message.identity(),
@@ -123,7 +124,7 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Encodes messages that were encoded before, so none is refused.
-    async fn encode_again(&self, messages: &[&Envelope]) -> Result<Object, Fault> {
+    async fn encode_again(&self, messages: &[&Record]) -> Result<Object, Fault> {
         let mut object = Object::new(self.settings, messages.iter().copied());
         for message in messages {
             object
@@ -162,16 +163,16 @@ impl Writer for BatchWriter<'_> {
         UPLOADS
     }
 
-    fn partition(&self, envelope: &Envelope) -> Result<Arc<str>, Refusal> {
-        self.settings.folder_of(envelope).map(Arc::from)
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        self.settings.folder_of(record).map(Arc::from)
     }
 
-    fn share_partition(&self, one: &Envelope, next: &Envelope) -> bool {
-        let second = |envelope: &Envelope| envelope.stored_at.0.div_euclid(1_000_000_000);
+    fn share_partition(&self, one: &Record, next: &Record) -> bool {
+        let second = |record: &Record| record.stored_at.0.div_euclid(1_000_000_000);
         self.keeps_seconds_together && second(one) == second(next)
     }
 
-    fn begin(&self, messages: &[&Envelope]) -> Upload {
+    fn begin(&self, messages: &[&Record]) -> Upload {
         let folder = messages
             .first()
             .and_then(|first| self.partition(first).ok())
@@ -184,9 +185,9 @@ impl Writer for BatchWriter<'_> {
         }
     }
 
-    fn encode(&self, upload: &mut Upload, envelope: &Envelope) -> Result<Destination, Refusal> {
+    fn encode(&self, upload: &mut Upload, record: &Record) -> Result<Destination, Refusal> {
         if let Some(object) = &mut upload.object {
-            object.add(envelope)?;
+            object.add(record)?;
         }
         Ok(upload.destination)
     }

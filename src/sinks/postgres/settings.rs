@@ -16,6 +16,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -123,8 +124,8 @@ impl SinkSettings for PostgresSettings {
         self.table.refuses(envelope)
     }
 
-    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
-        DIALECT.preview(&self.table, envelope)
+    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+        DIALECT.preview(&self.table, record)
     }
 
     fn check_destination<'a>(

@@ -16,6 +16,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::sinks::kit::table::{
     Dialect, Layout, Repertoire, Table, TableSettings, TableSink, TextRules, nullable_warning,
     quoted,
@@ -163,8 +164,8 @@ impl SinkSettings for SqliteSettings {
         self.table.refuses(envelope)
     }
 
-    fn row(&self, envelope: &Envelope) -> Result<Vec<RowValue>, Refusal> {
-        DIALECT.preview(&self.table, envelope)
+    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+        DIALECT.preview(&self.table, record)
     }
 
     fn check_destination<'a>(

@@ -2,8 +2,10 @@ use rusqlite::Connection;
 use tempfile::TempDir;
 
 use super::*;
+use crate::base::json;
 use crate::delivery::Sink;
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::sinks::{OpenError, SinkSettings as _};
 use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
@@ -365,4 +367,26 @@ async fn a_row_that_ends_the_transaction_takes_no_other_with_it() {
         ask(&folder, "stream_sequence) FROM orders ORDER BY rowid"),
         ["[1]", "[2]", "[4]", "[5]"]
     );
+}
+
+#[test]
+fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
+    let folder = tempfile::tempdir().unwrap();
+    let columns = "columns = { body = { from = 'payload', type = 'json' }, id = 'payload.id' }";
+    let settings = settings(&folder, columns);
+    let record = Record::new(Envelope {
+        payload: r#"{"id":7}"#.into(),
+        ..message(1)
+    });
+
+    let before = json::validations();
+    let row = settings.row(&record).unwrap();
+
+    assert_eq!(json::validations() - before, 1);
+    let value = |name: &str| {
+        let column = row.iter().find(|column| column.column == name);
+        column.unwrap().value.as_deref()
+    };
+    assert_eq!(value("body"), Some(r#"{"id":7}"#));
+    assert_eq!(value("id"), Some("7"));
 }

@@ -16,8 +16,7 @@ use tokio::sync::{Mutex, oneshot};
 
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::message::record::RecordEncoder;
+use crate::message::record::{Record, RecordEncoder};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// Writes lines to standard output.
@@ -100,7 +99,7 @@ impl Writer for StdoutSink {
         Grouping::Batch
     }
 
-    fn begin(&self, _messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, _messages: &[&Record]) -> Self::Request {
         (
             RecordEncoder::new(self.settings.record, self.settings.payload_mode),
             Vec::new(),
@@ -110,10 +109,10 @@ impl Writer for StdoutSink {
     fn encode(
         &self,
         (encoder, lines): &mut Self::Request,
-        envelope: &Envelope,
+        record: &Record,
     ) -> Result<Destination, Refusal> {
         encoder
-            .write_line(envelope, lines)
+            .write_record(record, lines)
             .map(|()| Destination::default())
     }
 
@@ -167,6 +166,7 @@ mod tests {
     use std::sync::Mutex as StdMutex;
 
     use super::*;
+    use crate::message::envelope::Envelope;
     use crate::message::record::{PayloadMode, RecordContent};
     use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::base::json;
+use crate::message::record::JsonBody;
 
 const FIELD: &str = "_nats_sinks_encryption";
 const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
@@ -34,16 +34,16 @@ struct Encryption {
 }
 
 /// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing of the body.
-pub(super) fn check(payload: &[u8]) -> Result<(), &'static str> {
-    read(payload)
+pub(super) fn check(body: &JsonBody<'_>) -> Result<(), &'static str> {
+    read(body)
         .ok_or("the body is not an object with exactly the fields of the envelope")?
         .check()
 }
 
-fn read(payload: &[u8]) -> Option<Encryption> {
+fn read(body: &JsonBody<'_>) -> Option<Encryption> {
     // In strict JSON no key occurs twice, so the map loses nothing.
     let mut envelope: BTreeMap<String, Map<String, Value>> =
-        serde_json::from_str(json::strict(payload)?).ok()?;
+        serde_json::from_str(body.text()?).ok()?;
     let fields = envelope.remove(FIELD).filter(|_| envelope.is_empty())?;
     serde_json::from_value(Value::Object(fields)).ok()
 }

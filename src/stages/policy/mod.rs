@@ -17,6 +17,7 @@ pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
 use self::rules::Rules;
 use super::size::Bounded;
 use crate::delivery::Rejection;
+use crate::message::record::JsonBody;
 
 /// The rules, and what happens to a message that violates one.
 #[derive(Debug)]
@@ -60,11 +61,15 @@ impl PolicyCheck {
     }
 
     /// Checks a message by the rules.
-    pub(super) fn check(&self, bounded: &Bounded<'_>) -> Result<Permitted, Box<Rejection>> {
+    pub(super) fn check(
+        &self,
+        bounded: &Bounded<'_>,
+        body: &JsonBody<'_>,
+    ) -> Result<Permitted, Box<Rejection>> {
         let authentic = bounded.authentic();
         match self
             .rules
-            .judge(authentic.envelope(), &authentic.reading().metadata)
+            .judge(authentic.envelope(), body, &authentic.reading().metadata)
         {
             Ok(()) => Ok(Permitted { warning: None }),
             Err(violation) if self.only_warns => Ok(Permitted {

@@ -12,10 +12,10 @@ use super::encrypted;
 use super::error::PolicyError;
 use super::schema::Schema;
 use super::settings::{PolicyRule, PolicySettings};
-use crate::base::json;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Metadata, Qos};
+use crate::message::record::JsonBody;
 
 #[derive(Debug)]
 pub(super) struct Rules {
@@ -48,13 +48,11 @@ impl Rules {
     pub(super) fn judge(
         &self,
         envelope: &Envelope,
+        body: &JsonBody<'_>,
         metadata: &Metadata,
     ) -> Result<(), Box<Rejection>> {
-        let mut body = JsonBody {
-            payload: &envelope.payload,
-            is_strict: None,
-            value: None,
-        };
+        // Schemas need the body as a tree. It is many times larger, so the record does not keep it.
+        let mut tree = None;
         let mut covered = self.allow_unmatched;
         for rule in self
             .rules
@@ -63,9 +61,9 @@ impl Rules {
         {
             covered = true;
             rule.judge_metadata(metadata)?;
-            rule.judge_body(envelope)?;
+            rule.judge_body(envelope, body)?;
             rule.judge_mqtt(envelope)?;
-            rule.judge_json(envelope, &mut body)?;
+            rule.judge_json(envelope, body, &mut tree)?;
         }
         if covered {
             Ok(())
@@ -76,13 +74,6 @@ impl Rules {
             ))
         }
     }
-}
-
-/// What is known about the JSON of one body.
-struct JsonBody<'a> {
-    payload: &'a [u8],
-    is_strict: Option<bool>,
-    value: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -172,11 +163,11 @@ impl Rule {
         }
     }
 
-    fn judge_body(&self, envelope: &Envelope) -> Result<(), Box<Rejection>> {
+    fn judge_body(&self, envelope: &Envelope, body: &JsonBody<'_>) -> Result<(), Box<Rejection>> {
         if self.asked.require_encrypted_payload {
             let code = ReasonCode::EncryptedPayloadRequired;
             refuse_omitted(envelope, code)?;
-            if let Err(why) = encrypted::check(&envelope.payload) {
+            if let Err(why) = encrypted::check(body) {
                 let detail = format!("a rule for the subject requires an encrypted payload: {why}");
                 return Err(violation(code, detail));
             }
@@ -212,17 +203,15 @@ impl Rule {
     fn judge_json(
         &self,
         envelope: &Envelope,
-        body: &mut JsonBody<'_>,
+        body: &JsonBody<'_>,
+        tree: &mut Option<Value>,
     ) -> Result<(), Box<Rejection>> {
         if !self.asked.require_json && self.schema.is_none() {
             return Ok(());
         }
         refuse_omitted(envelope, ReasonCode::PayloadNotJson)?;
-        if !*body
-            .is_strict
-            .get_or_insert_with(|| json::strict(body.payload).is_some())
-        {
-            let cause = json::why_not_strict(body.payload);
+        if !body.is_json() {
+            let cause = body.why_not_json();
             let detail = format!("a rule for the subject requires strict JSON: {cause}");
             return Err(violation(ReasonCode::PayloadNotJson, detail));
         }
@@ -230,9 +219,8 @@ impl Rule {
             return Ok(());
         };
         // Strict JSON can always be read.
-        let value = body
-            .value
-            .get_or_insert_with(|| serde_json::from_slice(body.payload).unwrap_or_default());
+        let value =
+            tree.get_or_insert_with(|| serde_json::from_slice(body.bytes()).unwrap_or_default());
         schema
             .judge(value)
             .map_err(|misfit| violation(ReasonCode::SchemaViolation, misfit.to_string()))

@@ -56,9 +56,13 @@ fn from_mqtt(header: &'static str) -> Envelope {
     builders::envelope(1).header("Nmqtt-Pub", header).build()
 }
 
+fn check(rules: &Rules, envelope: &Envelope, metadata: &Metadata) -> Result<(), Box<Rejection>> {
+    rules.judge(envelope, &JsonBody::new(&envelope.payload), metadata)
+}
+
 #[track_caller]
 fn assert_passes(rules: &Rules, envelope: &Envelope, metadata: &Metadata) {
-    assert_eq!(rules.judge(envelope, metadata), Ok(()));
+    assert_eq!(check(rules, envelope, metadata), Ok(()));
 }
 
 #[track_caller]
@@ -77,9 +81,7 @@ fn assert_violates(
         quote: None,
     };
     assert_eq!(
-        rules
-            .judge(envelope, metadata)
-            .map_err(|violation| *violation),
+        check(rules, envelope, metadata).map_err(|violation| *violation),
         Err(expected)
     );
 }
@@ -562,8 +564,7 @@ fn within_a_rule_the_order_is_that_of_the_format() {
     let mut reasons = Vec::new();
     for mend in mends {
         reasons.push(
-            everything
-                .judge(&envelope, &metadata)
+            check(&everything, &envelope, &metadata)
                 .unwrap_err()
                 .reason
                 .as_str(),
@@ -571,8 +572,7 @@ fn within_a_rule_the_order_is_that_of_the_format() {
         mend(&mut metadata, &mut envelope);
     }
     reasons.push(
-        everything
-            .judge(&envelope, &metadata)
+        check(&everything, &envelope, &metadata)
             .unwrap_err()
             .reason
             .as_str(),
@@ -715,7 +715,7 @@ fn assert_tells_nothing(rules: &[Rules], payload: &[u8], text: &str) {
         ..Metadata::default()
     };
     for asked in rules {
-        if let Err(violation) = asked.judge(&envelope, &metadata) {
+        if let Err(violation) = check(asked, &envelope, &metadata) {
             assert_eq!(
                 (violation.stage, violation.error_type),
                 (Stage::Policy, ErrorType::PolicyViolation)

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::{Directory, Layout};
 use crate::disposition::{Destination, Refusal};
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::{BYTES_PER_RECORD, RecordEncoder};
+use crate::message::envelope::Identity;
+use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The records of one partition.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
 
 impl<'a> BatchEncoder<'a> {
     /// An encoder for these messages.
-    pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Envelope]) -> Self {
+    pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Record]) -> Self {
         let rising = messages.is_sorted_by(|one, next| one.stream_sequence < next.stream_sequence);
         let sizes = messages
             .iter()
@@ -106,8 +106,8 @@ impl<'a> BatchEncoder<'a> {
     }
 
     /// Appends a record. Returns its partition as a destination.
-    pub(super) fn add(&mut self, envelope: &Envelope) -> Result<Destination, Refusal> {
-        let (record, identity) = (self.records, envelope.identity());
+    pub(super) fn add(&mut self, message: &Record) -> Result<Destination, Refusal> {
+        let (record, identity) = (self.records, message.identity());
         let part = match self
             .firsts
             .as_ref()
@@ -117,7 +117,7 @@ impl<'a> BatchEncoder<'a> {
                 self.batch.copies.push((record, first));
                 part
             }
-            None => self.encode(record, envelope)?,
+            None => self.encode(record, message)?,
         };
         if let Some(firsts) = &mut self.firsts {
             firsts.entry(identity).or_insert((record, part));
@@ -133,29 +133,29 @@ impl<'a> BatchEncoder<'a> {
     }
 
     /// Returns the index of the record's part.
-    fn encode(&mut self, record: usize, envelope: &Envelope) -> Result<usize, Refusal> {
-        let place = self.place(envelope)?;
+    fn encode(&mut self, record: usize, message: &Record) -> Result<usize, Refusal> {
+        let place = self.place(message)?;
         let Some(part) = self.batch.parts.get_mut(place) else {
             return Ok(place);
         };
         let data = Arc::make_mut(&mut part.data);
         match self.directory.layout {
-            Layout::Segments => self.encoder.write_line(envelope, data)?,
-            Layout::OneFilePerMessage => self.encoder.write_alone(envelope, data)?,
+            Layout::Segments => self.encoder.write_record(message, data)?,
+            Layout::OneFilePerMessage => self.encoder.write_alone(message, data)?,
         }
         part.lines.push(Line {
             record,
-            identity: envelope.identity(),
+            identity: message.identity(),
             end: data.len(),
         });
         Ok(place)
     }
 
-    fn place(&mut self, envelope: &Envelope) -> Result<usize, Refusal> {
+    fn place(&mut self, message: &Record) -> Result<usize, Refusal> {
         if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
             return Ok(0);
         }
-        let partition = self.directory.partition.folder_of(envelope)?;
+        let partition = self.directory.partition.folder_of(message)?;
         if let Some(place) = self.places.get(&*partition) {
             return Ok(*place);
         }

@@ -37,7 +37,7 @@ pub(in crate::sinks) use trouble::Trouble;
 
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
-use crate::message::record::{PayloadMode, RecordContent};
+use crate::message::record::{PayloadMode, Record, RecordContent};
 
 /// A directory and what is written there.
 #[derive(Clone, Debug)]
@@ -52,7 +52,8 @@ pub(in crate::sinks) struct Directory {
 impl Directory {
     /// Why a message has no place here: it lacks a value that its folder needs, or cannot become a record.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        encode::BatchEncoder::new(self, &[]).add(envelope).err()
+        let record = Record::new(envelope.clone());
+        encode::BatchEncoder::new(self, &[]).add(&record).err()
     }
 }
 

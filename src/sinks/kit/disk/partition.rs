@@ -13,8 +13,7 @@ use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
-use crate::message::envelope::Envelope;
-use crate::message::record::{Template, TemplateError};
+use crate::message::record::{Record, Template, TemplateError};
 
 /// Short names for frequent templates.
 const SHORT: [(&str, &str); 3] = [
@@ -111,8 +110,8 @@ impl Partition {
     ///
     /// # Errors
     /// The message lacks a value of the template, or a name would be too long.
-    pub(in crate::sinks) fn folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        self.path_of(&self.levels, envelope, |_, text| escape(text))
+    pub(in crate::sinks) fn folder_of(&self, record: &Record) -> Result<String, Refusal> {
+        self.path_of(&self.levels, record, |_, text| escape(text))
     }
 
     /// The former folder for the messages of this one, if it is another.
@@ -148,7 +147,7 @@ impl Partition {
     fn path_of(
         &self,
         levels: &[Template],
-        envelope: &Envelope,
+        record: &Record,
         name_of: fn(&Template, &str) -> String,
     ) -> Result<String, Refusal> {
         let mut path = String::new();
@@ -156,7 +155,7 @@ impl Partition {
         for level in levels {
             level_text.clear();
             level
-                .write(envelope, &mut level_text)
+                .write_record(record, &mut level_text)
                 .map_err(|missing| Refusal {
                     reason: ReasonCode::SinkRefused,
                     detail: format!("{missing}, which partition = {:?} needs", self.text),
@@ -220,8 +219,8 @@ fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
 impl Partition {
     /// As [`folder_of`](Self::folder_of), for folders that tools read as a table. They take `name=value` for a column, and skip a folder
     /// that begins with `_`. So a message can cause neither.
-    pub(in crate::sinks) fn table_folder_of(&self, envelope: &Envelope) -> Result<String, Refusal> {
-        self.path_of(&self.levels, envelope, |level, text| {
+    pub(in crate::sinks) fn table_folder_of(&self, record: &Record) -> Result<String, Refusal> {
+        self.path_of(&self.levels, record, |level, text| {
             let name = escape_for_table(level, text);
             match name.strip_prefix('_') {
                 Some(rest) if level.names_messages() && level.prefix().is_empty() => {
@@ -233,8 +232,8 @@ impl Partition {
     }
 
     /// The former folder of a table for a message. Mostly it is the same as today.
-    pub(in crate::sinks) fn former_table_folder_of(&self, envelope: &Envelope) -> Option<String> {
-        self.path_of(&self.former_levels, envelope, escape_for_table)
+    pub(in crate::sinks) fn former_table_folder_of(&self, record: &Record) -> Option<String> {
+        self.path_of(&self.former_levels, record, escape_for_table)
             .ok()
     }
 
@@ -292,7 +291,7 @@ mod tests {
                 .build();
             Partition::parse(partition)
                 .unwrap()
-                .folder_of(&message)
+                .folder_of(&Record::new(message))
                 .map_err(|refusal| refusal.reason)
         };
         assert_eq!(folder("none", "a"), Ok(String::new()));
@@ -313,6 +312,7 @@ mod tests {
         let mut message = envelope(1).subject(".a/b").build();
         message.stored_at =
             crate::base::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
+        let message = Record::new(message);
         for (template, folder, former) in [
             ("{timestamp:%Y/%m/%d}", "2026/12/26", Some("2026%2F12%2F26")),
             (

@@ -21,7 +21,8 @@ use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::jetstream::preflight::{Code, Finding, Past};
-use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::message::envelope::{Identity, SourceNames};
+use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::{DestinationCheck, OpenError};
 
@@ -171,16 +172,12 @@ impl<'sink, S: Store> Writer for &'sink DiskSink<S> {
         Grouping::Batch
     }
 
-    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, messages: &[&Record]) -> Self::Request {
         BatchEncoder::new(&self.directory, messages)
     }
 
-    fn encode(
-        &self,
-        request: &mut Self::Request,
-        envelope: &Envelope,
-    ) -> Result<Destination, Refusal> {
-        request.add(envelope)
+    fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
+        request.add(record)
     }
 
     fn store<'a>(

@@ -6,13 +6,13 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 use crate::disposition::{Fault, Quote};
-use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 
 /// The sink notes here what it learns about single messages. These results count even if the call runs into its deadline.
 #[derive(Debug)]
 pub(in crate::sinks) struct Call<'a> {
     positions: Range<usize>,
-    messages: &'a [&'a Envelope],
+    messages: &'a [&'a Record],
     results: Mutex<Results>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Results {
 )]
 impl<'a> Call<'a> {
     /// `messages`: all messages of the request.
-    pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Envelope]) -> Self {
+    pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Record]) -> Self {
         let messages = messages.get(positions.clone()).unwrap_or_default();
         Self {
             positions,
@@ -45,7 +45,7 @@ impl<'a> Call<'a> {
     }
 
     /// The messages at these positions.
-    pub(in crate::sinks) const fn messages(&self) -> &'a [&'a Envelope] {
+    pub(in crate::sinks) const fn messages(&self) -> &'a [&'a Record] {
         self.messages
     }
 

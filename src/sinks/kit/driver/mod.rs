@@ -15,7 +15,7 @@ use self::request::encode;
 use self::sending::Sending;
 use crate::delivery::{BoxFuture, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 
 /// The limits of one write that suit most sinks.
 pub(in crate::sinks) const LIMITS: SinkLimits = SinkLimits {
@@ -54,24 +54,20 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     }
 
     /// The partition of a message, for [`Grouping::Partition`].
-    fn partition(&self, _envelope: &Envelope) -> Result<Arc<str>, Refusal> {
+    fn partition(&self, _record: &Record) -> Result<Arc<str>, Refusal> {
         Ok(Arc::default())
     }
 
     /// Whether two messages surely have the same partition. This saves computing it for most messages of a batch.
-    fn share_partition(&self, _one: &Envelope, _next: &Envelope) -> bool {
+    fn share_partition(&self, _one: &Record, _next: &Record) -> bool {
         false
     }
 
     /// Begins an empty request for these messages.
-    fn begin(&self, messages: &[&Envelope]) -> Self::Request;
+    fn begin(&self, messages: &[&Record]) -> Self::Request;
 
     /// Appends a message to the request, at the next position. A refused message gets no position, and must leave the request as it was.
-    fn encode(
-        &self,
-        request: &mut Self::Request,
-        envelope: &Envelope,
-    ) -> Result<Destination, Refusal>;
+    fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal>;
 
     /// Stores the messages at the positions of `call`. These are all positions of the request, except in a pipeline and after
     /// [`Call::aborted_by`]. The result applies to each message for which the call got no result of its own.

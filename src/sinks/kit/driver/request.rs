@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Grouping, Writer};
 use crate::delivery::{WriteBatch, WriteReport};
-use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_YIELD: usize = 256 << 10;
@@ -14,7 +14,7 @@ const BYTES_PER_YIELD: usize = 256 << 10;
 pub(super) struct Request<'a, Encoded> {
     pub(super) encoded: Encoded,
     /// The message at each position.
-    pub(super) messages: Vec<&'a Envelope>,
+    pub(super) messages: Vec<&'a Record>,
     /// The index in the batch for each position.
     pub(super) indexes: Vec<usize>,
 }
@@ -22,7 +22,7 @@ pub(super) struct Request<'a, Encoded> {
 /// Messages that will share a request.
 #[derive(Default)]
 struct Group<'a> {
-    messages: Vec<&'a Envelope>,
+    messages: Vec<&'a Record>,
     indexes: Vec<usize>,
 }
 
@@ -40,16 +40,16 @@ pub(super) async fn encode<'a, W: Writer>(
             messages: Vec::with_capacity(group.messages.len()),
             indexes: Vec::with_capacity(group.messages.len()),
         };
-        for (index, envelope) in group.indexes.into_iter().zip(group.messages) {
-            match writer.encode(&mut request.encoded, envelope) {
+        for (index, record) in group.indexes.into_iter().zip(group.messages) {
+            match writer.encode(&mut request.encoded, record) {
                 Ok(destination) => {
                     report.set_destination(index, destination);
-                    request.messages.push(envelope);
+                    request.messages.push(record);
                     request.indexes.push(index);
                 }
                 Err(refusal) => report.refuse(index, refusal),
             }
-            bytes += envelope.weight();
+            bytes += record.weight();
             if bytes >= BYTES_PER_YIELD {
                 bytes = 0;
                 tokio::task::yield_now().await;
@@ -69,15 +69,15 @@ fn groups<'a>(
 ) -> Vec<Group<'a>> {
     match writer.grouping() {
         Grouping::Message => {
-            let alone = |(index, envelope)| Group {
-                messages: vec![envelope],
+            let alone = |(index, record)| Group {
+                messages: vec![record],
                 indexes: vec![index],
             };
-            batch.envelopes().enumerate().map(alone).collect()
+            batch.records().enumerate().map(alone).collect()
         }
         Grouping::Batch | Grouping::Pipeline => {
             vec![Group {
-                messages: batch.envelopes().collect(),
+                messages: batch.records().collect(),
                 indexes: (0..batch.len()).collect(),
             }]
         }
@@ -93,11 +93,11 @@ fn partitions<'a>(
 ) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = Vec::new();
     let mut numbers: HashMap<Arc<str>, usize> = HashMap::new();
-    let mut previous: Option<(&Envelope, usize)> = None;
-    for (index, envelope) in batch.envelopes().enumerate() {
+    let mut previous: Option<(&Record, usize)> = None;
+    for (index, record) in batch.records().enumerate() {
         let number = match previous {
-            Some((previous, number)) if writer.share_partition(previous, envelope) => number,
-            Some(_) | None => match writer.partition(envelope) {
+            Some((previous, number)) if writer.share_partition(previous, record) => number,
+            Some(_) | None => match writer.partition(record) {
                 Ok(partition) => *numbers.entry(partition).or_insert(groups.len()),
                 Err(refusal) => {
                     report.refuse(index, refusal);
@@ -105,12 +105,12 @@ fn partitions<'a>(
                 }
             },
         };
-        previous = Some((envelope, number));
+        previous = Some((record, number));
         if number == groups.len() {
             groups.push(Group::default());
         }
         if let Some(group) = groups.get_mut(number) {
-            group.messages.push(envelope);
+            group.messages.push(record);
             group.indexes.push(index);
         }
     }

@@ -52,13 +52,13 @@ impl Writer for Model {
         self.grouping
     }
 
-    fn partition(&self, envelope: &Envelope) -> Result<Arc<str>, Refusal> {
-        Ok(envelope.subject.as_str().into())
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        Ok(record.subject.as_str().into())
     }
 
-    fn begin(&self, _messages: &[&Envelope]) {}
+    fn begin(&self, _messages: &[&Record]) {}
 
-    fn encode(&self, (): &mut (), _envelope: &Envelope) -> Result<Destination, Refusal> {
+    fn encode(&self, (): &mut (), _record: &Record) -> Result<Destination, Refusal> {
         Ok(Destination::default())
     }
 

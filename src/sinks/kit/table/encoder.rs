@@ -12,7 +12,7 @@ use crate::message::envelope::{Body, Envelope};
 use crate::message::record::payload::PayloadWriter;
 use crate::message::record::time_text::TimeText;
 use crate::message::record::{
-    FieldPath, JsonBody, PathValue, PayloadMode, RecordContent, RecordEncoder,
+    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder,
 };
 
 /// Turns messages into rows.
@@ -21,13 +21,15 @@ pub(super) struct RowEncoder<'a> {
     epochs: &'a Epochs,
     /// `None`: the type of its column decides how a body is stored.
     payload: Option<PayloadWriter>,
-    record: RecordEncoder,
+    headers: RecordEncoder,
     time: TimeText,
+    /// Whether a column takes a value from within the body.
+    reads_json: bool,
 }
 
 /// A message, with what all its columns share.
 struct Message<'a> {
-    envelope: &'a Envelope,
+    record: &'a Record,
     body: JsonBody<'a>,
     stream_created: Timestamp,
     sequence: u64,
@@ -40,8 +42,9 @@ impl<'a> RowEncoder<'a> {
             layout,
             epochs,
             payload: is_always_json.then(|| PayloadWriter::new(mode)),
-            record: RecordEncoder::new(RecordContent::Full, mode),
+            headers: RecordEncoder::new(RecordContent::Full, mode),
             time: TimeText::default(),
+            reads_json: layout.columns.iter().any(reads_json),
         }
     }
 
@@ -50,18 +53,18 @@ impl<'a> RowEncoder<'a> {
     /// # Errors
     /// The message lacks a value that is required or belongs to the key, or its body is not what
     /// `payload_mode` or a field path needs. There is no new row.
-    pub(super) fn write(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
-        self.write_values(envelope, rows)
+    pub(super) fn write(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
+        self.write_values(record, rows)
             .inspect_err(|_| rows.drop_incomplete_row())?;
-        rows.may_be_stored |= envelope.delivery_count > 1;
+        rows.may_be_stored |= record.delivery_count > 1;
         Ok(())
     }
 
-    fn write_values(&mut self, envelope: &Envelope, rows: &mut Rows) -> Result<(), Refusal> {
-        let (stream_created, sequence) = self.layout.version_of(envelope, self.epochs)?;
-        let body = JsonBody::skipping_byte_order_mark(&envelope.payload);
+    fn write_values(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
+        let (stream_created, sequence) = self.layout.version_of(record, self.epochs)?;
+        let body = record.json_body().skipping_byte_order_mark();
         let message = Message {
-            envelope,
+            record,
             body,
             stream_created,
             sequence,
@@ -86,10 +89,10 @@ impl<'a> RowEncoder<'a> {
         message: &Message<'_>,
         out: &mut Vec<u8>,
     ) -> Result<Kind, Refusal> {
-        let envelope = message.envelope;
+        let record = message.record;
         Ok(match &column.source {
             Source::Stream => {
-                out.extend_from_slice(envelope.source.stream.as_bytes());
+                out.extend_from_slice(record.source.stream.as_bytes());
                 Kind::Text
             }
             Source::StreamSequence => {
@@ -97,7 +100,7 @@ impl<'a> RowEncoder<'a> {
                 Kind::Text
             }
             Source::Timestamp => {
-                write_time(&mut self.time, envelope.stored_at, out);
+                write_time(&mut self.time, record.stored_at, out);
                 Kind::Text
             }
             Source::StreamCreated => {
@@ -106,19 +109,25 @@ impl<'a> RowEncoder<'a> {
             }
             Source::Headers => {
                 let start = out.len();
-                self.record.write_headers(&envelope.headers, out);
+                self.headers.write_headers(&record.headers, out);
                 replace_escaped_nul(out, start);
                 Kind::Json
             }
-            Source::Payload if envelope.body != Body::Present => Kind::Missing,
+            Source::Payload if record.body != Body::Present => Kind::Missing,
             Source::Payload => match &mut self.payload {
                 Some(writer) => {
-                    write_storable_payload(writer, &envelope.payload, out)?;
+                    write_storable_payload(writer, &record.json_body(), out)?;
                     Kind::Json
                 }
                 None => {
-                    out.extend_from_slice(&envelope.payload);
-                    Kind::Body
+                    out.extend_from_slice(&record.payload);
+                    // The conversion must not parse what a later column parses anyway.
+                    let is_json = if self.reads_json {
+                        Some(message.body.is_json())
+                    } else {
+                        message.body.validity()
+                    };
+                    Kind::Body { is_json }
                 }
             },
             Source::Other(path) => self.write_path(path, message, out),
@@ -130,7 +139,7 @@ impl<'a> RowEncoder<'a> {
             out.extend_from_slice(text.as_bytes());
             kind
         };
-        match path.find(message.envelope, &message.body) {
+        match path.find(message.record, &message.body) {
             None => Kind::Missing,
             // jetsink's own table takes every message.
             Some(PathValue::Text(text)) if self.layout.is_builtin && text.contains('\0') => {
@@ -147,8 +156,7 @@ impl<'a> RowEncoder<'a> {
 
     fn check_may_be_missing(&self, column: &Column, message: &Message<'_>) -> Result<(), Refusal> {
         let name = &column.name;
-        let reads_json = matches!(&column.source, Source::Other(path) if path.is_within_payload());
-        let detail = if reads_json && message.body.text().is_none() && has_values(message.envelope)
+        let detail = if reads_json(column) && !message.body.is_json() && has_values(message.record)
         {
             let cause = message.body.why_not_json();
             format!("column {name} reads from the body, which is not JSON: {cause}")
@@ -164,6 +172,10 @@ impl<'a> RowEncoder<'a> {
             detail,
         })
     }
+}
+
+fn reads_json(column: &Column) -> bool {
+    matches!(&column.source, Source::Other(path) if path.is_within_payload())
 }
 
 /// Whether the message should have values. The deletes and purges of a key-value bucket have none.

@@ -7,7 +7,7 @@ use super::layout::Layout;
 use super::settings::TableSettings;
 use super::sql::{Dialect, Table, TableColumn};
 use crate::disposition::Refusal;
-use crate::message::envelope::Envelope;
+use crate::message::record::Record;
 use crate::sinks::RowValue;
 
 impl Dialect<'_> {
@@ -18,10 +18,10 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn preview(
         &self,
         settings: &TableSettings,
-        envelope: &Envelope,
+        record: &Record,
     ) -> Result<Vec<RowValue>, Refusal> {
         let layout = Layout::new(settings);
-        let rows = settings.row(&layout, envelope)?;
+        let rows = settings.row(&layout, record)?;
         let columns = layout.columns.iter().map(|column| {
             let is_known = layout.is_builtin
                 || column.source.identifies_message()

@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Text,
     String,
     Json,
-    Body,
+    Body { is_json: Option<bool> },
 }
 
 /// A value as the message has it.
@@ -48,7 +48,11 @@ pub(in crate::sinks) enum Field<'a> {
     /// Any other JSON, as it is written.
     Json(&'a str),
     /// The whole body.
-    Body(&'a [u8]),
+    Body {
+        bytes: &'a [u8],
+        /// Whether it is strict JSON after a byte order mark; `None` if nothing has parsed it.
+        is_json: Option<bool>,
+    },
 }
 
 impl Rows {
@@ -80,7 +84,7 @@ impl Rows {
                 Kind::Text => Field::Text(text()),
                 Kind::String => Field::String(text()),
                 Kind::Json => Field::Json(text()),
-                Kind::Body => Field::Body(bytes),
+                Kind::Body { is_json } => Field::Body { bytes, is_json },
             }
         })
     }

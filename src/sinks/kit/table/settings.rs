@@ -13,7 +13,7 @@ use super::rows::Rows;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
-use crate::message::record::{FieldPath, PayloadMode};
+use crate::message::record::{FieldPath, PayloadMode, Record};
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -137,14 +137,14 @@ impl TableSettings {
 
     /// Why no table can have a row for this message, whatever the types of its columns.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.row(&Layout::new(self), envelope).err()
+        self.row(&Layout::new(self), &Record::new(envelope.clone()))
+            .err()
     }
 
     /// The values of one message.
-    pub(super) fn row(&self, layout: &Layout, envelope: &Envelope) -> Result<Rows, Refusal> {
+    pub(super) fn row(&self, layout: &Layout, record: &Record) -> Result<Rows, Refusal> {
         let mut rows = Rows::new(layout);
-        RowEncoder::new(layout, self.payload_mode, &Epochs::default())
-            .write(envelope, &mut rows)?;
+        RowEncoder::new(layout, self.payload_mode, &Epochs::default()).write(record, &mut rows)?;
         Ok(rows)
     }
 }

@@ -21,8 +21,8 @@ use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, StreamAge, StreamEnd, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, Identity, SourceNames};
-use crate::message::record::PayloadMode;
+use crate::message::envelope::{Identity, SourceNames};
+use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// A database with the table of the settings.
@@ -164,7 +164,7 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         D::CONCURRENCY
     }
 
-    fn begin(&self, messages: &[&Envelope]) -> Self::Request {
+    fn begin(&self, messages: &[&Record]) -> Self::Request {
         self.sink.unmatched.observe(messages);
         let encoder = RowEncoder::new(&self.sink.layout, self.sink.payload_mode, self.epochs);
         Insert {
@@ -174,14 +174,10 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         }
     }
 
-    fn encode(
-        &self,
-        insert: &mut Self::Request,
-        envelope: &Envelope,
-    ) -> Result<Destination, Refusal> {
+    fn encode(&self, insert: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
         insert
             .encoder
-            .write(envelope, &mut insert.rows)
+            .write(record, &mut insert.rows)
             .map(|()| Destination::default())
     }
 

@@ -2,8 +2,8 @@
 //! publisher could write messages that the database refuses.
 
 use crate::disposition::Refusal;
-use crate::message::record::PayloadMode;
 use crate::message::record::payload::PayloadWriter;
+use crate::message::record::{JsonBody, PayloadMode};
 
 /// No double has as many digits.
 const MAX_DIGITS: usize = 1000;
@@ -16,7 +16,7 @@ const ESCAPED_NUL: &[u8] = b"\\u0000";
 /// The mode of the writer does not allow this body.
 pub(super) fn write_storable_payload(
     writer: &mut PayloadWriter,
-    body: &[u8],
+    body: &JsonBody<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), Refusal> {
     let start = out.len();

@@ -8,7 +8,7 @@ use super::encoder::has_values;
 use super::layout::{Layout, Source};
 use crate::base::json;
 use crate::message::envelope::Envelope;
-use crate::message::record::{FieldPath, JsonBody, child_path};
+use crate::message::record::{FieldPath, JsonBody, Record, child_path};
 
 /// How many messages a path gets to match.
 const MESSAGES: usize = 1000;
@@ -56,7 +56,7 @@ impl UnmatchedPaths {
     }
 
     /// Tries the paths on these messages, and logs the warnings once it has seen enough.
-    pub(super) fn observe(&self, messages: &[&Envelope]) {
+    pub(super) fn observe(&self, messages: &[&Record]) {
         let warnings = self.0.lock().observe(messages);
         for warning in warnings {
             warn!("{warning}");
@@ -65,20 +65,20 @@ impl UnmatchedPaths {
 }
 
 impl State {
-    fn observe(&mut self, messages: &[&Envelope]) -> Vec<String> {
-        for envelope in messages {
+    fn observe(&mut self, messages: &[&Record]) -> Vec<String> {
+        for record in messages {
             if self.paths.is_empty() {
                 break;
             }
-            if envelope.stream_sequence <= self.last_sequence || !has_values(envelope) {
+            if record.stream_sequence <= self.last_sequence || !has_values(record) {
                 continue;
             }
-            self.last_sequence = envelope.stream_sequence;
-            let body = JsonBody::skipping_byte_order_mark(&envelope.payload);
+            self.last_sequence = record.stream_sequence;
+            let body = record.json_body().skipping_byte_order_mark();
             self.paths
-                .retain(|unmatched| unmatched.path.find(envelope, &body).is_none());
+                .retain(|unmatched| unmatched.path.find(record, &body).is_none());
             if self.messages.is_multiple_of(SEARCH_EVERY) {
-                let fields = paths_in(envelope, &body);
+                let fields = paths_in(record, &body);
                 self.paths
                     .iter_mut()
                     .for_each(|unmatched| unmatched.compare_with(&fields));
@@ -179,7 +179,7 @@ mod tests {
                 .header("Trace-Id", "t")
                 .payload(body)
                 .build();
-            warnings.extend(paths.0.lock().observe(&[&message]));
+            warnings.extend(paths.0.lock().observe(&[&Record::new(message)]));
         }
         let remedies: Vec<_> = warnings
             .iter()

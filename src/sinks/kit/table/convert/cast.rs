@@ -36,7 +36,9 @@ impl Cast<'_> {
     ) -> Result<Value<'a>, Mismatch> {
         let text = match field {
             Field::Missing => return Ok(Value::Null),
-            Field::Body(body) => return self.body_to(target, body),
+            Field::Body { bytes, is_json } => {
+                return self.body_to(target, JsonBody::with_validity(bytes, is_json));
+            }
             Field::Text(text) | Field::String(text) | Field::Json(text) => text,
         };
         let is_json = matches!(field, Field::Json(_));
@@ -114,13 +116,13 @@ impl Cast<'_> {
     }
 
     /// Text and bytes take the body as it came. For other types it is one JSON value, or else text.
-    fn body_to<'a>(&self, target: &ColumnType, body: &'a [u8]) -> Result<Value<'a>, Mismatch> {
+    fn body_to<'a>(&self, target: &ColumnType, body: JsonBody<'a>) -> Result<Value<'a>, Mismatch> {
         let takes_bytes = match target {
             ColumnType::Bytes => !self.options.is_base64(),
             ColumnType::Text => self.rules.repertoire == Repertoire::AnyBytes,
             ColumnType::Json => {
                 return Ok(Value::Json(
-                    enveloped(body, PayloadMode::JsonOrEnvelope).into(),
+                    enveloped(&body, PayloadMode::JsonOrEnvelope).into(),
                 ));
             }
             ColumnType::Integer(_)
@@ -137,19 +139,19 @@ impl Cast<'_> {
             | ColumnType::Other => false,
         };
         if takes_bytes {
-            return Ok(Value::Bytes(body.into()));
+            return Ok(Value::Bytes(body.bytes().into()));
         }
-        let text = std::str::from_utf8(body).map_err(|_| Mismatch::NotUtf8);
+        let text = std::str::from_utf8(body.bytes()).map_err(|_| Mismatch::NotUtf8);
         if matches!(target, ColumnType::Text | ColumnType::Other) {
             // A body that text cannot hold is still stored, in the envelope of records.
             let in_envelope = |_| {
                 Ok(Value::Text(
-                    enveloped(body, PayloadMode::BytesEnvelope).into(),
+                    enveloped(&body, PayloadMode::BytesEnvelope).into(),
                 ))
             };
             return text.and_then(|text| self.text(text)).or_else(in_envelope);
         }
-        match JsonBody::skipping_byte_order_mark(body).text() {
+        match body.skipping_byte_order_mark().text() {
             Some(json) => self.json_to(target, json),
             None => self.to(target, Field::Text(text?.trim_ascii())),
         }
@@ -256,14 +258,14 @@ fn json_value<'a>(field: Field<'a>, text: &'a str) -> Value<'a> {
     match field {
         Field::Json(_) => Value::Json(text.into()),
         Field::Text(_) if json::strict(text.as_bytes()).is_some() => Value::Json(text.into()),
-        Field::Text(_) | Field::String(_) | Field::Body(_) | Field::Missing => {
+        Field::Text(_) | Field::String(_) | Field::Body { .. } | Field::Missing => {
             Value::Json(serde_json::Value::from(text).to_string().into())
         }
     }
 }
 
 /// The body as JSON that every database stores.
-fn enveloped(body: &[u8], mode: PayloadMode) -> String {
+fn enveloped(body: &JsonBody<'_>, mode: PayloadMode) -> String {
     let mut json = Vec::new();
     // Only the mode `json_only` refuses a body.
     drop(write_storable_payload(
