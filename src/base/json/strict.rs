@@ -158,7 +158,7 @@ mod tests {
     use proptest::prelude::{Strategy, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::json::{Object, write_on_one_line};
+    use crate::base::json::{Object, write_on_one_line};
 
     fn one_line(payload: &[u8]) -> Option<String> {
         strict(payload).map(|json| {
