@@ -19,7 +19,9 @@ pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
-pub(crate) use field_path::{PathValue, child_path};
+#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+pub(crate) use field_path::PathValue;
+pub(crate) use field_path::child_path;
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
 
 use self::body::ParseCache;
