@@ -30,7 +30,8 @@
 //! | around it | |
 //! |---|---|
 //! | [`cli`] | The commands. |
-//! | [`app`] | Puts the parts together and runs them as a process. |
+//! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
+//! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] runs it. |
 //! | [`config`] | Loads and validates the settings, which each module declares for itself. |
 //! | [`jetstream`] | Assesses the stream and its consumer, at the start and while jetsink runs. |
 //! | [`telemetry`] | Logs, metrics, traces and health. |
@@ -81,6 +82,7 @@ pub mod app;
 pub mod base;
 pub mod cli;
 pub mod config;
+mod daemon;
 pub mod dead_letter;
 pub mod delivery;
 pub mod disposition;
@@ -88,6 +90,9 @@ pub mod jetstream;
 pub mod message;
 pub mod nats;
 mod old_paths;
+// Public only for the integration tests: no promise of compatibility covers it yet.
+#[doc(hidden)]
+pub mod pipeline;
 pub mod runner;
 pub mod sinks;
 pub mod stages;

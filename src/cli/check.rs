@@ -13,7 +13,6 @@ use serde_json::json;
 
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
-use crate::app::{check_destination, plan};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -21,6 +20,7 @@ use crate::jetstream::preflight::{Code, Finding, For, Level, inspect, needed};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
+use crate::pipeline::{check_destination, plan};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
 use crate::stages::policy::{Policy, PolicyRule, PolicySettings};

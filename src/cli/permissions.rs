@@ -3,10 +3,10 @@
 use clap::Args;
 
 use super::{ConfigFile, Done, one_of, output};
-use crate::app::plan;
 use crate::base::error::chain;
 use crate::jetstream::preflight::{For, block, needed};
 use crate::nats::apply_context;
+use crate::pipeline::plan;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

@@ -23,5 +23,5 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ));
     }
     loaded.settings.consumer.apply |= arguments.apply;
-    Ok(crate::app::run(arguments.file.config.clone(), loaded))
+    Ok(crate::daemon::run(arguments.file.config.clone(), loaded))
 }

@@ -97,15 +97,7 @@ const OLD_PATHS: &[(&str, &str)] = &[
 ];
 
 /// Files and folders that still use old paths.
-const NOT_YET_REWRITTEN: &[&str] = &[
-    "src/app",
-    "src/app.rs",
-    "src/cli/dlq/redrive/pipeline.rs",
-    "src/cli/run.rs",
-    "src/daemon",
-    "src/pipeline",
-    "src/runner",
-];
+const NOT_YET_REWRITTEN: &[&str] = &["src/runner"];
 
 /// If this is a path of an earlier release, the layer that has its item now.
 fn moved_to(path: &[String]) -> Option<&'static str> {

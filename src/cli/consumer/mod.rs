@@ -16,11 +16,11 @@ use clap::{Args, Subcommand};
 use self::print::{print_plan, print_standing};
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, output};
-use crate::app::{self, wanted_ack_pending};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::preflight::refused_dry_run;
 use crate::nats::{ApiError, Applied, FactsReader, NatsError, Outcome, Reconciler};
+use crate::pipeline::{self, wanted_ack_pending};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -114,7 +114,7 @@ async fn plan_and_apply(
     let consumer = &settings.consumer;
     let mut plan = reconciler.plan().await?;
     if !plan.is_done() {
-        let configured = app::plan(settings);
+        let configured = pipeline::plan(settings);
         let mut refusals = reader.refusals(&configured, &plan).await;
         // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
         if matches!(command, Command::Plan(_))

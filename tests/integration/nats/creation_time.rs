@@ -38,7 +38,9 @@ async fn a_running_daemon_goes_on_and_reports_no_loss() {
     let mut daemon = rig.daemon();
     daemon.ready().await;
     assert!(
-        !daemon.log().contains("WARN jetsink::app::stream_watch"),
+        !daemon
+            .log()
+            .contains("WARN jetsink::pipeline::stream_watch"),
         "{}",
         daemon.log()
     );

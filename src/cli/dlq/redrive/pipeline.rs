@@ -11,9 +11,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{Confirmed, Destination, Pass, Taken};
-use crate::app::open_sink;
-use crate::backpressure::{Pacer, Pacing};
-use crate::checks::Gate;
+use crate::base::error::chain;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::Found;
 use crate::cli::dlq::original::{Originals, carried};
@@ -23,9 +21,12 @@ use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::{
     Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, WriteOutcome, write_with,
 };
+use crate::disposition::backpressure::{Pacer, Pacing};
 use crate::disposition::{Fault, Refusal};
-use crate::envelope::{Envelope, SourceNames};
-use crate::nats::{chain, replayed};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::nats::replayed;
+use crate::pipeline::{OpenSinkError, open_sink};
+use crate::stages::Gate;
 use crate::telemetry::Health;
 
 /// How long jetsink waits for the sink to open. It does not open while a daemon that writes to the same place holds the lock.
@@ -307,11 +308,11 @@ async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
     let opening = open_sink(settings, &health, &stop);
     let opened = tokio::select! {
         opened = opening => opened,
-        () = async { sleep(OPEN).await; late.cancel(); std::future::pending().await } => Ok(None),
+        () = async { sleep(OPEN).await; late.cancel(); std::future::pending().await } => Err(OpenSinkError::Stopped),
     };
     match opened {
-        Ok(Some(sink)) => Ok(sink),
-        Ok(None) => {
+        Ok(sink) => Ok(sink),
+        Err(OpenSinkError::Stopped) => {
             let reasons = health
                 .reasons()
                 .into_iter()
@@ -324,6 +325,6 @@ async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
                 reasons.join("; ")
             )))
         }
-        Err(error) => Err(Failure::refused(chain(&*error))),
+        Err(OpenSinkError::Refused(error)) => Err(Failure::refused(chain(&*error))),
     }
 }

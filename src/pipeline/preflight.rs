@@ -1,24 +1,24 @@
-//! Translates the configuration for `preflight`, and checks the server when the daemon starts.
+//! Translates the configuration for `preflight`, and checks the server when a pipeline starts.
 
 use std::time::Duration;
 
 use tracing::{error, info, warn};
 
 use super::open_sink::sink_of;
-use crate::checks::authenticity::Authenticity;
 use crate::config::Settings;
+use crate::jetstream::preflight::{
+    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, inspect, judge_left_out,
+};
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
     advisory_durable,
 };
-use crate::preflight::{
-    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, inspect, judge_left_out,
-};
 use crate::runner::DeliverySettings;
 use crate::sinks::DestinationCheck;
+use crate::stages::authenticity::Authenticity;
 
-/// Deadline of one request at the start. The server does not answer a request that is not permitted.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout of one request at the start. The server does not respond to a request that is not permitted.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for parked messages.
 /// It gives way to the limits of server, account and stream.
@@ -45,7 +45,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         connection,
         ..
     } = settings;
-    let in_hand = delivery
+    let in_flight = delivery
         .batch_size
         .saturating_mul(delivery.max_in_flight_batches);
     let letters = settings.dead_letter.as_ref().map(|letters| LetterPlan {
@@ -80,13 +80,13 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         sink_subjects: sink_of(settings).chosen().publishes_to(),
         filters: consumer.filter_subjects.clone(),
         wanted_ack_pending: wanted_ack_pending(delivery),
-        in_hand,
-        // `runner::fit` computes this share too: both must agree.
-        max_parked: delivery.max_parked.unwrap_or(in_hand / 4).max(1),
+        in_hand: in_flight,
+        // `runner/limits.rs` computes this share too: both must agree.
+        max_parked: delivery.max_parked.unwrap_or(in_flight / 4).max(1),
         batch_size: delivery.batch_size,
         batch_bytes: delivery.batch_bytes,
         batches: delivery.max_in_flight_batches,
-        pull_messages: (in_hand / 2).max(1),
+        pull_messages: (in_flight / 2).max(1),
         expires: consumer.expires,
         in_progress: delivery.in_progress,
         write_timeout: delivery.write_timeout,
@@ -116,12 +116,12 @@ fn left_out(letters: &PublisherSettings, authenticity: &Authenticity) -> LeftOut
     }
 }
 
-/// Looks at the server before the durable is created or changed. If jetsink could not run afterwards, it must not leave a durable
+/// Checks the server before the durable is created or changed. If jetsink could not run afterwards, it must not leave a durable
 /// that keeps messages. What the server would refuse is reported with its remedy.
 ///
 /// # Errors
-/// Something was found on which the daemon must not run.
-pub(super) async fn look_before(
+/// Something was found on which the pipeline must not run.
+pub(super) async fn check_before_binding(
     connection: &Connection,
     settings: &Settings,
     past: &Past,
@@ -133,7 +133,7 @@ pub(super) async fn look_before(
         past: past.clone(),
         ..plan(settings)
     };
-    let reader = FactsReader::new(connection, PATIENCE);
+    let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
     let is_to_be_written = async || {
         let facts = reader.read_durable(&settings.consumer, &plan).await;
         facts.wanted.is_some() || facts.cannot_make.is_some()
@@ -153,8 +153,8 @@ pub(super) async fn look_before(
 /// bind. `destination` is what the sink has seen at the start. The publisher checks the dead-letter stream itself.
 ///
 /// # Errors
-/// Something was found on which the daemon must not run.
-pub(super) async fn look(
+/// Something was found on which the pipeline must not run.
+pub(super) async fn check_bound(
     connection: &Connection,
     settings: &Settings,
     bound: &BoundConsumer,
@@ -162,14 +162,15 @@ pub(super) async fn look(
 ) -> Result<(), NatsError> {
     let mut plan = plan(settings);
     let letters = plan.dead_letters.take();
-    let reader = FactsReader::new(connection, PATIENCE);
+    let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
     let is_start = destination.is_some();
     let DestinationCheck {
         past,
         findings: of_destination,
         remembers_for,
     } = destination.unwrap_or_default();
-    (plan.past, plan.sink_memory) = (past, remembers_for);
+    plan.past = past;
+    plan.sink_memory = remembers_for;
     // After a lost connection jetsink should work again soon. The durable alone shows whether it can, except for schedules.
     let mut facts = if is_start
         || bound
@@ -201,7 +202,7 @@ pub(super) async fn look(
     refused(&findings)
 }
 
-/// The first finding that ends the daemon. Missing things have an exit code of their own.
+/// The first finding that ends the pipeline. A missing stream or durable is an error of its own.
 fn refused(findings: &[Finding]) -> Result<(), NatsError> {
     let Some(refusal) = findings.iter().find(|finding| finding.ends_the_daemon()) else {
         return Ok(());

@@ -11,20 +11,29 @@ use tracing::warn;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::disposition::{Backoff, Rng};
-use crate::envelope::SourceNames;
+use crate::message::envelope::SourceNames;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::{Health, NotReady};
 
-/// Opens the configured sink, with retries and growing delays. `None`: jetsink was stopped meanwhile.
-///
-/// # Errors
-/// Only a person can remove the cause.
-pub(crate) async fn open(
+/// Why the sink is not open.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenSinkError {
+    /// Only a person can remove the cause.
+    #[error(transparent)]
+    Refused(Box<dyn Error + Send + Sync>),
+    /// The caller gave up while the sink was down or locked. Its `Health` says which.
+    #[error("stopped while waiting for the sink")]
+    Stopped,
+}
+
+/// Opens the configured sink, with retries and growing delays.
+pub(crate) async fn open_sink(
     settings: &Settings,
     health: &Health,
     stop: &CancellationToken,
-) -> Result<Option<Arc<dyn Sink>>, Box<dyn Error + Send + Sync>> {
-    let (sink, source) = (sink_of(settings), source_of(settings));
+) -> Result<Arc<dyn Sink>, OpenSinkError> {
+    let sink = sink_of(settings);
+    let source = source_of(settings);
     let backoff = Backoff {
         max: Duration::from_secs(2),
         ..Backoff::default()
@@ -36,9 +45,9 @@ pub(crate) async fn open(
             Ok(sink) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
-                return Ok(Some(sink));
+                return Ok(sink);
             }
-            Err(OpenError::Refused(error)) => return Err(error),
+            Err(OpenError::Refused(error)) => return Err(OpenSinkError::Refused(error)),
             Err(OpenError::Locked(detail)) => health.not_ready(NotReady::SinkLocked, detail),
             Err(OpenError::Down(detail)) => {
                 health.clear(NotReady::SinkLocked);
@@ -54,7 +63,7 @@ pub(crate) async fn open(
         health.progress();
         tokio::select! {
             () = sleep(backoff.delay(failures, &mut rng)) => {}
-            () = stop.cancelled() => return Ok(None),
+            () = stop.cancelled() => return Err(OpenSinkError::Stopped),
         }
     }
 }

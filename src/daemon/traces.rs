@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::clock::Timestamp;
+use crate::base::clock::Timestamp;
 use crate::disposition::Rng;
 use crate::sinks::plain_client;
 use crate::telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};

@@ -6,20 +6,20 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
-use crate::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
-use crate::jetstream::Look;
+use crate::jetstream::api::Look;
+use crate::jetstream::watch::{Report, Watch};
 use crate::nats::{ApiError, BoundConsumer};
 use crate::telemetry::{Health, Metrics, StreamLimit, Warning};
-use crate::watch::{Report, Watch};
 
 /// After a denial the next request waits this long. The operator can grant the permission meanwhile.
 const DENIED: Duration = Duration::from_secs(600);
 
-/// Deadline of the first request, before the first pull.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout of the first request, before the first pull.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Warnings that end as soon as a look does not find them.
+/// Warnings that end as soon as a snapshot does not find them.
 const PRESENT: [Warning; 3] = [
     Warning::LimitFill,
     Warning::FirstSequenceStands,
@@ -29,39 +29,57 @@ const PRESENT: [Warning; 3] = [
 /// The watch of one binding.
 #[derive(Debug)]
 pub(super) struct StreamWatch {
-    pub(super) bound: BoundConsumer,
-    pub(super) every: Duration,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) health: Health,
-    pub(super) watch: Watch,
-    pub(super) began: Instant,
+    bound: BoundConsumer,
+    every: Duration,
+    metrics: Arc<Metrics>,
+    health: Health,
+    watch: Watch,
+    began: Instant,
 }
 
 impl StreamWatch {
+    pub(super) fn new(
+        bound: BoundConsumer,
+        every: Duration,
+        metrics: Arc<Metrics>,
+        health: Health,
+    ) -> Self {
+        Self {
+            bound,
+            every,
+            metrics,
+            health,
+            watch: Watch::default(),
+            began: Instant::now(),
+        }
+    }
+
     /// Reads the durable at the start, before anything is pulled: only then it is still where the last run left it.
-    pub(super) async fn look_at_the_start(&mut self, sink: &dyn Sink) {
-        let Ok(Ok(look)) = timeout(PATIENCE, self.look()).await else {
+    pub(super) async fn read_before_first_pull(&mut self, sink: &dyn Sink) {
+        let Ok(Ok(snapshot)) = timeout(FIRST_READ_TIMEOUT, self.read()).await else {
             return;
         };
-        let passed =
-            look.durable.delivered.stream_seq + 1..=look.stream.state.first_seq.saturating_sub(1);
+        let passed = snapshot.durable.delivered.stream_seq + 1
+            ..=snapshot.stream.state.first_seq.saturating_sub(1);
         let since = self
             .bound
             .stream_exists_since()
-            .unwrap_or_else(|| look.stream.exists_since());
+            .unwrap_or_else(|| snapshot.stream.exists_since());
         let stored_at = Timestamp(since)..=Timestamp(i64::MAX);
         // A server that is killed forgets deliveries. The sink still has these messages.
         let in_sink = if passed.is_empty() {
             0
         } else {
-            let (first, last) = (*passed.start(), *passed.end());
-            let answer = timeout(PATIENCE, sink.count_remembered(passed, stored_at)).await;
-            answer.ok().flatten().unwrap_or_else(|| {
+            let first = *passed.start();
+            let last = *passed.end();
+            let response =
+                timeout(FIRST_READ_TIMEOUT, sink.count_remembered(passed, stored_at)).await;
+            response.ok().flatten().unwrap_or_else(|| {
                 warn!(first, last, "the stream no longer has these sequences, and the sink cannot say whether it has their messages: so jetsink does not report them as lost. Look for them in the sink");
                 u64::MAX
             })
         };
-        let report = self.watch.take_first(look, in_sink);
+        let report = self.watch.take_first(snapshot, in_sink);
         self.show_changes(&report);
     }
 
@@ -72,9 +90,9 @@ impl StreamWatch {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            match self.look().await {
-                Ok(look) => {
-                    let report = self.watch.take(look);
+            match self.read().await {
+                Ok(snapshot) => {
+                    let report = self.watch.take(snapshot);
                     self.show_changes(&report);
                     self.health.end_warning(Warning::StreamUnseen);
                     if std::mem::take(&mut is_blind) {
@@ -100,17 +118,18 @@ impl StreamWatch {
         }
     }
 
-    async fn look(&self) -> Result<Look, ApiError> {
-        let look = self
+    async fn read(&self) -> Result<Look, ApiError> {
+        let snapshot = self
             .bound
             .look(self.watch.deleted_before(), self.began.elapsed())
             .await?;
-        self.show(&look);
-        Ok(look)
+        self.show(&snapshot);
+        Ok(snapshot)
     }
 
-    fn show(&self, look: &Look) {
-        let (metrics, state) = (&self.metrics, &look.stream.state);
+    fn show(&self, snapshot: &Look) {
+        let metrics = &self.metrics;
+        let state = &snapshot.stream.state;
         let Timestamp(now) = SystemClock.now();
         metrics.stream_read.set(now / 1_000_000_000);
         metrics.stream_messages.set(state.messages);
@@ -121,8 +140,10 @@ impl StreamWatch {
         metrics.stream_consumers.set(state.consumer_count);
         metrics
             .consumer_ack_pending_limit
-            .set(look.durable.config.max_ack_pending.max(0));
-        metrics.consumer_paused.set(i64::from(look.durable.paused));
+            .set(snapshot.durable.config.max_ack_pending.max(0));
+        metrics
+            .consumer_paused
+            .set(i64::from(snapshot.durable.paused));
     }
 
     fn show_changes(&self, report: &Report) {
@@ -146,7 +167,7 @@ impl StreamWatch {
         metrics.leader_changes.add(report.leader_changes);
         for warning in PRESENT
             .into_iter()
-            .filter(|own| report.warnings.iter().all(|(found, _)| found != own))
+            .filter(|warning| report.warnings.iter().all(|(found, _)| found != warning))
         {
             self.health.end_warning(warning);
         }

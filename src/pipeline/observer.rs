@@ -9,7 +9,7 @@ use crate::telemetry::{Health, Metrics, NotReady};
 
 /// Updates metrics and readiness.
 #[derive(Debug)]
-pub(super) struct AppObserver {
+pub(super) struct ConnectionObserver {
     metrics: Arc<Metrics>,
     health: Health,
     denials: Arc<AtomicU64>,
@@ -28,7 +28,7 @@ const OPTIONAL: [&str; 4] = [
     ".CONSUMER.LIST.",
 ];
 
-impl AppObserver {
+impl ConnectionObserver {
     pub(super) fn shared(
         metrics: Arc<Metrics>,
         health: Health,
@@ -57,7 +57,7 @@ impl AppObserver {
     }
 }
 
-impl Observer for AppObserver {
+impl Observer for ConnectionObserver {
     fn count(&self, write: &dyn Fn(&Metrics)) {
         write(&self.metrics);
     }

@@ -1,0 +1,58 @@
+//! The threads and the limits of the process.
+
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime::{Builder, Runtime};
+
+/// The two runtimes of the daemon.
+#[derive(Debug)]
+pub(super) struct Runtimes {
+    /// The main thread. It serves signals and the admin listener, so both respond when a pipeline
+    /// hangs.
+    pub(super) control: Runtime,
+    /// Moves the messages. The runner shares it with the NATS client, because waking another thread
+    /// for each message is expensive.
+    pub(super) workers: Runtime,
+}
+
+impl Runtimes {
+    /// There is one worker fewer than cores, but at least one: the threads that write files or run
+    /// slow checks need a core too (docs/internals/performance.md#threads-and-batches).
+    pub(super) fn new() -> std::io::Result<Self> {
+        let workers =
+            std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
+        Ok(Self {
+            control: Builder::new_current_thread().enable_all().build()?,
+            workers: Builder::new_multi_thread()
+                .worker_threads(workers)
+                .enable_all()
+                .build()?,
+        })
+    }
+
+    /// Ends the threads without waiting long: a write that hangs in the kernel must not keep the
+    /// process alive.
+    pub(super) fn shut_down(self) {
+        self.workers.shutdown_timeout(Duration::from_millis(500));
+        self.control.shutdown_timeout(Duration::from_millis(100));
+    }
+}
+
+/// jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs
+/// more memory.
+pub(super) fn disable_huge_pages() {
+    let _may_be_refused = rustix::thread::disable_transparent_huge_pages(true);
+}
+
+/// Raises the soft limit on open files to the hard limit.
+pub(super) fn raise_limit_on_open_files() {
+    let limit = getrlimit(Resource::Nofile);
+    let _as_before = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    );
+}

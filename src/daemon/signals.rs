@@ -1,0 +1,58 @@
+//! The signals that the daemon handles.
+
+use std::future::pending;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// A signal with a handler, or one that never arrives if the handler cannot be installed.
+#[derive(Debug)]
+pub(super) struct Listener(Option<Signal>);
+
+impl Listener {
+    /// Listens for SIGHUP.
+    pub(super) fn hangup() -> Self {
+        Self::new(SignalKind::hangup())
+    }
+
+    /// Catches SIGXFSZ, so that a write above the file-size limit fails instead of ending the
+    /// process.
+    pub(super) fn file_size_limit() -> Self {
+        Self::new(SignalKind::from_raw(25))
+    }
+
+    fn new(kind: SignalKind) -> Self {
+        Self(signal(kind).ok())
+    }
+
+    /// Waits for the next signal.
+    pub(super) async fn received(&mut self) {
+        match &mut self.0 {
+            Some(signal) => drop(signal.recv().await),
+            None => pending().await,
+        }
+    }
+}
+
+/// SIGTERM and SIGINT, which mean the same.
+#[derive(Debug)]
+pub(super) struct StopSignals {
+    terminate: Listener,
+    interrupt: Listener,
+}
+
+impl StopSignals {
+    pub(super) fn listen() -> Self {
+        Self {
+            terminate: Listener::new(SignalKind::terminate()),
+            interrupt: Listener::new(SignalKind::interrupt()),
+        }
+    }
+
+    /// Waits for the next of the two signals.
+    pub(super) async fn received(&mut self) {
+        tokio::select! {
+            () = self.terminate.received() => {}
+            () = self.interrupt.received() => {}
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Connects a pipeline to the process: to its signals and to systemd.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::reload::{ConfigSource, reload};
+use super::signals::Listener;
+use super::systemd;
+use crate::pipeline::{Pipeline, PipelineError, State};
+use crate::telemetry::{Health, Metrics};
+
+/// Starts the pipeline on `workers`, and supervises it until it has stopped.
+///
+/// # Errors
+/// Why the pipeline ended, unless it stopped gracefully.
+pub(super) async fn supervise(
+    mut pipeline: Pipeline,
+    source: ConfigSource,
+    metrics: &Metrics,
+    health: &Health,
+    stop: &CancellationToken,
+    workers: &Handle,
+) -> Result<(), PipelineError> {
+    // Without a handler SIGHUP ends the process, so the handler comes first.
+    let mut hangup = Listener::hangup();
+    pipeline.start(workers);
+    let pipeline = Arc::new(pipeline);
+    let source = Arc::new(source);
+    let reloads = async {
+        loop {
+            hangup.received().await;
+            reload(&pipeline, &source, metrics, health).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = pipeline.stopped() => result,
+        never = forward_stop(&pipeline, stop) => match never {},
+        never = report_start(&pipeline) => match never {},
+        never = systemd::feed_watchdog(&pipeline, health) => match never {},
+        never = reloads => never,
+    }
+}
+
+async fn forward_stop(pipeline: &Pipeline, stop: &CancellationToken) -> Infallible {
+    stop.cancelled().await;
+    pipeline.stop();
+    pending().await
+}
+
+async fn report_start(pipeline: &Pipeline) -> Infallible {
+    if pipeline.started().await == State::Running {
+        systemd::notify_ready();
+    }
+    pending().await
+}

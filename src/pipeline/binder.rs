@@ -1,0 +1,269 @@
+//! Connects to the server, binds the durable, and makes the ports by which the runner reaches it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tracing::warn;
+
+use super::observer::ConnectionObserver;
+use super::open_sink;
+use super::preflight::{self, wanted_ack_pending};
+use crate::config::Settings;
+use crate::delivery::{DeadLetterPublisher, Sink};
+use crate::disposition::{Death, LeftBehind};
+use crate::jetstream::api::limit;
+use crate::jetstream::preflight::Past;
+use crate::nats::{
+    AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
+    NatsAcker, NatsError, NatsPublisher, NoDeadLetters, PullSettings, Quarantine, advisory_durable,
+    bind,
+};
+use crate::runner::{Binding, Durable};
+use crate::sinks::DestinationCheck;
+use crate::telemetry::{Health, Metrics};
+
+/// How long the connection, and then the sink, can take to close. With the default of 25 s for
+/// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A durable that has just been bound.
+pub(super) struct NewBinding {
+    pub(super) binding: Binding,
+    pub(super) consumer: BoundConsumer,
+    /// The tasks that belong to the binding. Dropping the set ends them.
+    pub(super) tasks: JoinSet<()>,
+}
+
+/// Makes the bindings of one pipeline, and keeps what each passes on to the next.
+pub(super) struct Binder<'a> {
+    settings: &'a Settings,
+    sink: Arc<dyn Sink>,
+    metrics: &'a Arc<Metrics>,
+    health: &'a Health,
+    connection: Option<Connection>,
+    last_bound: Option<BoundConsumer>,
+    /// Messages that end the NATS client, as far as they are known.
+    quarantine: Arc<Quarantine>,
+    /// What the reader of advisories remembers over all connections.
+    advisories: Arc<AdvisoryMemory>,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn new(
+        settings: &'a Settings,
+        sink: Arc<dyn Sink>,
+        metrics: &'a Arc<Metrics>,
+        health: &'a Health,
+    ) -> Self {
+        Self {
+            settings,
+            sink,
+            metrics,
+            health,
+            connection: None,
+            last_bound: None,
+            quarantine: Arc::default(),
+            advisories: Arc::default(),
+        }
+    }
+
+    pub(super) fn sink(&self) -> &dyn Sink {
+        &*self.sink
+    }
+
+    pub(super) fn quarantine(&self) -> &Quarantine {
+        &self.quarantine
+    }
+
+    /// Whether the pipeline has ever used a binding.
+    pub(super) const fn was_bound(&self) -> bool {
+        self.last_bound.is_some()
+    }
+
+    /// Notes that the pipeline uses this binding. The next one must be of the same stream.
+    pub(super) fn note_bound(&mut self, consumer: BoundConsumer) {
+        self.last_bound = Some(consumer);
+    }
+
+    /// Closes the connection, so that the next binding opens a new one.
+    pub(super) async fn disconnect(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            connection.close(CLOSE_TIMEOUT).await;
+        }
+    }
+
+    /// Binds the durable, on the open connection if there is one.
+    pub(super) async fn connect_and_bind(&mut self) -> Result<NewBinding, NatsError> {
+        let connection = match &self.connection {
+            Some(connection) => connection.clone(),
+            None => {
+                let consumer = &self.settings.consumer;
+                let durable = advisory_durable(&consumer.stream, &consumer.durable);
+                let observer = ConnectionObserver::shared(
+                    Arc::clone(self.metrics),
+                    self.health.clone(),
+                    durable,
+                );
+                let connection = Connection::open(&self.settings.connection, observer).await?;
+                self.connection.insert(connection).clone()
+            }
+        };
+        let bound = Box::pin(self.bind(&connection)).await?;
+        if let Some(stream) = &bound.stream {
+            connection
+                .describe_stream(&*self.sink, stream, Some(&bound.info))
+                .await;
+        }
+        let mut tasks = JoinSet::new();
+        let publisher = self.publisher(&bound, &mut tasks).await?;
+        let delivery = &self.settings.delivery;
+        let durable = durable(&bound, !self.was_bound());
+        let pulls = PullSettings {
+            messages: (delivery
+                .batch_size
+                .saturating_mul(delivery.max_in_flight_batches)
+                / 2)
+            .max(1),
+            bytes: delivery.batch_bytes,
+            bytes_give_way: self.settings.defaulted.batch_bytes,
+            expires: self.settings.consumer.expires,
+            crash_limit: durable.max_deliver.map_or(delivery.crash_limit, |most| {
+                delivery.crash_limit.min(most.saturating_sub(1))
+            }),
+        };
+        // The channel holds one message that the server gave up on.
+        let (to_loop, given_up) = mpsc::channel(1);
+        let source = IsolatingSource::open(&bound, pulls, given_up).await?;
+        tasks.spawn(bound.clone().watch_quorum());
+        if let Some(dead_letter) = &self.settings.dead_letter {
+            let may_create = self.settings.consumer.may_create();
+            let memory = Arc::clone(&self.advisories);
+            let sink = Arc::clone(&self.sink);
+            let advisories = AdvisoryReader::new(
+                &bound,
+                &dead_letter.advisories,
+                may_create,
+                to_loop,
+                sink,
+                memory,
+            );
+            tasks.spawn(advisories.run(delivery.watch_interval));
+        }
+        let binding = Binding {
+            source: Box::new(source),
+            publisher,
+            acker: Arc::new(NatsAcker::new(&bound)),
+            watch: Arc::new(bound.clone()),
+            durable,
+        };
+        Ok(NewBinding {
+            binding,
+            consumer: bound,
+            tasks,
+        })
+    }
+
+    /// Binds the durable, and checks that nothing keeps the pipeline from running.
+    async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
+        let is_start = !self.was_bound();
+        let destination = if is_start {
+            open_sink::check_destination(self.settings).await
+        } else {
+            DestinationCheck::default()
+        };
+        let fed_by = match &destination.past {
+            Past::FedBy { stream_created } => Some(*stream_created),
+            Past::New { .. } | Past::Unknown => None,
+        };
+        if is_start {
+            Box::pin(preflight::check_before_binding(
+                connection,
+                self.settings,
+                &destination.past,
+            ))
+            .await?;
+        }
+        let plan = BindPlan {
+            last: self.last_bound.clone(),
+            bound_before: self.last_bound.as_ref().map(BoundConsumer::stream_created),
+            fed_by,
+            wanted_ack_pending: wanted_ack_pending(&self.settings.delivery),
+            quarantine: Arc::clone(&self.quarantine),
+        };
+        let bound = bind(connection, &self.settings.consumer, plan).await?;
+        for warning in &bound.warnings {
+            warn!("{warning}");
+        }
+        preflight::check_bound(
+            connection,
+            self.settings,
+            &bound,
+            is_start.then_some(destination),
+        )
+        .await?;
+        Ok(bound)
+    }
+
+    async fn publisher(
+        &self,
+        bound: &BoundConsumer,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Arc<dyn DeadLetterPublisher>, NatsError> {
+        let Some(settings) = &self.settings.dead_letter else {
+            return Ok(Arc::new(NoDeadLetters));
+        };
+        let publisher = Arc::new(NatsPublisher::new(
+            bound,
+            settings.clone(),
+            self.sink.name(),
+        ));
+        match publisher.look().await {
+            // The dead-letter stream was usable when jetsink started, and broke later. So jetsink
+            // stores good messages, keeps rejected ones waiting, and is not ready.
+            Err(NatsError::Missing(detail) | NatsError::DeadLetterStream(detail))
+                if self.was_bound() =>
+            {
+                warn!(
+                    detail,
+                    "the dead-letter stream cannot be used: rejected messages wait for it, all others are stored"
+                );
+            }
+            checked => checked?,
+        }
+        tasks.spawn(Arc::clone(&publisher).watch());
+        Ok(publisher)
+    }
+}
+
+/// What the runner has to know about the durable. `is_start`: the pipeline binds it for the first time.
+fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
+    let info = &bound.info;
+    let config = &info.config;
+    Durable {
+        incarnation: bound.incarnation(),
+        ack_wait: Duration::from_nanos(config.shortest_wait()),
+        max_ack_pending: limit(config.max_ack_pending)
+            .and_then(|limit| usize::try_from(limit).ok()),
+        max_deliver: limit(config.max_deliver),
+        stream_makes_markers: bound
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.config.makes_markers()),
+        // Without permission to read the stream jetsink assumes that the stream has limits.
+        stream_may_remove: bound
+            .stream
+            .as_ref()
+            .is_none_or(|stream| stream.config.removes_unsettled()),
+        settles_together: config.settles_together(),
+        // Only what an earlier process left. The source knows what a client of this process left.
+        left_behind: (is_start && info.num_ack_pending > 0).then(|| LeftBehind {
+            delivered: info.delivered.stream_seq,
+            death: Death::OfProcess {
+                redelivered: usize::try_from(info.num_redelivered).unwrap_or(usize::MAX),
+            },
+            longest_ack_wait: Duration::from_nanos(config.longest_wait()),
+        }),
+    }
+}

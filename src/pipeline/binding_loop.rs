@@ -1,0 +1,316 @@
+//! Runs the runner on one binding after another, and decides when the pipeline must end. The runner
+//! keeps its messages in between (adr/0023).
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+
+use super::binder::{Binder, NewBinding};
+use super::state::{PipelineError, State};
+use super::stream_watch::StreamWatch;
+use crate::base::error::chain;
+use crate::config::Settings;
+use crate::delivery::SourceError;
+use crate::disposition::{Backoff, Rng};
+use crate::nats::{NatsError, OnGone};
+use crate::runner::{Ended, RunError, Runner};
+use crate::telemetry::{Health, Metrics, NotReady};
+
+/// After a binding that lasted this long, the delays start from the shortest again.
+const HEALTHY: Duration = Duration::from_secs(60);
+
+/// The reasons for not being ready that a new binding ends. Those about the sink and about
+/// acknowledgements belong to the runner, and stay.
+const ENDED_BY_BINDING: [NotReady; 9] = [
+    NotReady::Starting,
+    NotReady::Disconnected,
+    NotReady::ConsumerUnbound,
+    NotReady::ConsumerGone,
+    NotReady::NoQuorum,
+    NotReady::PullRefused,
+    NotReady::DeadLetterUnavailable,
+    NotReady::DeadLetterNotConfigured,
+    NotReady::NoProgress,
+];
+
+/// How one binding of the durable ended, or why there was none.
+enum BindingEnd {
+    Stopped(Ended),
+    Ended(RunError),
+    NotBound(NatsError),
+}
+
+impl BindingEnd {
+    /// Whether the next binding can use the same connection. Dead letters go through it meanwhile.
+    const fn keeps_connection(&self) -> bool {
+        match self {
+            Self::Ended(RunError::Ended(SourceError::Disconnected { .. }) | RunError::Bug(_)) => {
+                false
+            }
+            Self::Ended(RunError::Ended(_)) | Self::NotBound(NatsError::Missing(_)) => true,
+            Self::Stopped(_) | Self::NotBound(_) => false,
+        }
+    }
+}
+
+/// The loop of one pipeline over its bindings.
+pub(super) struct BindingLoop<'a> {
+    pub(super) runner: Runner,
+    pub(super) binder: Binder<'a>,
+    pub(super) settings: &'a Settings,
+    pub(super) metrics: &'a Arc<Metrics>,
+    pub(super) health: &'a Health,
+    pub(super) state: &'a watch::Sender<State>,
+    pub(super) stop: &'a CancellationToken,
+}
+
+impl BindingLoop<'_> {
+    /// Binds the durable again and again until the pipeline is stopped, or until only a person can
+    /// help. Meanwhile the runner stores the messages in memory.
+    pub(super) async fn run(mut self) -> Result<(), PipelineError> {
+        let result = self.bind_repeatedly().await;
+        self.binder.disconnect().await;
+        result
+    }
+
+    async fn bind_repeatedly(&mut self) -> Result<(), PipelineError> {
+        let backoff = Backoff {
+            max: Duration::from_secs(10),
+            ..Backoff::default()
+        };
+        let mut rng = Rng::random();
+        let mut failures = 0u32;
+        loop {
+            let began = Instant::now();
+            let isolated = self.binder.quarantine().isolated();
+            // Waiting for a server or a durable counts as progress. Otherwise a liveness probe
+            // would restart jetsink.
+            self.health.progress();
+            let end = self.run_binding().await;
+            if let ControlFlow::Break(result) = self.handle_end(&end) {
+                let can_still_store = !matches!(
+                    end,
+                    BindingEnd::Stopped(_) | BindingEnd::Ended(RunError::Bug(_))
+                );
+                if self.binder.was_bound() && can_still_store {
+                    let why =
+                        "the durable is gone: jetsink stores the messages in memory, then exits";
+                    let _ends_anyway = self.runner.stop(why).await;
+                }
+                return result;
+            }
+            if !end.keeps_connection() {
+                self.binder.disconnect().await;
+            }
+            // Finding a malformed message that ended the client is progress too.
+            let has_progressed =
+                began.elapsed() >= HEALTHY || self.binder.quarantine().isolated() > isolated;
+            failures = if has_progressed {
+                1
+            } else {
+                failures.saturating_add(1)
+            };
+            tokio::select! {
+                () = sleep(backoff.delay(failures, &mut rng)) => {}
+                // `run_binding` sees the stop too, and stops the runner gracefully.
+                () = self.stop.cancelled() => {}
+                error = self.runner.work_unbound() => {
+                    let result = self.handle_end(&BindingEnd::Ended(error)).break_value();
+                    return result.unwrap_or(Err(PipelineError::Internal));
+                }
+            }
+        }
+    }
+
+    /// Connects, binds the durable and runs the runner until the binding ends.
+    async fn run_binding(&mut self) -> BindingEnd {
+        let bound = tokio::select! {
+            biased;
+            () = self.stop.cancelled() => None,
+            error = self.runner.work_unbound() => return BindingEnd::Ended(error),
+            bound = Box::pin(self.binder.connect_and_bind()) => Some(bound),
+        };
+        let ended = match bound {
+            Some(Ok(bound)) => self.run_bound(bound).await,
+            Some(Err(error)) => return BindingEnd::NotBound(error),
+            None => {
+                let why = "jetsink is stopping: it first finishes the messages in memory";
+                self.runner.stop(why).await
+            }
+        };
+        ended.map_or_else(BindingEnd::Ended, BindingEnd::Stopped)
+    }
+
+    async fn run_bound(&mut self, bound: NewBinding) -> Result<Ended, RunError> {
+        let NewBinding {
+            binding,
+            consumer,
+            mut tasks,
+        } = bound;
+        let mut watch = StreamWatch::new(
+            consumer.clone(),
+            self.settings.delivery.watch_interval,
+            Arc::clone(self.metrics),
+            self.health.clone(),
+        );
+        if !self.binder.was_bound() {
+            watch.read_before_first_pull(self.binder.sink()).await;
+        }
+        for reason in ENDED_BY_BINDING {
+            self.health.clear(reason);
+        }
+        info!(
+            stream = self.settings.consumer.stream,
+            durable = self.settings.consumer.durable,
+            server_version = consumer.connection().server_version(),
+            created = consumer.created_now,
+            "jetsink has bound the durable and pulls messages"
+        );
+        self.state.send_modify(|state| {
+            if *state == State::Starting {
+                *state = State::Running;
+            }
+        });
+        tasks.spawn(watch.run());
+        self.binder.note_bound(consumer);
+        self.runner.bind(binding);
+        self.runner.run(self.stop).await
+    }
+
+    /// Reports the end of a binding in the log and in readiness. Breaks if the pipeline must end.
+    fn handle_end(&self, end: &BindingEnd) -> ControlFlow<Result<(), PipelineError>> {
+        let fatal = match end {
+            BindingEnd::Stopped(ended) => return ControlFlow::Break(report_stop(*ended)),
+            BindingEnd::Ended(RunError::Bug(detail)) => {
+                error!(
+                    detail,
+                    "internal error: jetsink exits; the server delivers its unfinished messages again, if their stream still has them"
+                );
+                Some(PipelineError::Internal)
+            }
+            BindingEnd::Ended(RunError::Ended(error)) => self.handle_source_error(error),
+            BindingEnd::NotBound(error) => self.handle_bind_error(error),
+        };
+        fatal.map_or(ControlFlow::Continue(()), |error| {
+            ControlFlow::Break(Err(error))
+        })
+    }
+
+    /// Returns the error with which the pipeline must end, if it must.
+    fn handle_source_error(&self, error: &SourceError) -> Option<PipelineError> {
+        match error {
+            SourceError::Gone { .. } => {
+                let then = match self.settings.consumer.on_gone {
+                    OnGone::Wait => "waits until stream and durable exist again",
+                    OnGone::Exit => "exits",
+                };
+                error!(
+                    error = format!("{error}{}", self.last_position()),
+                    "jetsink stops pulling, writes the messages that it already has to the sink, and then {then} (consumer.on_gone)"
+                );
+                self.health.not_ready(
+                    NotReady::ConsumerGone,
+                    format!("{error}{}", self.last_position()),
+                );
+                return self.fatal_if_gone();
+            }
+            SourceError::Disconnected { .. } => {
+                error!(%error, "jetsink connects again with a new client; nothing is lost");
+                self.health
+                    .not_ready(NotReady::Disconnected, error.to_string());
+                // A new connection clears `Disconnected`. This reason stays until the durable is bound too.
+                self.health
+                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
+            }
+            SourceError::Changed { .. } | SourceError::Again { .. } => {
+                warn!(%error, "jetsink stops pulling and checks the durable again; `error` says why. If the durable is usable, jetsink pulls again");
+                self.health
+                    .not_ready(NotReady::ConsumerUnbound, error.to_string());
+            }
+            SourceError::Refused { .. } => {
+                error!(%error, "the server refuses the pulls: jetsink checks the durable and tries again");
+                self.health
+                    .not_ready(NotReady::PullRefused, error.to_string());
+            }
+        }
+        None
+    }
+
+    /// Returns the error with which the pipeline must end, if it must.
+    fn handle_bind_error(&self, error: &NatsError) -> Option<PipelineError> {
+        let was_bound = self.binder.was_bound();
+        let text = chain(error);
+        let fatal = match (error, was_bound) {
+            (NatsError::Missing(_), true) => self.fatal_if_gone(),
+            (NatsError::Missing(_), false) => Some(PipelineError::Missing),
+            _ => (error.is_configuration() && !was_bound).then_some(PipelineError::Configuration),
+        };
+        let then = if fatal.is_some() {
+            "exits"
+        } else {
+            "tries again"
+        };
+        error!(error = text, "jetsink cannot use the durable, and {then}");
+        match error {
+            NatsError::Missing(_) => {
+                self.health.not_ready(
+                    NotReady::ConsumerGone,
+                    format!("{text}{}", self.last_position()),
+                );
+            }
+            NatsError::Connect(_) => self.health.not_ready(NotReady::Disconnected, text),
+            NatsError::Secret(_)
+            | NatsError::Settings(_)
+            | NatsError::Api(_)
+            | NatsError::Drift { .. }
+            | NatsError::Changed(_)
+            | NatsError::Malformed { .. }
+            | NatsError::DeadLetterStream(_) => {
+                self.health.not_ready(NotReady::ConsumerUnbound, text)
+            }
+        }
+        fatal
+    }
+
+    /// The position of a durable that is gone: a new one can go on from there.
+    fn last_position(&self) -> String {
+        match self.metrics.consumer_ack_floor.value() {
+            0 => String::new(),
+            settled => format!("; all messages up to stream sequence {settled} were settled"),
+        }
+    }
+
+    fn fatal_if_gone(&self) -> Option<PipelineError> {
+        (self.settings.consumer.on_gone == OnGone::Exit).then_some(PipelineError::Missing)
+    }
+}
+
+fn report_stop(
+    Ended {
+        drained,
+        unfinished,
+    }: Ended,
+) -> Result<(), PipelineError> {
+    if drained {
+        info!(unfinished, "jetsink has stopped normally");
+        return Ok(());
+    }
+    if unfinished == 0 {
+        error!(
+            unfinished,
+            "delivery.shutdown_timeout is over, and the server has not confirmed all acknowledgements or ended all pulls. jetsink \
+             has no message that it has not stored. The server can deliver stored messages again"
+        );
+    } else {
+        error!(
+            unfinished,
+            "jetsink exits before it has finished all messages: delivery.shutdown_timeout is over. The lines above say what happens to them"
+        );
+    }
+    Err(PipelineError::ShutdownTimeout { unfinished })
+}

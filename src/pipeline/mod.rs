@@ -1,0 +1,230 @@
+//! A pipeline: one durable, its checks and one sink, as a value that can be started and stopped.
+//!
+//! A pipeline has its own connection, metrics and health, so several can run in one process. It
+//! knows nothing of that process: signals, systemd and exit codes belong to the daemon.
+
+mod binder;
+mod binding_loop;
+mod observer;
+mod open_sink;
+mod preflight;
+mod state;
+mod stream_watch;
+mod task;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use self::binder::CLOSE_TIMEOUT;
+pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
+pub(crate) use self::preflight::{plan, wanted_ack_pending};
+pub use self::state::{PipelineError, State};
+use self::task::Task;
+use crate::config::Settings;
+use crate::nats::{NatsError, apply_context};
+use crate::stages::{Gate, GateError};
+use crate::telemetry::{Health, Metrics, Spans};
+
+/// The sections and keys that [`Pipeline::reload`] replaces.
+const RELOADABLE: [&str; 6] = [
+    "message_authenticity",
+    "message_metadata",
+    "pre_sink_policy",
+    "security_labels",
+    "size_policy",
+    "delivery.dead_letter_sequences",
+];
+
+/// Why a pipeline cannot be made from its settings.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SetupError {
+    /// `nats.context` cannot be used.
+    #[error(transparent)]
+    Context(#[from] NatsError),
+    /// A key or a schema of the checks cannot be used.
+    #[error(transparent)]
+    Checks(#[from] GateError),
+}
+
+/// Moves the messages of one durable into one sink.
+///
+/// A pipeline runs once; to try again after it has stopped, make a new one. Dropping it begins a
+/// graceful stop.
+#[derive(Debug)]
+pub struct Pipeline {
+    gate: Arc<Gate>,
+    dead_letter_sequences: watch::Sender<Vec<u64>>,
+    state: watch::Sender<State>,
+    stop: CancellationToken,
+    pings: mpsc::Sender<oneshot::Sender<()>>,
+    /// `None` once [`start`](Self::start) was called.
+    task: Option<Box<Task>>,
+}
+
+impl Pipeline {
+    /// Reads the files that the settings name. Touches neither the server nor the destination.
+    ///
+    /// `metrics` and `health` must not be shared with another pipeline. `spans` is `None` without a
+    /// collector of traces.
+    ///
+    /// # Errors
+    /// See [`SetupError`].
+    pub fn new(
+        mut settings: Settings,
+        metrics: Arc<Metrics>,
+        health: Health,
+        spans: Option<Spans>,
+    ) -> Result<Self, SetupError> {
+        if let Some(context) = &settings.context {
+            apply_context(context, &mut settings.connection)?;
+        }
+        let gate = Arc::new(Gate::open(settings.gate.clone())?);
+        log_checks(&gate);
+        let dead_letter_sequences =
+            watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
+        let state = watch::Sender::new(State::Created);
+        let stop = CancellationToken::new();
+        let (pings, ping_receiver) = mpsc::channel(1);
+        let task = Task {
+            settings,
+            gate: Arc::clone(&gate),
+            metrics,
+            health,
+            spans,
+            dead_letter_sequences: dead_letter_sequences.subscribe(),
+            state: state.clone(),
+            stop: stop.clone(),
+            pings: ping_receiver,
+        };
+        Ok(Self {
+            gate,
+            dead_letter_sequences,
+            state,
+            stop,
+            pings,
+            task: Some(Box::new(task)),
+        })
+    }
+
+    /// Runs the pipeline as a task of `runtime`. Does nothing if it was started or stopped before.
+    pub fn start(&mut self, runtime: &Handle) {
+        let Some(task) = self.task.take() else {
+            return;
+        };
+        if self.state() == State::Created {
+            self.state.send_replace(State::Starting);
+            runtime.spawn(task.run());
+        }
+    }
+
+    /// Begins a graceful stop. [`stopped`](Self::stopped) waits for its end.
+    pub fn stop(&self) {
+        self.state.send_modify(|state| match state {
+            State::Created => *state = State::Stopped(Ok(())),
+            State::Starting | State::Running => *state = State::Stopping,
+            State::Stopping | State::Stopped(_) => {}
+        });
+        self.stop.cancel();
+    }
+
+    /// Where the pipeline is in its life.
+    #[must_use]
+    pub fn state(&self) -> State {
+        *self.state.borrow()
+    }
+
+    /// Waits until the start is over, and returns the state that followed it. Cancel-safe.
+    pub async fn started(&self) -> State {
+        self.wait_for(|state| (!matches!(state, State::Created | State::Starting)).then_some(state))
+            .await
+    }
+
+    /// Waits until the pipeline has stopped, on request or by itself. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`PipelineError`].
+    pub async fn stopped(&self) -> Result<(), PipelineError> {
+        self.wait_for(|state| match state {
+            State::Stopped(result) => Some(result),
+            State::Created | State::Starting | State::Running | State::Stopping => None,
+        })
+        .await
+    }
+
+    async fn wait_for<T>(&self, select: impl Fn(State) -> Option<T>) -> T {
+        let mut states = self.state.subscribe();
+        loop {
+            let state = *states.borrow_and_update();
+            if let Some(selected) = select(state) {
+                return selected;
+            }
+            // `self` has a sender, so the channel cannot close.
+            let _open = states.changed().await;
+        }
+    }
+
+    /// Waits for a response from the task of the pipeline, so it hangs as long as that task does.
+    /// Returns false if the task has ended.
+    pub(crate) async fn ping(&self) -> bool {
+        let (ping, response) = oneshot::channel();
+        self.pings.send(ping).await.is_ok() && response.await.is_ok()
+    }
+
+    /// Replaces the checks, with their keys and JSON Schemas, and `delivery.dead_letter_sequences`.
+    /// It reads files, so it blocks.
+    ///
+    /// # Errors
+    /// The new checks cannot be used. Nothing has changed.
+    pub(crate) fn reload(&self, settings: Settings) -> Result<(), GateError> {
+        self.gate.replace(settings.gate)?;
+        self.dead_letter_sequences
+            .send_replace(settings.delivery.dead_letter_sequences);
+        Ok(())
+    }
+
+    /// The ids of the keys that the authenticity rules use now.
+    pub(crate) fn key_ids(&self) -> Vec<String> {
+        self.gate.key_ids()
+    }
+}
+
+impl Drop for Pipeline {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+/// Whether [`Pipeline::reload`] applies a change of this key.
+pub(crate) fn is_reloadable(key: &str) -> bool {
+    RELOADABLE.iter().any(|section| key.starts_with(section))
+}
+
+/// The longest time that a stop takes: for the messages, then the connection, then the sink.
+pub(crate) fn longest_stop(settings: &Settings) -> Duration {
+    let closing = 2 * CLOSE_TIMEOUT;
+    settings.delivery.shutdown_timeout.saturating_add(closing)
+}
+
+/// Logs which keys are in use and which checks are off.
+fn log_checks(gate: &Gate) {
+    let absent = gate.absent_checks();
+    if !absent.is_empty() {
+        info!(
+            checks = absent.join(", "),
+            "these checks are off: messages pass without them"
+        );
+    }
+    let key_ids = gate.key_ids();
+    if !key_ids.is_empty() {
+        info!(
+            ?key_ids,
+            "jetsink has read the keys of the authenticity rules"
+        );
+    }
+}

@@ -1,0 +1,122 @@
+//! The task of a running pipeline: opens the sink, runs the binding loop, and closes the sink.
+//!
+//! The sink and the runner last as long as the pipeline, since the sink has a lock and the runner
+//! has messages that are not stored. The connection and the binding can end earlier.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::binder::{Binder, CLOSE_TIMEOUT};
+use super::binding_loop::BindingLoop;
+use super::open_sink::{OpenSinkError, open_sink};
+use super::state::{PipelineError, State};
+use crate::base::clock::SystemClock;
+use crate::base::error::chain;
+use crate::config::Settings;
+use crate::delivery::Sink;
+use crate::disposition::Rng;
+use crate::runner::{Ports, Runner};
+use crate::stages::Gate;
+use crate::telemetry::{Health, Metrics, Spans};
+
+/// A pipeline's task before it runs.
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) settings: Settings,
+    pub(super) gate: Arc<Gate>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) health: Health,
+    pub(super) spans: Option<Spans>,
+    pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
+    pub(super) state: watch::Sender<State>,
+    pub(super) stop: CancellationToken,
+    pub(super) pings: mpsc::Receiver<oneshot::Sender<()>>,
+}
+
+impl Task {
+    /// Runs the pipeline to its end, and publishes that end as its state, also after a panic.
+    pub(super) async fn run(self: Box<Self>) {
+        let state = self.state.clone();
+        // Nothing that a panic could leave half changed is used afterwards.
+        let result = AssertUnwindSafe(self.respond_while_running())
+            .catch_unwind()
+            .await;
+        let result = result.unwrap_or(Err(PipelineError::Internal));
+        state.send_replace(State::Stopped(result));
+    }
+
+    /// Responds to pings in the same task as the runner, so that none succeeds while it hangs.
+    async fn respond_while_running(self: Box<Self>) -> Result<(), PipelineError> {
+        let Self {
+            settings,
+            gate,
+            metrics,
+            health,
+            spans,
+            dead_letter_sequences,
+            state,
+            stop,
+            mut pings,
+        } = *self;
+        let mut running = Box::pin(async {
+            let sink = match open_sink(&settings, &health, &stop).await {
+                Ok(sink) => sink,
+                Err(OpenSinkError::Stopped) => return Ok(()),
+                Err(OpenSinkError::Refused(error)) => {
+                    error!(error = chain(&*error), "jetsink cannot start");
+                    return Err(PipelineError::Configuration);
+                }
+            };
+            let ports = Ports {
+                gate,
+                sink: Arc::clone(&sink),
+                clock: Arc::new(SystemClock),
+                spans,
+            };
+            let telemetry = (Arc::clone(&metrics), health.clone());
+            let seed = Rng::random().next_u64();
+            let mut runner = Runner::new(ports, settings.delivery.clone(), telemetry, seed);
+            runner.follow_dead_letter_sequences(dead_letter_sequences);
+            let binding_loop = BindingLoop {
+                runner,
+                binder: Binder::new(&settings, Arc::clone(&sink), &metrics, &health),
+                settings: &settings,
+                metrics: &metrics,
+                health: &health,
+                state: &state,
+                stop: &stop,
+            };
+            let result = binding_loop.run().await;
+            close(&*sink).await;
+            result
+        });
+        loop {
+            tokio::select! {
+                biased;
+                Some(ping) = pings.recv() => {
+                    let _nobody_may_wait = ping.send(());
+                }
+                result = &mut running => return result,
+            }
+        }
+    }
+}
+
+async fn close(sink: &dyn Sink) {
+    match timeout(CLOSE_TIMEOUT, sink.close(CLOSE_TIMEOUT)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(fault)) => warn!(
+            detail = fault.detail(),
+            "the sink could not finish its last work: the next start does the rest. All acknowledged messages are stored"
+        ),
+        Err(_) => warn!(
+            "the sink did not close in time: jetsink exits without waiting for it. All acknowledged messages are stored"
+        ),
+    }
+}
