@@ -2,6 +2,9 @@
 //! and the promises that no compiler checks.
 
 #[cfg(test)]
+#[path = "tidy/circles.rs"]
+mod circles;
+#[cfg(test)]
 #[path = "tidy/files.rs"]
 mod files;
 #[cfg(test)]

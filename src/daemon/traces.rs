@@ -1,5 +1,5 @@
-//! Sends the spans of messages to an OpenTelemetry collector. The standard environment variables name it
-//! (docs/guides/monitoring.md#traces).
+//! Sends the spans of messages to an OpenTelemetry collector. The standard environment variables
+//! name it (docs/guides/monitoring.md#traces).
 
 use std::time::{Duration, SystemTime};
 
@@ -32,8 +32,9 @@ const LINGER: Duration = Duration::from_secs(1);
 /// A request that takes longer has failed.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Starts the task that sends spans. It ends when all clones of [`Spans`] are dropped. `None` if no collector is named, or if jetsink
-/// cannot use it: then only traces are missing, so jetsink warns and works without them.
+/// Starts the task that sends spans. It ends when all clones of [`Spans`] are dropped. `None` if no
+/// collector is named, or if jetsink cannot use it: then only traces are missing, so jetsink warns
+/// and works without them.
 pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let variable = ENDPOINTS.into_iter().find(|name| is_set(name))?;
@@ -70,7 +71,8 @@ pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
     ))
 }
 
-/// The attributes of this process, from the standard variables. Without a variable for `service.name` it is `jetsink`.
+/// The attributes of this process, from the standard variables. Without a variable for
+/// `service.name` it is `jetsink`.
 fn resource() -> Resource {
     let resource = Resource::builder().build();
     let name = resource

@@ -237,7 +237,8 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// What the runner has to know about the durable. `is_start`: the pipeline binds it for the first time.
+/// What the runner has to know about the durable. `is_start`: the pipeline binds it for the first
+/// time.
 fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
     let info = &bound.info;
     let config = &info.config;

@@ -223,7 +223,8 @@ impl BindingLoop<'_> {
                 error!(%error, "jetsink connects again with a new client; nothing is lost");
                 self.health
                     .not_ready(NotReady::Disconnected, error.to_string());
-                // A new connection clears `Disconnected`. This reason stays until the durable is bound too.
+                // A new connection clears `Disconnected`. This reason stays until the durable is
+                // bound too.
                 self.health
                     .not_ready(NotReady::ConsumerUnbound, error.to_string());
             }

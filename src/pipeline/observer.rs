@@ -13,11 +13,13 @@ pub(super) struct ConnectionObserver {
     metrics: Arc<Metrics>,
     health: Health,
     denials: Arc<AtomicU64>,
-    /// The durable of advisories. Without its permissions only dead letters of messages that exceeded `max_deliver` are missing.
+    /// The durable of advisories. Without its permissions only dead letters of messages that
+    /// exceeded `max_deliver` are missing.
     advisory_durable: String,
 }
 
-/// The server reports denials, but not their end. So after this time without one the permission counts as granted.
+/// The server reports denials, but not their end. So after this time without one the permission
+/// counts as granted.
 const QUIET: Duration = Duration::from_secs(10);
 
 /// Requests that only give more information. A denial does no harm.
@@ -44,7 +46,8 @@ impl ConnectionObserver {
 
     /// Clears the reason after a time without denials. One task does it for all of them.
     fn clear_when_quiet(&self) {
-        let (health, denials) = (self.health.clone(), Arc::clone(&self.denials));
+        let health = self.health.clone();
+        let denials = Arc::clone(&self.denials);
         tokio::spawn(async move {
             let mut seen = 0;
             while seen != denials.load(Ordering::Acquire) {

@@ -1,4 +1,5 @@
-//! Opening the sink: once, before anything is pulled. jetsink waits while the destination is down or another daemon writes there.
+//! Opening the sink: once, before anything is pulled. jetsink waits while the destination is down
+//! or another daemon writes there.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -17,11 +17,12 @@ use crate::runner::DeliverySettings;
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::Authenticity;
 
-/// Timeout of one request at the start. The server does not respond to a request that is not permitted.
+/// Timeout of one request at the start. The server does not respond to a request that is not
+/// permitted.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for parked messages.
-/// It gives way to the limits of server, account and stream.
+/// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for
+/// parked messages. It gives way to the limits of server, account and stream.
 pub(crate) fn wanted_ack_pending(delivery: &DeliverySettings) -> usize {
     let wanted = delivery
         .batch_size
@@ -116,8 +117,9 @@ fn left_out(letters: &PublisherSettings, authenticity: &Authenticity) -> LeftOut
     }
 }
 
-/// Checks the server before the durable is created or changed. If jetsink could not run afterwards, it must not leave a durable
-/// that keeps messages. What the server would refuse is reported with its remedy.
+/// Checks the server before the durable is created or changed. If jetsink could not run afterwards,
+/// it must not leave a durable that keeps messages. What the server would refuse is reported with
+/// its remedy.
 ///
 /// # Errors
 /// Something was found on which the pipeline must not run.
@@ -143,14 +145,16 @@ pub(super) async fn check_before_binding(
     }
     let facts = reader.read(&settings.consumer, &plan, Vec::new()).await;
     match refused(&inspect(&plan, &facts)) {
-        // If another daemon created the durable while jetsink read the state of the server, the values contradict each other.
+        // If another daemon created the durable while jetsink read the state of the server, the
+        // values contradict each other.
         Err(refusal) if is_to_be_written().await => Err(refusal),
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
-/// Checks the server, and logs the findings. jetsink logs infos and warnings once, at the start; a refusal counts at every
-/// bind. `destination` is what the sink has seen at the start. The publisher checks the dead-letter stream itself.
+/// Checks the server, and logs the findings. jetsink logs infos and warnings once, at the start; a
+/// refusal counts at every bind. `destination` is what the sink has seen at the start. The
+/// publisher checks the dead-letter stream itself.
 ///
 /// # Errors
 /// Something was found on which the pipeline must not run.
@@ -171,7 +175,8 @@ pub(super) async fn check_bound(
     } = destination.unwrap_or_default();
     plan.past = past;
     plan.sink_memory = remembers_for;
-    // After a lost connection jetsink should work again soon. The durable alone shows whether it can, except for schedules.
+    // After a lost connection jetsink should work again soon. The durable alone shows whether it
+    // can, except for schedules.
     let mut facts = if is_start
         || bound
             .stream
@@ -219,7 +224,8 @@ fn refused(findings: &[Finding]) -> Result<(), NatsError> {
 }
 
 fn log(finding: &Finding) {
-    let (code, text) = (finding.code.as_str(), finding.text());
+    let code = finding.code.as_str();
+    let text = finding.text();
     match finding.level {
         Level::Info => info!(code, "{text}"),
         Level::Warning => warn!(code, "{text}"),

@@ -1,4 +1,5 @@
-//! Reads the state of the stream and its durable regularly, for metrics, readiness and logs. Errors have no other effect.
+//! Reads the state of the stream and its durable regularly, for metrics, readiness and logs. Errors
+//! have no other effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::jetstream::watch::{Report, Watch};
 use crate::nats::{ApiError, BoundConsumer};
 use crate::telemetry::{Health, Metrics, StreamLimit, Warning};
 
-/// After a denial the next request waits this long. The operator can grant the permission meanwhile.
+/// After a denial the next request waits this long. The operator can grant the permission
+/// meanwhile.
 const DENIED: Duration = Duration::from_secs(600);
 
 /// Timeout of the first request, before the first pull.
@@ -54,7 +56,8 @@ impl StreamWatch {
         }
     }
 
-    /// Reads the durable at the start, before anything is pulled: only then it is still where the last run left it.
+    /// Reads the durable at the start, before anything is pulled: only then it is still where the
+    /// last run left it.
     pub(super) async fn read_before_first_pull(&mut self, sink: &dyn Sink) {
         let Ok(Ok(snapshot)) = timeout(FIRST_READ_TIMEOUT, self.read()).await else {
             return;

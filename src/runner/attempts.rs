@@ -1,11 +1,12 @@
-//! How often a record has failed, also while it is back at the server (docs/internals/guarantees.md#blame).
+//! How often a record has failed, also while it is back at the server
+//! (docs/internals/guarantees.md#blame).
 
 use std::collections::{HashMap, VecDeque};
 
 use tokio::time::Instant;
 
 use crate::disposition::Case;
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// How often one record has failed, and how.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -63,19 +64,21 @@ impl History {
         self.last.map(|last| last.cause)
     }
 
-    /// Whether the sink has stored something since the last failure. `successes`: its successful writes so far.
+    /// Whether the sink has stored something since the last failure. `successes`: its successful
+    /// writes so far.
     pub(super) fn has_seen_success(&self, successes: u64) -> bool {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
-    /// Whether the record keeps being throttled while others pass, as at a locked row. That says nothing about the rate.
+    /// Whether the record keeps being throttled while others pass, as at a locked row. That says
+    /// nothing about the rate.
     pub(super) fn is_throttled_alone(&self) -> bool {
         self.cause() == Some(Cause::Throttled) && self.failures_among_successes >= 2
     }
 }
 
-/// Histories of records that were given back and will be delivered again. When the ledger is full, it forgets the
-/// oldest history. That record then only gets more attempts.
+/// Histories of records that were given back and will be delivered again. When the ledger is full,
+/// it forgets the oldest history. That record then only gets more attempts.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     histories: HashMap<Identity, History>,
@@ -110,7 +113,7 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
+    use crate::base::clock::Timestamp;
 
     const fn identity(sequence: u64) -> Identity {
         Identity {

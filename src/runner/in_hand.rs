@@ -15,9 +15,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::waiting::{Wait, Waiting};
+use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, Lease, Received};
-use crate::envelope::{Identity, Incarnation};
-use crate::reason::ReasonCode;
+use crate::message::envelope::{Identity, Incarnation};
 use crate::telemetry::{Span, SpanEnd, Spans};
 
 /// How many places of the sink readiness names after the first.

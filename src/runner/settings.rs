@@ -5,9 +5,9 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::base::value::{ByteSize, Checks, Span};
 pub use crate::delivery::Order;
 use crate::disposition::Backoff;
-use crate::setting::{ByteSize, Checks, Span};
 
 /// Batches, order, retries, stop.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]

@@ -1,9 +1,11 @@
-//! Notices when no message moves: a daemon that is connected and receives nothing must not look healthy.
+//! Notices when no message moves: a daemon that is connected and receives nothing must not look
+//! healthy.
 //!
-//! All other reasons for not being ready name something that failed. This one is for silent failures: messages wait
-//! and jetsink pulls, but none arrives; or messages are in memory and no write ends. It is checked each time the state
-//! of the durable is read, and ends when a message moves. A loop that waits on purpose (a hold, an open breaker, the
-//! parking limit, an orderly stop) has its own reason and does not count.
+//! All other reasons for not being ready name something that failed. This one is for silent
+//! failures: messages wait and jetsink pulls, but none arrives; or messages are in memory and no
+//! write ends. It is checked each time the state of the durable is read, and ends when a message
+//! moves. A loop that waits on purpose (a hold, an open breaker, the parking limit, a graceful
+//! stop) has its own reason and does not count.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use crate::delivery::ConsumerFacts;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     /// Messages in memory, without the parked ones.
-    pub(super) in_hand: usize,
+    pub(super) in_flight: usize,
     /// The loop waits on purpose.
     pub(super) waits: bool,
     pub(super) open_pulls: usize,
@@ -27,8 +29,8 @@ pub(super) struct Position {
 pub(super) struct Standstill {
     /// When something last moved: deliveries came, or a round ended.
     moved: Instant,
-    /// The position of the durable (delivered, ack floor) at the last check. Set only if the durable had pending messages then, and
-    /// jetsink had no message in memory.
+    /// The position of the durable (delivered, ack floor) at the last check. Set only if the
+    /// durable had pending messages then, and jetsink had no message in memory.
     starved: Option<(u64, u64)>,
     /// The longest time that a round can take.
     longest_round: Duration,
@@ -37,10 +39,10 @@ pub(super) struct Standstill {
     detail: Option<Arc<str>>,
 }
 
-/// Readiness must report a problem within ten seconds. So an idle loop is checked after this time, and a second time
-/// soon after if messages wait.
-const IDLE_LOOK: Duration = Duration::from_secs(5);
-const SECOND_LOOK: Duration = Duration::from_secs(2);
+/// Readiness must report a problem within ten seconds. So an idle loop is checked after this time,
+/// and a second time soon after if messages wait.
+const IDLE_CHECK: Duration = Duration::from_secs(5);
+const SECOND_CHECK: Duration = Duration::from_secs(2);
 
 impl Standstill {
     pub(super) const fn new(longest_round: Duration, now: Instant) -> Self {
@@ -72,35 +74,36 @@ impl Standstill {
     }
 
     /// When to read the state of the durable again.
-    pub(super) fn next_look(&self, usual: Duration, in_hand: usize) -> Duration {
-        match (self.starved, in_hand) {
-            (Some(_), _) if self.detail.is_none() => usual.min(SECOND_LOOK),
-            (_, 0) => usual.min(IDLE_LOOK),
+    pub(super) fn next_check(&self, usual: Duration, in_flight: usize) -> Duration {
+        match (self.starved, in_flight) {
+            (Some(_), _) if self.detail.is_none() => usual.min(SECOND_CHECK),
+            (_, 0) => usual.min(IDLE_CHECK),
             _ => usual,
         }
     }
 
-    /// Checks whether messages move. The loop gets no messages if some waited and none was delivered between two
-    /// checks in a row.
-    pub(super) fn look(&mut self, facts: ConsumerFacts, at: Position, now: Instant) {
+    /// Checks whether messages move. The loop gets no messages if some waited and none was
+    /// delivered between two checks in a row.
+    pub(super) fn check(&mut self, facts: ConsumerFacts, at: Position, now: Instant) {
         let before = self.starved.take();
         if at.waits || facts.paused {
             return self.moved(now);
         }
         let still = now.duration_since(self.moved);
-        let detail = if at.in_hand > 0 {
-            (still > self.longest_round).then(|| stuck(at.in_hand, still))
+        let detail = if at.in_flight > 0 {
+            (still > self.longest_round).then(|| stuck(at.in_flight, still))
         } else {
-            let stands = (facts.delivered, facts.ack_floor);
+            let position = (facts.delivered, facts.ack_floor);
             let is_starved = facts.pending > 0;
-            self.starved = is_starved.then_some(stands);
-            (is_starved && before == Some(stands)).then(|| self.starving(facts, at, still))
+            self.starved = is_starved.then_some(position);
+            (is_starved && before == Some(position)).then(|| self.starving(facts, at, still))
         };
         self.detail = detail.map(Into::into);
     }
 
     fn starving(&self, facts: ConsumerFacts, at: Position, still: Duration) -> String {
-        let (pending, unsettled) = (facts.pending, facts.ack_pending);
+        let pending = facts.pending;
+        let unsettled = facts.ack_pending;
         let seconds = still.as_secs();
         match self.max_ack_pending.filter(|limit| unsettled >= *limit) {
             Some(limit) => format!(
@@ -123,9 +126,9 @@ impl Standstill {
     }
 }
 
-fn stuck(in_hand: usize, still: Duration) -> String {
+fn stuck(in_flight: usize, still: Duration) -> String {
     format!(
-        "{in_hand} messages are in memory and no write has ended for {} s, longer than a write and its retry can take; if this \
+        "{in_flight} messages are in memory and no write has ended for {} s, longer than a write and its retry can take; if this \
          lasts, restart jetsink and report it with the log",
         still.as_secs()
     )
@@ -134,7 +137,7 @@ fn stuck(in_hand: usize, still: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::envelope::Incarnation;
+    use crate::message::envelope::Incarnation;
 
     const FACTS: ConsumerFacts = ConsumerFacts {
         incarnation: Incarnation(1),
@@ -147,7 +150,7 @@ mod tests {
         paused: false,
     };
     const ASKING: Position = Position {
-        in_hand: 0,
+        in_flight: 0,
         waits: false,
         open_pulls: 1,
     };
@@ -159,26 +162,26 @@ mod tests {
         standstill
     }
 
-    fn look(
+    fn check(
         standstill: &mut Standstill,
         facts: ConsumerFacts,
         at: Position,
         now: Instant,
     ) -> Option<Arc<str>> {
-        standstill.look(facts, at, now);
+        standstill.check(facts, at, now);
         standstill.detail()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn messages_that_nobody_gets_at_two_looks_are_a_standstill() {
+    async fn messages_that_nobody_gets_at_two_checks_are_a_standstill() {
         let mut standstill = standstill();
         let now = Instant::now();
         assert_eq!(
-            look(&mut standstill, FACTS, ASKING, now),
+            check(&mut standstill, FACTS, ASKING, now),
             None,
-            "one look alone proves nothing"
+            "one check alone proves nothing"
         );
-        let said = look(
+        let said = check(
             &mut standstill,
             FACTS,
             ASKING,
@@ -207,7 +210,7 @@ mod tests {
                 ..FACTS
             };
             assert_eq!(
-                look(&mut standstill, facts, ASKING, now),
+                check(&mut standstill, facts, ASKING, now),
                 None,
                 "another daemon gets the messages"
             );
@@ -228,8 +231,8 @@ mod tests {
             let mut standstill = Standstill::new(ROUND, now);
             assert_eq!(
                 [
-                    look(&mut standstill, facts, at, now),
-                    look(&mut standstill, facts, at, now)
+                    check(&mut standstill, facts, at, now),
+                    check(&mut standstill, facts, at, now)
                 ],
                 [None, None]
             );
@@ -241,29 +244,29 @@ mod tests {
         let mut standstill = standstill();
         let now = Instant::now();
         let working = Position {
-            in_hand: 3,
+            in_flight: 3,
             ..ASKING
         };
-        assert_eq!(look(&mut standstill, FACTS, working, now + ROUND), None);
+        assert_eq!(check(&mut standstill, FACTS, working, now + ROUND), None);
         let late = now + ROUND + Duration::from_secs(1);
-        let said = look(&mut standstill, FACTS, working, late).expect("a standstill");
+        let said = check(&mut standstill, FACTS, working, late).expect("a standstill");
         assert!(said.contains("3 messages are in memory"), "{said}");
         standstill.moved(late);
-        assert_eq!(look(&mut standstill, FACTS, working, late), None);
+        assert_eq!(check(&mut standstill, FACTS, working, late), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_may_be_starved_is_looked_at_again_soon() {
+    async fn who_may_be_starved_is_checked_again_soon() {
         let mut standstill = standstill();
         let usual = Duration::from_secs(10);
         assert_eq!(
-            [0, 3].map(|in_hand| standstill.next_look(usual, in_hand)),
-            [IDLE_LOOK, usual]
+            [0, 3].map(|in_flight| standstill.next_check(usual, in_flight)),
+            [IDLE_CHECK, usual]
         );
-        look(&mut standstill, FACTS, ASKING, Instant::now());
-        assert_eq!(standstill.next_look(usual, 0), SECOND_LOOK);
+        check(&mut standstill, FACTS, ASKING, Instant::now());
+        assert_eq!(standstill.next_check(usual, 0), SECOND_CHECK);
         assert_eq!(
-            standstill.next_look(Duration::from_secs(1), 0),
+            standstill.next_check(Duration::from_secs(1), 0),
             Duration::from_secs(1)
         );
     }

@@ -1,22 +1,18 @@
-//! Tells the operator which messages wait for their next try, and why: in readiness, in the log and in metrics.
+//! Which messages wait for their next try, and why.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::warn;
 
-use super::Runner;
 use super::attempts::{Cause, History};
-use crate::envelope::Identity;
+use crate::message::envelope::Identity;
 
 /// A message that has waited this long is named. Most failures pass sooner.
 const NAMED_AFTER: Duration = Duration::from_secs(5);
 /// The most messages that readiness names, and that the log names at once.
 const MOST_NAMED: usize = 10;
-/// How often the waiting messages are examined.
-const REFRESH: Duration = Duration::from_millis(500);
 
 /// Why one message waits.
 #[derive(Debug)]
@@ -32,11 +28,15 @@ pub(super) struct Wait {
 #[derive(Debug, Default)]
 pub(super) struct Waiting(BTreeMap<Identity, Wait>);
 
-/// What readiness says about the waiting messages.
+/// The waiting messages, as an operator sees them.
 #[derive(Debug)]
-pub(super) struct WaitReport {
-    text: Option<Arc<str>>,
-    refreshed: Instant,
+pub(super) struct Summary {
+    /// When the message that has waited longest failed first.
+    pub(super) oldest: Option<Instant>,
+    /// The text for readiness.
+    pub(super) text: Option<String>,
+    /// The stream sequences and errors that the log has not named yet.
+    pub(super) unlogged: Vec<(u64, Arc<str>)>,
 }
 
 impl Wait {
@@ -89,10 +89,16 @@ impl Waiting {
         self.0.get(identity).map(|wait| Arc::clone(&wait.error))
     }
 
-    /// The text for readiness, and the messages that the log has not named yet.
-    fn examine(&mut self, is_paused: bool, now: Instant) -> (Option<String>, Vec<(u64, Arc<str>)>) {
-        let (mut count, mut sequences, mut first_error, mut unlogged) =
-            (0, Vec::new(), None, Vec::new());
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Sums up the messages. Each appears in [`Summary::unlogged`] only once.
+    pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> Summary {
+        let mut count = 0;
+        let mut sequences = Vec::new();
+        let mut first_error = None;
+        let mut unlogged = Vec::new();
         for (identity, wait) in self
             .0
             .iter_mut()
@@ -120,57 +126,10 @@ impl Waiting {
                 sequences.join(", ")
             ),
         });
-        (text, unlogged)
-    }
-}
-
-impl WaitReport {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self {
-            text: None,
-            refreshed: now,
-        }
-    }
-
-    pub(super) fn text(&self) -> Option<Arc<str>> {
-        self.text.clone()
-    }
-}
-
-impl Runner {
-    /// Updates readiness, log and metrics.
-    pub(super) fn report_waiting(&mut self) {
-        let (core, now) = (&self.core, Instant::now());
-        let count = core.in_hand.with_waiting(|waiting| waiting.0.len());
-        core.metrics.waiting_messages.set(count);
-        let is_outdated = count == 0 && self.wait_report.text.is_some();
-        if !is_outdated && now.duration_since(self.wait_report.refreshed) < REFRESH {
-            return;
-        }
-        core.metrics.request_rate_limit.set(core.pacer.whole_rate());
-        let is_paused = core.pacer.paused_until().is_some();
-        let (oldest, (text, unlogged)) = core.in_hand.with_waiting(|waiting| {
-            (
-                waiting.0.values().map(|wait| wait.since).min(),
-                waiting.examine(is_paused, now),
-            )
-        });
-        core.metrics
-            .waiting_age
-            .set(oldest.map_or(0, |since| now.duration_since(since).as_secs()));
-        // While the sink cannot be reached, every message waits for that one reason.
-        let is_held = self.sink_down.is_some();
-        self.wait_report = WaitReport {
-            text: text.filter(|_| !is_held).map(Into::into),
-            refreshed: now,
-        };
-        for (stream_sequence, error) in unlogged {
-            warn!(
-                stream_sequence,
-                error = &*error,
-                "the message waits: the sink has not stored it, and nothing shows yet that the message is to blame. To give up on it, \
-                 list it in delivery.dead_letter_sequences and send SIGHUP"
-            );
+        Summary {
+            oldest: self.0.values().map(|wait| wait.since).min(),
+            text,
+            unlogged,
         }
     }
 }

@@ -300,7 +300,7 @@ fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
     for entry in entries {
         match &entry.step {
             Step::TakenIn { identity, daemon } => {
-                drop(memory.entry(*daemon).or_default().insert(*identity))
+                memory.entry(*daemon).or_default().insert(*identity);
             }
             Step::StillStored { identity, daemon } => {
                 memory.entry(*daemon).or_default().remove(identity);

@@ -97,7 +97,7 @@ const OLD_PATHS: &[(&str, &str)] = &[
 ];
 
 /// Files and folders that still use old paths.
-const NOT_YET_REWRITTEN: &[&str] = &["src/runner"];
+const NOT_YET_REWRITTEN: &[&str] = &[];
 
 /// If this is a path of an earlier release, the layer that has its item now.
 fn moved_to(path: &[String]) -> Option<&'static str> {

@@ -1,8 +1,10 @@
-//! Redrives through the configured checks and into the sink. Other consumers of the stream see nothing.
+//! Redrives through the configured checks and into the sink. Other consumers of the stream see
+//! nothing.
 //!
-//! Each message keeps its identity (stream, sequence and time of its original). So a sink with a memory writes it once, also
-//! after a crash. A dead letter is deleted only when the sink has committed its message. A letter that is rejected again
-//! stays. So does a letter of another durable, whose own sink still lacks the message.
+//! Each message keeps its identity (stream, sequence and time of its original). So a sink with a
+//! memory writes it once, also after a crash. A dead letter is deleted only when the sink has
+//! committed its message. A letter that is rejected again stays. So does a letter of another
+//! durable, whose own sink still lacks the message.
 
 use std::sync::Arc;
 use std::time::Duration;

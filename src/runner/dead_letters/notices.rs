@@ -1,5 +1,5 @@
-//! Limits the log lines about rejected messages. For each event, stage and reason there is one line a second. Further
-//! ones are counted, and the count is logged when the second is over.
+//! Limits the log lines about rejected messages. For each event, stage and reason there is one line
+//! a second. Further ones are counted, and the count is logged when the second is over.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
+use crate::base::reason::{ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::envelope::{Envelope, TraceParent};
-use crate::reason::{ReasonCode, Stage};
+use crate::message::envelope::{Envelope, TraceParent};
 
 /// The time between two lines of one kind.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -25,13 +25,13 @@ type Kind = (Event, Stage, ReasonCode);
 
 /// What happened to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Event {
+pub(in crate::runner) enum Event {
     /// A check rejected the message.
     Rejected,
     /// The policy would have rejected the message, but its mode is `warn`.
     Warned,
-    /// jetsink can only publish a dead letter: the server gave up on the message, another client terminated it, its
-    /// body is gone, or it is too large for a pull.
+    /// jetsink can only publish a dead letter: the server gave up on the message, another client
+    /// terminated it, its body is gone, or it is too large for a pull.
     GivenUp,
 }
 
@@ -105,7 +105,8 @@ impl Notices {
     pub(super) fn log_suppressed(&self) {
         for ((event, stage, reason), count) in self.overdue(Instant::now()) {
             let is_lost = reason == ReasonCode::MessageLost;
-            let (stage, reason) = (stage.as_str(), reason.as_str());
+            let stage = stage.as_str();
+            let reason = reason.as_str();
             match event {
                 Event::Rejected => info!(
                     stage,

@@ -1,9 +1,11 @@
-//! Decides when each dead letter is published. While the stream confirms, many publishes run at once.
+//! Decides when each dead letter is published. While the stream confirms, many publishes run at
+//! once.
 //!
-//! One failure does not show whether the dead letter or the stream is to blame. The stream can refuse one letter for
-//! its size and confirm all others. So each failed letter has its own growing delay. While the stream confirms
-//! nothing, one letter at a time is tried, also with growing delays, and the others wait under their leases. New
-//! letters and failed letters are tried separately, so letters that fail again and again do not delay the new ones.
+//! One failure does not show whether the dead letter or the stream is to blame. The stream can
+//! refuse one letter for its size and confirm all others. So each failed letter has its own growing
+//! delay. While the stream confirms nothing, one letter at a time is tried, also with growing
+//! delays, and the others wait under their leases. New letters and failed letters are tried
+//! separately, so letters that fail again and again do not delay the new ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,32 +15,41 @@ use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
-use super::core::Core;
-use super::parking::Incoming;
+use super::parking::{Backlog, Incoming, Parking};
+use crate::base::clock::Clock;
 use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
-use crate::envelope::Identity;
-use crate::telemetry::{NotReady, PublishFailure};
+use crate::message::envelope::Identity;
+use crate::runner::binding::CurrentBinding;
+use crate::runner::delays::Delays;
+use crate::runner::in_hand::InHand;
+use crate::runner::settlement::Settler;
+use crate::telemetry::{Metrics, NotReady, PublishFailure};
 
 /// How many publishes can run at once.
-const PIPELINE: usize = 256;
-/// The delay between tries of a dead letter that has a problem of its own: it does not fit, or no subject is set.
-const OWN_PROBLEM_DELAY: Duration = Duration::from_secs(30);
-/// The delay between tries of a dead letter that pipelines send back and forth (`DeadLetterError::ComesBack`).
+const MAX_IN_FLIGHT: usize = 256;
+/// How many groups of settlements can run at once. Dead letters that are confirmed meanwhile form
+/// the next group. So in a burst the groups are large, and each needs one confirmation only.
+const MAX_SETTLING: usize = 4;
+/// The delay between tries of a dead letter that has a problem of its own: it does not fit, or no
+/// subject is set.
+const LETTER_PROBLEM_DELAY: Duration = Duration::from_secs(30);
+/// The delay between tries of a dead letter that pipelines send back and forth
+/// (`DeadLetterError::ComesBack`).
 const TURN_DELAY: Duration = Duration::from_secs(1);
 
 /// The result of one try.
-pub(super) struct Published {
+struct Published {
     outcome: Result<DeadLettered, (Box<Rejected>, DeadLetterError)>,
     /// How often publishing this dead letter has failed before.
     failures: u32,
     began: Instant,
 }
 
-/// A rejected message that waits for its dead letter. If the parking limit allows, it gives its batch permit back.
-/// Otherwise it keeps the permit.
+/// A rejected message that waits for its dead letter. If the parking limit allows, it gives its
+/// batch permit back. Otherwise it keeps the permit.
 struct Waiting {
     rejected: Box<Rejected>,
     parked: bool,
@@ -47,8 +58,8 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// Copies the payload, which otherwise keeps a shared receive buffer in memory. Only worth its cost if the
-    /// message waits long.
+    /// Copies the payload, which otherwise keeps a shared receive buffer in memory. Only worth its
+    /// cost if the message waits long.
     fn prepare_for_long_wait(&mut self) {
         if self.parked {
             self.rejected.detach_payload();
@@ -60,23 +71,24 @@ impl Waiting {
 struct Pace {
     /// Failures in a row. 0 means that the stream confirms.
     failures: u32,
-    /// The earliest time of the next try. A try that began before this time and fails is not counted as another
-    /// failure, since dead letters that are published together fail together.
+    /// The earliest time of the next try. A try that began before this time and fails is not
+    /// counted as another failure, since dead letters that are published together fail together.
     next: Instant,
-    under_way: usize,
+    in_flight: usize,
 }
 
 impl Pace {
     fn may_begin(&self, now: Instant) -> bool {
-        self.failures == 0 || (self.under_way == 0 && self.next <= now)
+        self.failures == 0 || (self.in_flight == 0 && self.next <= now)
     }
 
-    /// When a dead letter that is due at `due` can be tried. `None`: the result of another try must come first.
+    /// When a dead letter that is due at `due` can be tried. `None`: the result of another try must
+    /// come first.
     fn wake(&self, due: Instant) -> Option<Instant> {
         if self.failures == 0 {
             Some(due)
         } else {
-            (self.under_way == 0).then(|| due.max(self.next))
+            (self.in_flight == 0).then(|| due.max(self.next))
         }
     }
 
@@ -89,35 +101,47 @@ impl Pace {
 }
 
 /// All rejected messages that wait for their dead letter.
-pub(super) struct PublishQueue {
-    core: Arc<Core>,
+pub(in crate::runner) struct PublishQueue {
     /// The publishes that are running.
-    pub(super) publishing: FuturesUnordered<BoxFuture<'static, Published>>,
+    publishing: FuturesUnordered<BoxFuture<'static, Published>>,
     /// Dead letters that were never tried.
     waiting: VecDeque<Waiting>,
     /// Dead letters that have failed, sorted by the time of their next try.
     failed: BTreeMap<(Instant, Identity), Waiting>,
-    /// How many dead letters have failed and are not confirmed yet, including those that are being tried.
+    /// How many dead letters have failed and are not confirmed yet, including those that are being
+    /// tried.
     failing: usize,
     /// Rejections that wait until the breaker closes.
     withheld: VecDeque<Waiting>,
     /// Confirmed dead letters whose original messages are not settled yet.
-    pub(super) confirmed: Vec<DeadLettered>,
+    confirmed: Vec<DeadLettered>,
     first_tries: Pace,
     repeats: Pace,
     /// The parking limit is reached and has been logged.
     is_parking_full: bool,
+    parking: Arc<Parking>,
+    binding: Arc<CurrentBinding>,
+    in_hand: Arc<InHand>,
+    clock: Arc<dyn Clock>,
+    delays: Arc<Delays>,
+    metrics: Arc<Metrics>,
 }
 
 impl PublishQueue {
-    pub(super) fn new(core: Arc<Core>) -> Self {
+    pub(in crate::runner) fn new(
+        parking: &Arc<Parking>,
+        binding: &Arc<CurrentBinding>,
+        in_hand: &Arc<InHand>,
+        clock: &Arc<dyn Clock>,
+        delays: &Arc<Delays>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
         let pace = || Pace {
             failures: 0,
             next: Instant::now(),
-            under_way: 0,
+            in_flight: 0,
         };
         Self {
-            core,
             publishing: FuturesUnordered::new(),
             waiting: VecDeque::new(),
             failed: BTreeMap::new(),
@@ -127,23 +151,42 @@ impl PublishQueue {
             first_tries: pace(),
             repeats: pace(),
             is_parking_full: false,
+            parking: Arc::clone(parking),
+            binding: Arc::clone(binding),
+            in_hand: Arc::clone(in_hand),
+            clock: Arc::clone(clock),
+            delays: Arc::clone(delays),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Publishes dead letters, and has the originals of confirmed ones settled. Never ends.
+    pub(in crate::runner) async fn run(mut self, settler: Arc<Settler>) {
+        let mut settling = FuturesUnordered::new();
+        loop {
+            self.take_in();
+            self.start();
+            let may_settle = settling.len() < MAX_SETTLING || settler.settles_together();
+            if !self.confirmed.is_empty() && may_settle {
+                let next = Vec::with_capacity(self.confirmed.len());
+                let confirmed = std::mem::replace(&mut self.confirmed, next);
+                settling.push(settler.settle_originals(confirmed));
+            }
+            let wake = self.wake();
+            tokio::select! {
+                // In this order, so that a simulated run is the same every time.
+                biased;
+                Some(published) = self.publishing.next() => self.note(published),
+                Some(()) = settling.next() => self.park_again(),
+                () = self.parking.wake_publisher.notified() => {}
+                () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
+            }
         }
     }
 
     /// Takes new rejections, and withheld ones that can now be published.
-    pub(super) fn take_in(&mut self) {
-        let (incoming, released) = {
-            let mut parking = self.core.parking.lock();
-            (
-                std::mem::take(&mut parking.incoming),
-                std::mem::take(&mut parking.released),
-            )
-        };
-        let released = if self.core.breaker.is_open() {
-            released
-        } else {
-            usize::MAX
-        };
+    fn take_in(&mut self) {
+        let (incoming, released) = self.parking.take_incoming();
         if incoming.is_empty() && released.min(self.withheld.len()) == 0 {
             return;
         }
@@ -161,13 +204,12 @@ impl PublishQueue {
         }
         self.waiting
             .extend(self.withheld.drain(..released.min(self.withheld.len())));
-        self.core.metrics.withheld_messages.set(self.withheld.len());
+        self.metrics.withheld_messages.set(self.withheld.len());
         self.note_unparked();
     }
 
     fn park(&self, rejected: Box<Rejected>, failures: u32) -> Waiting {
         let parked = self
-            .core
             .in_hand
             .park(rejected.identity(), rejected.rejection().reason);
         Waiting {
@@ -177,15 +219,16 @@ impl PublishQueue {
         }
     }
 
-    /// Whether the stream has failed more than once in a row, so that new dead letters will wait long.
+    /// Whether the stream has failed more than once in a row, so that new dead letters will wait
+    /// long.
     const fn is_stream_failing(&self) -> bool {
         self.first_tries.failures > 1
     }
 
     /// Starts all publishes that can start now.
-    pub(super) fn start(&mut self) {
+    fn start(&mut self) {
         let now = Instant::now();
-        while self.publishing.len() < PIPELINE
+        while self.publishing.len() < MAX_IN_FLIGHT
             && self.repeats.may_begin(now)
             && let Some(entry) = self.failed.first_entry()
             && entry.key().0 <= now
@@ -193,7 +236,7 @@ impl PublishQueue {
             let waiting = entry.remove();
             self.publish(waiting, now);
         }
-        while self.publishing.len() < PIPELINE
+        while self.publishing.len() < MAX_IN_FLIGHT
             && self.first_tries.may_begin(now)
             && let Some(waiting) = self.waiting.pop_front()
         {
@@ -205,11 +248,12 @@ impl PublishQueue {
         let Waiting {
             rejected, failures, ..
         } = waiting;
-        self.pace(failures).under_way += 1;
-        let core = Arc::clone(&self.core);
+        self.pace(failures).in_flight += 1;
+        let clock = Arc::clone(&self.clock);
+        let binding = Arc::clone(&self.binding);
         self.publishing.push(Box::pin(async move {
-            let failed_at = core.ports.clock.now();
-            let outcome = rejected.dead_letter(&*core.publisher(), failed_at).await;
+            let failed_at = clock.now();
+            let outcome = rejected.dead_letter(&*binding.publisher(), failed_at).await;
             Published {
                 outcome,
                 failures,
@@ -227,8 +271,8 @@ impl PublishQueue {
     }
 
     /// When the next publish can start, if nothing else happens before.
-    pub(super) fn wake(&self) -> Option<Instant> {
-        if self.publishing.len() >= PIPELINE {
+    fn wake(&self) -> Option<Instant> {
+        if self.publishing.len() >= MAX_IN_FLIGHT {
             return None;
         }
         let repeat = self
@@ -244,7 +288,7 @@ impl PublishQueue {
     }
 
     /// Handles one result, and all others that are ready.
-    pub(super) fn note(&mut self, first: Published) {
+    fn note(&mut self, first: Published) {
         let before = self.confirmed.len();
         let mut next = Some(first);
         while let Some(Published {
@@ -254,13 +298,10 @@ impl PublishQueue {
         }) = next
         {
             let pace = self.pace(failures);
-            pace.under_way = pace.under_way.saturating_sub(1);
+            pace.in_flight = pace.in_flight.saturating_sub(1);
             match outcome {
                 Ok(dead_lettered) => {
-                    self.core
-                        .metrics
-                        .dead_letter_seconds
-                        .observe(began.elapsed());
+                    self.metrics.dead_letter_seconds.observe(began.elapsed());
                     self.confirmed.push(dead_lettered);
                     self.failing = self.failing.saturating_sub(usize::from(failures > 0));
                 }
@@ -272,25 +313,18 @@ impl PublishQueue {
         if confirmed.is_empty() {
             return;
         }
-        self.core
-            .metrics
-            .dead_letters_published
-            .add(confirmed.len());
+        self.metrics.dead_letters_published.add(confirmed.len());
         let duplicates = confirmed
             .iter()
             .filter(|letter| letter.receipt().duplicate)
             .count();
-        self.core.metrics.dead_letters_duplicate.add(duplicates);
+        self.metrics.dead_letters_duplicate.add(duplicates);
         let now = Instant::now();
         self.first_tries.worked(now);
         self.repeats.worked(now);
         if self.failing == 0 {
-            self.core
-                .parking
-                .lock()
-                .troubles
-                .remove(&NotReady::DeadLetterUnavailable);
-            self.core.changed.notify_one();
+            self.parking.end_trouble(NotReady::DeadLetterUnavailable);
+            self.parking.wake_loop();
         }
     }
 
@@ -303,20 +337,18 @@ impl PublishQueue {
     ) {
         let now = Instant::now();
         let sequence = rejected.identity().sequence;
-        let (kind, reason, own_delay) = trouble(error);
-        self.core
-            .metrics
-            .dead_letter_publish_failures
-            .increment(kind);
+        let (kind, reason, fixed_delay) = trouble(error);
+        self.metrics.dead_letter_publish_failures.increment(kind);
         let full = if self.is_parking_full {
             "; the parking limit is reached: pulling stops"
         } else {
             ""
         };
-        self.note_trouble(reason, format!("dead_letter_publish_failed: {error}{full}"));
+        self.parking
+            .note_trouble(reason, format!("dead_letter_publish_failed: {error}{full}"));
         let was_failing = self.is_stream_failing();
         let failures_now = failures.saturating_add(1);
-        let delay = if let Some(delay) = own_delay {
+        let delay = if let Some(delay) = fixed_delay {
             // Logged once for each dead letter. Readiness keeps reporting it.
             if failures == 0 {
                 let subject = &rejected.envelope().subject;
@@ -327,13 +359,14 @@ impl PublishQueue {
             if began >= self.pace(failures).next {
                 warn!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
                 let in_a_row = self.pace(failures).failures.saturating_add(1);
-                let next = now + self.core.delay(in_a_row);
+                let next = now + self.delays.retry(in_a_row);
                 let pace = self.pace(failures);
-                (pace.failures, pace.next) = (in_a_row, next);
+                pace.failures = in_a_row;
+                pace.next = next;
             } else {
                 debug!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
             }
-            self.core.delay(failures_now)
+            self.delays.retry(failures_now)
         };
         if self.is_stream_failing() && !was_failing {
             self.waiting
@@ -348,16 +381,9 @@ impl PublishQueue {
         self.note_unparked();
     }
 
-    fn note_trouble(&self, reason: NotReady, detail: String) {
-        self.core
-            .parking
-            .lock()
-            .troubles
-            .insert(reason, detail.into());
-    }
-
-    /// There is room among the parked messages again: waiting messages give their batch permits back.
-    pub(super) fn park_again(&mut self) {
+    /// There is room among the parked messages again: waiting messages give their batch permits
+    /// back.
+    fn park_again(&mut self) {
         let will_wait_long = self.is_stream_failing();
         let failed = self.failed.values_mut().map(|waiting| (waiting, true));
         let new = self
@@ -366,13 +392,12 @@ impl PublishQueue {
             .map(|waiting| (waiting, will_wait_long));
         let withheld = self.withheld.iter_mut().map(|waiting| (waiting, true));
         for (waiting, will_wait_long) in failed.chain(new).chain(withheld) {
-            if self.core.in_hand.is_parking_full() {
+            if self.in_hand.is_parking_full() {
                 break;
             }
             if !waiting.parked {
                 let rejected = &waiting.rejected;
                 waiting.parked = self
-                    .core
                     .in_hand
                     .park(rejected.identity(), rejected.rejection().reason);
                 if will_wait_long {
@@ -384,23 +409,20 @@ impl PublishQueue {
     }
 
     fn note_unparked(&mut self) {
-        // While the stream confirms, the batch permits limit the messages enough. Otherwise a burst of rejections
-        // would stop the pulls again and again. Withheld rejections do not stop pulling by themselves: a trial of the
-        // breaker needs messages.
+        // While the stream confirms, the batch permits limit the messages enough. Otherwise a burst
+        // of rejections would stop the pulls again and again. Withheld rejections do not stop
+        // pulling by themselves: a trial of the breaker needs messages.
         let new = (self.first_tries.failures > 0).then_some(&self.waiting);
         let waiting = new.into_iter().flatten().chain(self.failed.values());
         let unparked = waiting.clone().filter(|waiting| !waiting.parked).count();
         let stalled = waiting.count() + self.withheld.len();
-        {
-            let mut parking = self.core.parking.lock();
-            (parking.unparked, parking.stalled) = (unparked, stalled);
-        }
+        self.parking.set_backlog(Backlog { stalled, unparked });
         self.update_parking_full(unparked > 0);
-        self.core.changed.notify_one();
+        self.parking.wake_loop();
     }
 
-    /// Too many rejected messages wait for the dead-letter stream: jetsink stops pulling. Logs this once, and once when jetsink
-    /// pulls again.
+    /// Too many rejected messages wait for the dead-letter stream: jetsink stops pulling. Logs this
+    /// once, and once when jetsink pulls again.
     fn update_parking_full(&mut self, is_full: bool) {
         if is_full == self.is_parking_full {
             return;
@@ -420,24 +442,26 @@ impl PublishQueue {
             format!("{waiting} rejected messages wait for their dead letters")
         };
         if is_full || self.failing > 0 {
-            self.note_trouble(NotReady::DeadLetterUnavailable, detail);
+            self.parking
+                .note_trouble(NotReady::DeadLetterUnavailable, detail);
         }
     }
 }
 
-/// How a failure is counted and reported, and the delay until the next try if only this dead letter has the problem.
+/// How a failure is counted and reported, and the delay until the next try if only this dead letter
+/// has the problem.
 const fn trouble(error: &DeadLetterError) -> (PublishFailure, NotReady, Option<Duration>) {
     use NotReady::{DeadLetterNotConfigured, DeadLetterUnavailable as Unavailable};
     match error {
         DeadLetterError::NotConfigured => (
             PublishFailure::NotConfigured,
             DeadLetterNotConfigured,
-            Some(OWN_PROBLEM_DELAY),
+            Some(LETTER_PROBLEM_DELAY),
         ),
         DeadLetterError::TooLarge(_) => (
             PublishFailure::TooLarge,
             Unavailable,
-            Some(OWN_PROBLEM_DELAY),
+            Some(LETTER_PROBLEM_DELAY),
         ),
         DeadLetterError::ComesBack(_) => (PublishFailure::ComesBack, Unavailable, Some(TURN_DELAY)),
         DeadLetterError::Unavailable(_) => (PublishFailure::Unavailable, Unavailable, None),

@@ -1,13 +1,14 @@
 //! Limits how many messages are pulled, by how often the server has delivered them
 //! (docs/internals/guarantees.md#suspected-crashes, adr/0016).
 //!
-//! A high count does not prove that a message crashes the process. The count also rises with each nak, each ack wait
-//! that ends, each lost connection, and each crash that another message caused. So it only decides how few other
-//! messages can be in memory at the same time. If the process crashes again, their counts rise too.
+//! A high count does not prove that a message crashes the process. The count also rises with each
+//! nak, each ack wait that ends, each lost connection, and each crash that another message caused.
+//! So it only decides how few other messages can be in memory at the same time. If the process
+//! crashes again, their counts rise too.
 //!
-//! jetsink learns the count of a message only when it arrives, together with the others of the same pull. So after
-//! two crashes in a row the process is on probation: it takes one message at a time, also new ones, until everything
-//! that was unsettled at its start has come back.
+//! jetsink learns the count of a message only when it arrives, together with the others of the same
+//! pull. So after two crashes in a row the process is on probation: it takes one message at a time,
+//! also new ones, until everything that was unsettled at its start has come back.
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use crate::disposition::{Death, LeftBehind};
+use crate::runner::delivery_count::{ARRIVALS_LEFT, SUSPECT};
 
 /// How many messages can be in memory, according to the latest deliveries.
 #[derive(Debug)]
@@ -30,26 +32,22 @@ pub(super) struct Suspicion {
 struct Probation {
     /// Probation ends when everything up to this stream sequence is settled.
     delivered: u64,
-    /// All earlier ack waits have ended by this time. From then on a pull without a redelivery ends the probation,
-    /// since the server sends redeliveries first.
+    /// All earlier ack waits have ended by this time. From then on a pull without a redelivery ends
+    /// the probation, since the server sends redeliveries first.
     lapsed: Instant,
 }
 
 /// From this delivery on, at most [`FEW`] messages are in memory.
 const DOUBTFUL: u64 = 3;
-/// From this delivery on, the message is the only one in memory.
-const SUSPECT: u64 = 4;
 const FEW: usize = 32;
-/// A message with at most this many deliveries left before the crash limit is taken alone. One delivery can be lost
-/// with the client before jetsink sees it, and one must be left to read the message.
-const ARRIVALS_LEFT: u64 = 3;
 /// A server redelivers shortly after the ack wait has ended.
 const MARGIN: Duration = Duration::from_secs(1);
 /// Upper bound of the probation, since the `backoff` of a durable can have steps of hours.
 const LONGEST_PROBATION: Duration = Duration::from_secs(300);
 
 impl Suspicion {
-    /// After a start or a reconnect the first pull asks for one message, since the server sends redeliveries first.
+    /// After a start or a reconnect the first pull asks for one message, since the server sends
+    /// redeliveries first.
     pub(super) const fn new(ceiling: usize, crash_limit: u64) -> Self {
         Self {
             cap: 1,
@@ -85,11 +83,6 @@ impl Suspicion {
         }
     }
 
-    /// Whether a message with this delivery count must be the only one in memory.
-    pub(super) const fn is_suspect(delivery_count: u64) -> bool {
-        delivery_count >= SUSPECT
-    }
-
     /// Whether jetsink takes one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.probation.is_some()
@@ -106,9 +99,9 @@ impl Suspicion {
             .take_if(|probation| probation.delivered <= ack_floor);
     }
 
-    /// Notes the result of one pull: `highest` is the highest delivery count, 0 when the pull was empty. An empty
-    /// pull changes nothing. While an ack wait still runs, the suspect can arrive with the next pull, which must not
-    /// be larger then.
+    /// Notes the result of one pull: `highest` is the highest delivery count, 0 when the pull was
+    /// empty. An empty pull changes nothing. While an ack wait still runs, the suspect can arrive
+    /// with the next pull, which must not be larger then.
     pub(super) fn arrived(&mut self, highest: u64, now: Instant) {
         self.probation
             .take_if(|probation| highest <= 1 && probation.lapsed <= now);
@@ -129,34 +122,22 @@ impl Suspicion {
         self.cap
     }
 
-    /// How many more messages can arrive while `in_hand` are in memory. `tried` of them were already handed to the
-    /// sink, and the process still runs, so they are not to blame. They do not count, since a message that waits for
-    /// its next try must not stop all others. But on probation they count until all earlier ack waits have ended: a
-    /// message that crashes the process must then be alone.
-    pub(super) fn room(&self, in_hand: usize, tried: usize, now: Instant) -> usize {
+    /// How many more messages can arrive while `in_flight` are in memory. `tried` of them were
+    /// already handed to the sink, and the process still runs, so they are not to blame. They do
+    /// not count, since a message that waits for its next try must not stop all others. But on
+    /// probation they count until all earlier ack waits have ended: a message that crashes the
+    /// process must then be alone.
+    pub(super) fn room(&self, in_flight: usize, tried: usize, now: Instant) -> usize {
         let all_count = self
             .probation
             .as_ref()
             .is_some_and(|probation| now < probation.lapsed);
         self.cap.saturating_sub(if all_count {
-            in_hand
+            in_flight
         } else {
-            in_hand.saturating_sub(tried)
+            in_flight.saturating_sub(tried)
         })
     }
-}
-
-/// Whether jetsink can give back a message with this delivery count. Each nak raises the count. Naks alone must
-/// neither make a message a suspect nor bring it to the crash limit, however long an outage lasts.
-pub(super) const fn may_be_given_back(deliveries: u64, crash_limit: u64) -> bool {
-    let next = deliveries.saturating_add(1);
-    next < SUSPECT && next < crash_limit
-}
-
-/// Whether jetsink can stop extending the lease of a message with this delivery count: not when few deliveries are
-/// left.
-pub(super) const fn may_lapse(deliveries: u64, crash_limit: u64) -> bool {
-    deliveries.saturating_add(ARRIVALS_LEFT) < crash_limit
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Lanes: the queues of messages that wait for the sink, in the order in which the sink must store them
-//! (docs/internals/guarantees.md#order).
+//! Lanes: the queues of messages that wait for the sink, in the order in which the sink must store
+//! them (docs/internals/guarantees.md#order).
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::round::{Tried, Work};
-use super::settings::{DeliverySettings, Order};
 use crate::delivery::{Budget, Received, SinkLimits, Turn, TurnOver, TurnQueue};
+use crate::runner::settings::{DeliverySettings, Order};
+use crate::runner::work::{Tried, Work};
 use crate::telemetry::BatchEnd;
 
-/// Without `delivery.linger` a batch that is not full begins at the earliest this long after the one before it. So a message that
-/// comes alone is written at once, and at steady rates one sync and one acknowledgement serve several messages.
+/// Without `delivery.linger` a batch that is not full begins at the earliest this long after the
+/// one before it. So a message that comes alone is written at once, and at steady rates one sync
+/// and one acknowledgement serve several messages.
 const PACE: Duration = Duration::from_millis(5);
 
 /// All lanes: one with `order = "stream"` or `"any"`, several with `"subject"`.
@@ -36,7 +37,8 @@ struct Lane {
     turns: TurnQueue,
     /// Counts the batches in their first try: each of them holds a clone.
     trying: Arc<()>,
-    /// With `delivery.strict`: the time until which the lane waits for its first record, which has failed.
+    /// With `delivery.strict`: the time until which the lane waits for its first record, which has
+    /// failed.
     blocked_until: Option<Instant>,
     oldest: Option<Instant>,
     /// Records of an earlier batch are in the queue, so the next batch does not linger.
@@ -62,13 +64,26 @@ pub(super) struct Ready {
     pub(super) limit: Option<BatchEnd>,
 }
 
-/// A batch holds this during its first try. When it is dropped, the sink can store the next batch of the lane.
+impl Ready {
+    /// A batch that belongs to no lane, and waits for no other.
+    pub(super) fn out_of_turn(work: Vec<Work>) -> Self {
+        Self {
+            work,
+            turn: Turn::now(),
+            first_try: FirstTry::default(),
+            limit: Some(BatchEnd::Recovery),
+        }
+    }
+}
+
+/// A batch holds this during its first try. When it is dropped, the sink can store the next batch
+/// of the lane.
 #[derive(Debug, Default)]
 pub(super) struct FirstTry {
     _over: Option<TurnOver>,
     _trying: Option<Arc<()>>,
-    /// How many earlier batches of the lane were still in their first try when this batch began. It waits for
-    /// them.
+    /// How many earlier batches of the lane were still in their first try when this batch began. It
+    /// waits for them.
     pub(super) ahead: u32,
 }
 
@@ -110,7 +125,8 @@ impl Lanes {
         }
     }
 
-    /// Puts work back before everything newer. With `strict` the lane then waits until its failed records are due.
+    /// Puts work back before everything newer. With `strict` the lane then waits until its failed
+    /// records are due.
     pub(super) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
         if work.is_empty() {
             return;
@@ -166,7 +182,8 @@ impl Lanes {
         linger: Option<Duration>,
         most: usize,
     ) -> Option<Ready> {
-        let (order, strict) = (self.order, self.strict);
+        let order = self.order;
+        let strict = self.strict;
         let limits = Budget {
             messages: self.limits.messages.min(most),
             ..self.limits
@@ -184,7 +201,8 @@ impl Lanes {
         } else {
             (!lane.queue.is_empty()).then_some(BatchEnd::Recovery)
         };
-        (lane.blocked_until, lane.began) = (None, Some(now));
+        lane.blocked_until = None;
+        lane.began = Some(now);
         let trying = lane.trying();
         let mut first_try = FirstTry {
             _trying: Some(Arc::clone(&lane.trying)),
@@ -212,10 +230,7 @@ impl Lanes {
         self.lanes
             .iter()
             .flat_map(|lane| &lane.queue)
-            .filter_map(|work| match work {
-                Work::Again(tried) => Some(tried),
-                Work::New(_) => None,
-            })
+            .filter_map(Work::tried)
     }
 
     /// How many messages wait.
@@ -276,14 +291,14 @@ impl Lanes {
     }
 
     fn lane_of(&mut self, subject: &str) -> Option<&mut Lane> {
-        let mut place = 0;
+        let mut index = 0;
         if self.lanes.len() > 1 {
             let mut hasher = DefaultHasher::new();
             subject.hash(&mut hasher);
             let count = u64::try_from(self.lanes.len()).unwrap_or(1);
-            place = usize::try_from(hasher.finish() % count).unwrap_or(0);
+            index = usize::try_from(hasher.finish() % count).unwrap_or(0);
         }
-        self.lanes.get_mut(place)
+        self.lanes.get_mut(index)
     }
 }
 
@@ -293,9 +308,9 @@ impl Lane {
         Arc::strong_count(&self.trying) - 1
     }
 
-    /// Whether the next batch can start. While the sink syncs one batch, it can encode a second one. While two
-    /// batches are under way, a third one starts only if it is full. A smaller one waits, so that more messages
-    /// can join it.
+    /// Whether the next batch can start. While the sink syncs one batch, it can encode a second
+    /// one. While two batches are in flight, a third one starts only if it is full. A smaller one
+    /// waits, so that more messages can join it.
     fn may_try(
         &self,
         now: Instant,

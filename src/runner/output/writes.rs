@@ -1,8 +1,8 @@
-//! Measures how long writes take. Readiness must report a problem within ten seconds, but a disk that hangs looks
-//! like a slow one until the deadline of the write.
+//! Measures how long writes take. Readiness must report a problem within ten seconds, but a disk
+//! that hangs looks like a slow one until the deadline of the write.
 //!
-//! A write ends when the sink answers. The time in which a round waits for its acknowledgements does not count: that
-//! has its own reason for not being ready.
+//! A write ends when the sink responds. The time in which a round waits for its acknowledgements
+//! does not count: that has its own reason for not being ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,22 +22,23 @@ pub(super) struct Writes(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    under_way: usize,
-    /// Since this time writes are running and none has ended, except those that reached their deadline.
+    in_flight: usize,
+    /// Since this time writes are running and none has ended, except those that reached their
+    /// deadline.
     since: Option<Instant>,
     /// The text for readiness, if writes take too long.
     slow: Option<Arc<str>>,
-    /// When the sink last answered.
-    answered: Instant,
+    /// When the sink last responded.
+    last_response: Instant,
 }
 
 impl Writes {
     pub(super) fn new(now: Instant) -> Self {
         Self(Mutex::new(State {
-            under_way: 0,
+            in_flight: 0,
             since: None,
             slow: None,
-            answered: now,
+            last_response: now,
         }))
     }
 
@@ -47,30 +48,31 @@ impl Writes {
 
     /// Whether an idle sink must be probed.
     pub(super) fn needs_probe(&self, now: Instant) -> bool {
-        now.duration_since(self.state().answered) >= IDLE
+        now.duration_since(self.state().last_response) >= IDLE
     }
 
     /// Notes that a write or a probe has begun.
     pub(super) fn began(&self, now: Instant) {
         let mut state = self.state();
-        state.under_way += 1;
+        state.in_flight += 1;
         state.since.get_or_insert(now);
     }
 
-    /// Notes that a write has ended. Returns true if this clears a warning about slow writes. `may_be_slow`: the
-    /// write reached its deadline and will be tried again, so the warning stays.
+    /// Notes that a write has ended. Returns true if this clears a warning about slow writes.
+    /// `may_be_slow`: the write reached its deadline and will be tried again, so the warning stays.
     pub(super) fn ended(&self, may_be_slow: bool, now: Instant) -> bool {
         let mut state = self.state();
-        state.under_way = state.under_way.saturating_sub(1);
-        state.answered = now;
+        state.in_flight = state.in_flight.saturating_sub(1);
+        state.last_response = now;
         if !may_be_slow {
-            state.since = (state.under_way > 0).then_some(now);
+            state.since = (state.in_flight > 0).then_some(now);
         }
         !may_be_slow && state.slow.take().is_some()
     }
 
-    /// Checks whether writes take too long. `progress`: when the destination last accepted a request.
-    pub(super) fn look(&self, progress: Instant, now: Instant) {
+    /// Checks whether writes take too long. `progress`: when the destination last accepted a
+    /// request.
+    pub(super) fn check(&self, progress: Instant, now: Instant) {
         let mut state = self.state();
         let Some(still) = state
             .since
@@ -100,7 +102,7 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(60);
 
     fn slow_at(writes: &Writes, now: Instant) -> Option<Arc<str>> {
-        writes.look(now - 2 * DEADLINE, now);
+        writes.check(now - 2 * DEADLINE, now);
         writes.slow()
     }
 

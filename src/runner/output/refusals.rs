@@ -1,22 +1,25 @@
-//! A sink that refuses nearly everything is misconfigured: its table has a new column, or its endpoint another format. Then the messages
-//! are not to blame, so they get no dead letters and wait until the sink is repaired (adr/0015). But if the sink still stores what it has stored
+//! A sink that refuses nearly everything is misconfigured: its table has a new column, or its
+//! endpoint another format. Then the messages are not to blame, so they get no dead letters and
+//! wait until the sink is repaired (adr/0015). But if the sink still stores what it has stored
 //! before, the messages are wrong.
 
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use tokio::time::timeout;
 use tracing::warn;
 
-use super::blame::Failed;
-use super::core::Core;
+use super::writer::Writer;
 use crate::delivery::{Admitted, Committed};
 use crate::disposition::{Fault, Refusal};
+use crate::runner::dead_letters::Parking;
 
 /// How many results count.
 const LAST: usize = 20;
 /// With this many refusals among the last results, the sink counts as misconfigured.
 const MOST: usize = 16;
+
+/// Records with their faults.
+pub(super) type Failed = Vec<(Admitted, Fault)>;
 
 /// The last results of the sink.
 #[derive(Debug)]
@@ -35,12 +38,78 @@ impl Refusals {
         }
     }
 
+    /// Rejects the records of one write that the sink has refused. Returns the other failures in
+    /// the order of the write, and the records among which the sink refuses one without saying
+    /// which.
+    pub(super) async fn sort_out(
+        &self,
+        writer: &Writer,
+        parking: &Parking,
+        committed: &[Committed],
+        failed: Failed,
+        messages_are_wrong: &mut bool,
+    ) -> (Failed, Vec<Admitted>) {
+        let refused = failed
+            .iter()
+            .filter(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)))
+            .count();
+        if !*messages_are_wrong && refused > 0 && self.would_blame_sink(refused) {
+            *messages_are_wrong = writer.still_accepts().await;
+        }
+        if *messages_are_wrong {
+            self.forget();
+        }
+        let somewhere = failed
+            .iter()
+            .filter(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_)))
+            .count();
+        let is_searched = somewhere > 1 && !self.is_misconfigured();
+        let mut others = Vec::new();
+        let mut undecided = Vec::new();
+        let mut stored = committed
+            .iter()
+            .map(|record| record.identity().sequence)
+            .peekable();
+        for (record, fault) in failed {
+            while stored
+                .next_if(|sequence| *sequence < record.identity().sequence)
+                .is_some()
+            {
+                self.note_stored();
+            }
+            match fault {
+                Fault::RefusedSomewhere(_) if is_searched => undecided.push(record),
+                // Another write can end the suspicion at any moment, and these records must not all
+                // be rejected then.
+                Fault::RefusedSomewhere(refusal) if somewhere > 1 => {
+                    others.push((record, misconfigured(&refusal)))
+                }
+                Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => {
+                    if !*messages_are_wrong && self.blame_sink() {
+                        others.push((record, misconfigured(&refusal)));
+                    } else {
+                        reject(parking, writer, record, refusal);
+                    }
+                }
+                fault @ (Fault::Transient { .. }
+                | Fault::Throttled { .. }
+                | Fault::MissingReference { .. }
+                | Fault::Deferred
+                | Fault::PlaceDown { .. }
+                | Fault::SinkDown { .. }) => others.push((record, fault)),
+            }
+        }
+        stored.take(LAST).for_each(|_| self.note_stored());
+        (others, undecided)
+    }
+
     /// Notes a message that the sink has stored.
     fn note_stored(&self) {
         self.note(false);
     }
 
-    /// Whether the sink is to blame for a refusal. Otherwise the message is, and the refusal counts.
+    /// Whether the sink is to blame for a refusal. Otherwise the message is, and the refusal
+    /// counts.
     fn blame_sink(&self) -> bool {
         let is_misconfigured = self.is_misconfigured();
         if !is_misconfigured {
@@ -82,71 +151,6 @@ impl Refusals {
     }
 }
 
-/// Rejects the records of one write that the sink has refused. Returns the other failures in the order of the write, and the
-/// records among which the sink refuses one without saying which.
-pub(super) async fn sort_out_refusals(
-    core: &Core,
-    committed: &[Committed],
-    failed: Failed,
-    messages_are_wrong: &mut bool,
-) -> (Failed, Vec<Admitted>) {
-    let refused = failed
-        .iter()
-        .filter(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)))
-        .count();
-    if !*messages_are_wrong && refused > 0 && core.refusals.would_blame_sink(refused) {
-        *messages_are_wrong = still_accepts(core).await;
-    }
-    if *messages_are_wrong {
-        core.refusals.forget();
-    }
-    let somewhere = failed
-        .iter()
-        .filter(|(_, fault)| matches!(fault, Fault::RefusedSomewhere(_)))
-        .count();
-    let is_searched = somewhere > 1 && !core.refusals.is_misconfigured();
-    let (mut others, mut undecided) = (Vec::new(), Vec::new());
-    let mut stored = committed
-        .iter()
-        .map(|record| record.identity().sequence)
-        .peekable();
-    for (record, fault) in failed {
-        while stored
-            .next_if(|sequence| *sequence < record.identity().sequence)
-            .is_some()
-        {
-            core.refusals.note_stored();
-        }
-        match fault {
-            Fault::RefusedSomewhere(_) if is_searched => undecided.push(record),
-            // Another write can end the suspicion at any moment, and these records must not all be rejected then.
-            Fault::RefusedSomewhere(refusal) if somewhere > 1 => {
-                others.push((record, misconfigured(&refusal)))
-            }
-            Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) => {
-                if !*messages_are_wrong && core.refusals.blame_sink() {
-                    others.push((record, misconfigured(&refusal)));
-                } else {
-                    reject(core, record, refusal);
-                }
-            }
-            fault @ (Fault::Transient { .. }
-            | Fault::Throttled { .. }
-            | Fault::MissingReference { .. }
-            | Fault::Deferred
-            | Fault::PlaceDown { .. }
-            | Fault::SinkDown { .. }) => others.push((record, fault)),
-        }
-    }
-    stored.take(LAST).for_each(|_| core.refusals.note_stored());
-    (others, undecided)
-}
-
-/// Whether the sink still stores what it has stored before. Then it refuses the messages, and nothing else is wrong.
-async fn still_accepts(core: &Core) -> bool {
-    timeout(core.settings.write_timeout, core.ports.sink.still_accepts()).await == Ok(Some(true))
-}
-
 fn misconfigured(refusal: &Refusal) -> Fault {
     Fault::sink_down(format!(
         "the sink refuses nearly every message, so jetsink keeps the others and tries again; if the messages are wrong and not the sink, \
@@ -156,16 +160,16 @@ fn misconfigured(refusal: &Refusal) -> Fault {
 }
 
 /// Rejects a record that the sink refuses.
-pub(super) fn reject(core: &Core, record: Admitted, refusal: Refusal) {
+pub(super) fn reject(parking: &Parking, writer: &Writer, record: Admitted, refusal: Refusal) {
     warn!(
         stream_sequence = record.identity().sequence,
         subject = record.envelope().subject,
         reason = %refusal.reason,
         error = refusal.detail,
-        sink = core.ports.sink.name(),
+        sink = writer.sink_name(),
         "the sink refuses the message, so it needs a dead letter"
     );
-    core.reject(record.refuse(refusal));
+    parking.reject(record.refuse(refusal));
 }
 
 #[cfg(test)]

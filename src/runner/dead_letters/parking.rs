@@ -1,0 +1,150 @@
+//! Where rejected messages wait for the publish queue.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::breaker::Breaker;
+use super::notices::{Event, Notices};
+use crate::delivery::{Rejected, Rejection};
+use crate::message::envelope::Envelope;
+use crate::runner::settings::BreakerSettings;
+use crate::telemetry::{Metrics, NotReady};
+
+/// Takes rejected messages from any task, and passes them on to the task that publishes.
+#[derive(Debug)]
+pub(in crate::runner) struct Parking {
+    pub(super) breaker: Breaker,
+    pub(super) notices: Notices,
+    state: Mutex<State>,
+    pub(super) wake_publisher: Notify,
+    wake_loop: Arc<Notify>,
+    metrics: Arc<Metrics>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Rejected messages that the publish queue has not taken yet. Permits and parking limits bound
+    /// their number.
+    incoming: VecDeque<Incoming>,
+    /// How many withheld messages can be published although the breaker is open.
+    released: usize,
+    backlog: Backlog,
+    /// Why dead letters are not confirmed, for readiness.
+    troubles: BTreeMap<NotReady, Arc<str>>,
+}
+
+/// A rejected message on its way to the publish queue.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    /// Boxed, since a rejection has hundreds of bytes and the queues grow and shrink often.
+    pub(super) rejected: Box<Rejected>,
+    /// The breaker is open, so the dead letter must wait.
+    pub(super) withheld: bool,
+}
+
+/// The rejected messages that make no progress in the publish queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Backlog {
+    /// All of them. A graceful stop does not wait for them.
+    pub(super) stalled: usize,
+    /// Those that keep a batch permit, since the parking limit is reached. While there are any,
+    /// pulling stops.
+    pub(super) unparked: usize,
+}
+
+impl Parking {
+    pub(in crate::runner) fn new(
+        breaker: Option<BreakerSettings>,
+        metrics: &Arc<Metrics>,
+        wake_loop: &Arc<Notify>,
+    ) -> Self {
+        Self {
+            breaker: Breaker::new(breaker),
+            notices: Notices::default(),
+            state: Mutex::default(),
+            wake_publisher: Notify::new(),
+            wake_loop: Arc::clone(wake_loop),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Takes a rejected message, counts it, and has its dead letter published.
+    pub(in crate::runner) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
+        let rejected = rejected.into();
+        let rejection = rejected.rejection();
+        self.metrics
+            .messages_rejected
+            .increment((rejection.stage, rejection.reason));
+        let was_open = self.breaker.is_open();
+        let withheld = self.breaker.note_rejected(rejection.stage);
+        self.state
+            .lock()
+            .incoming
+            .push_back(Incoming { rejected, withheld });
+        self.wake_publisher.notify_one();
+        if !was_open && self.breaker.is_open() {
+            self.wake_loop();
+        }
+    }
+
+    /// Tells the breaker that a message has passed the checks.
+    pub(in crate::runner) fn note_passed(&self) {
+        self.breaker.note_passed();
+    }
+
+    /// Logs what happened to a message, at most once a second for each kind of event.
+    pub(in crate::runner) fn log(&self, event: Event, envelope: &Envelope, rejection: &Rejection) {
+        self.notices.log(event, envelope, rejection);
+    }
+
+    /// Takes the new rejections, and the number of withheld ones that can be published now.
+    pub(super) fn take_incoming(&self) -> (VecDeque<Incoming>, usize) {
+        let mut state = self.state.lock();
+        let incoming = std::mem::take(&mut state.incoming);
+        let released = std::mem::take(&mut state.released);
+        drop(state);
+        if self.breaker.is_open() {
+            (incoming, released)
+        } else {
+            (incoming, usize::MAX)
+        }
+    }
+
+    /// Lets this many withheld messages have their dead letters although the breaker is open.
+    pub(super) fn release_withheld(&self, count: usize) {
+        self.state.lock().released = count;
+        self.wake_publisher.notify_one();
+    }
+
+    pub(super) fn backlog(&self) -> Backlog {
+        self.state.lock().backlog
+    }
+
+    pub(super) fn set_backlog(&self, backlog: Backlog) {
+        self.state.lock().backlog = backlog;
+    }
+
+    pub(super) fn troubles(&self) -> BTreeMap<NotReady, Arc<str>> {
+        self.state.lock().troubles.clone()
+    }
+
+    pub(super) fn note_trouble(&self, reason: NotReady, detail: String) {
+        self.state.lock().troubles.insert(reason, detail.into());
+    }
+
+    pub(super) fn end_trouble(&self, reason: NotReady) {
+        self.state.lock().troubles.remove(&reason);
+    }
+
+    pub(super) fn end_all_troubles(&self) {
+        self.state.lock().troubles.clear();
+    }
+
+    /// Makes the loop read the breaker, the backlog and the troubles again.
+    pub(super) fn wake_loop(&self) {
+        self.wake_loop.notify_one();
+    }
+}

@@ -1,0 +1,216 @@
+//! How much the loop can pull, and why it is not ready.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use super::dead_letters::{DeadLetters, TRIAL};
+use super::in_hand::InHand;
+use super::intake::Intake;
+use super::monitor::Monitor;
+use super::output::Output;
+use super::settlement::Settler;
+use crate::delivery::Budget;
+use crate::telemetry::{Health, Metrics, NotReady, Pause};
+
+const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; check that jetsink can publish to $JS.ACK.>, \
+                                and that its account imports this subject if another account owns the stream";
+
+/// Decides how much the loop pulls, and reports why it does not.
+#[derive(Debug)]
+pub(super) struct FlowControl {
+    /// Why the loop did not pull at the last update.
+    pause: Option<Pause>,
+    /// Why it was not ready then.
+    not_ready: Vec<(NotReady, Arc<str>)>,
+    updated_at: Instant,
+    /// Why the graceful stop has begun.
+    stopping: Option<Arc<str>>,
+    /// `delivery.batch_bytes`.
+    batch_bytes: usize,
+    metrics: Arc<Metrics>,
+    health: Health,
+}
+
+/// The parts of the loop, to be read.
+pub(super) struct View<'a> {
+    pub(super) intake: &'a Intake,
+    pub(super) output: &'a Output,
+    pub(super) dead_letters: &'a DeadLetters,
+    pub(super) settler: &'a Settler,
+    pub(super) monitor: &'a Monitor,
+    pub(super) in_hand: &'a InHand,
+}
+
+impl FlowControl {
+    pub(super) fn new(batch_bytes: usize, metrics: &Arc<Metrics>, health: Health) -> Self {
+        Self {
+            pause: None,
+            not_ready: Vec::new(),
+            updated_at: Instant::now(),
+            stopping: None,
+            batch_bytes,
+            metrics: Arc::clone(metrics),
+            health,
+        }
+    }
+
+    /// Ends all pulling. `why` is for readiness.
+    pub(super) fn begin_stop(&mut self, why: &str) {
+        self.stopping = Some(why.into());
+    }
+
+    pub(super) const fn is_stopping(&self) -> bool {
+        self.stopping.is_some()
+    }
+
+    /// Whether pulling has stopped for a cause outside of the loop. Readiness names these causes.
+    pub(super) const fn is_held_up(&self) -> bool {
+        matches!(
+            self.pause,
+            Some(
+                Pause::ProbingSink | Pause::Stopping | Pause::AcksUnconfirmed | Pause::ParkingFull
+            )
+        )
+    }
+
+    /// Tells `/livez` that the loop runs.
+    pub(super) fn note_alive(&self) {
+        self.health.progress();
+    }
+
+    /// Updates readiness, and returns how much can be pulled.
+    pub(super) fn update(&mut self, view: &View<'_>) -> Budget {
+        let not_ready = self.reasons(view);
+        self.health.replace(&self.not_ready, &not_ready);
+        self.not_ready = not_ready;
+        self.update_pause(view);
+        if self.pause.is_some() {
+            return Budget::default();
+        }
+        let free = view.in_hand.free();
+        let room = room(view, free.messages);
+        if self.uses_reserve(view, free) {
+            return Budget {
+                messages: room.min(1),
+                bytes: self.batch_bytes,
+            };
+        }
+        let wanted = view.output.wanted_for_trial().unwrap_or(usize::MAX);
+        Budget {
+            messages: free.messages.min(room).min(wanted),
+            ..free
+        }
+    }
+
+    fn update_pause(&mut self, view: &View<'_>) {
+        let now = Instant::now();
+        if let Some(pause) = self.pause {
+            self.metrics
+                .not_pulling
+                .add(pause, now.duration_since(self.updated_at));
+        }
+        self.updated_at = now;
+        let pause = self.find_pause(view);
+        if self.pause == pause {
+            return;
+        }
+        self.pause = pause;
+        match pause {
+            Some(Pause::LaneFull) => info!(
+                subject = view.output.subject_over_share(view.intake.permits()),
+                "pulling stops until more messages of this subject are stored: they have used their share of the memory"
+            ),
+            Some(cause) => debug!(?cause, "jetsink stops pulling for now"),
+            None => debug!("jetsink pulls again"),
+        }
+    }
+
+    /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
+    /// up, and only another message can show who is to blame.
+    fn uses_reserve(&self, view: &View<'_>, free: Budget) -> bool {
+        let is_full = free.messages == 0 || free.bytes < self.batch_bytes;
+        is_full && view.output.needs_witness() && view.in_hand.has_reserve()
+    }
+
+    /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
+    fn find_pause(&self, view: &View<'_>) -> Option<Pause> {
+        let View {
+            intake,
+            output,
+            dead_letters,
+            ..
+        } = view;
+        let waits_for_trial = dead_letters.is_waiting_for_trial(output.is_writing());
+        let is_lane_full = output.subject_over_share(intake.permits()).is_some();
+        let free = view.in_hand.free();
+        let is_memory_full = free.messages == 0 && !self.uses_reserve(view, free);
+        let causes = [
+            (output.is_testing_sink(), Pause::ProbingSink),
+            (self.is_stopping(), Pause::Stopping),
+            (view.settler.has_unconfirmed(), Pause::AcksUnconfirmed),
+            (dead_letters.is_parking_full(), Pause::ParkingFull),
+            (intake.is_ending(), Pause::BindingEnds),
+            (waits_for_trial, Pause::TooManyRejections),
+            (output.has_suspects(), Pause::Suspect),
+            (is_lane_full, Pause::LaneFull),
+            (is_memory_full, Pause::InHandFull),
+        ];
+        causes
+            .into_iter()
+            .find_map(|(applies, pause)| applies.then_some(pause))
+    }
+
+    /// Why the loop is not ready, in words for operators.
+    fn reasons(&self, view: &View<'_>) -> Vec<(NotReady, Arc<str>)> {
+        let View {
+            output,
+            dead_letters,
+            ..
+        } = view;
+        let partitions_down = view.in_hand.places_in_words().map(Into::into);
+        let unconfirmed = view
+            .settler
+            .has_unconfirmed()
+            .then(|| ACKS_UNCONFIRMED.into());
+        let no_progress = output.slow_writes().or_else(|| view.monitor.standstill());
+        let others = [
+            (NotReady::SinkDown, output.sink_down()),
+            (NotReady::MessagesWaiting, output.waiting_messages()),
+            (NotReady::SinkPlaceDown, partitions_down),
+            (NotReady::TooManyRejections, dead_letters.breaker_detail()),
+            (NotReady::AcksUnconfirmed, unconfirmed),
+            (NotReady::NoProgress, no_progress),
+            (NotReady::Draining, self.stopping.clone()),
+        ];
+        let others = others
+            .into_iter()
+            .filter_map(|(reason, detail)| Some((reason, detail?)));
+        dead_letters.troubles().into_iter().chain(others).collect()
+    }
+}
+
+/// How many more messages can come, if `free` permits are left. Messages that are suspected of
+/// crashing the process, or the trial of an open breaker, allow only a few.
+fn room(view: &View<'_>, free: usize) -> usize {
+    let cap = view.intake.cap();
+    if view.dead_letters.is_breaker_open() {
+        // Messages that the breaker withholds hold permits too. Only those of the trial count.
+        return cap.min(TRIAL);
+    }
+    let is_tight = cap < view.intake.permits() || free == 0;
+    let tried = if is_tight { view.output.tried() } else { 0 };
+    view.intake.room(tried)
+}
+
+#[cfg(test)]
+impl FlowControl {
+    pub(super) const fn pause(&self) -> Option<Pause> {
+        self.pause
+    }
+
+    pub(super) const fn health(&self) -> &Health {
+        &self.health
+    }
+}

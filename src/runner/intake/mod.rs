@@ -1,0 +1,306 @@
+//! Intake: pulls deliveries, takes them into memory, and decides where each goes.
+
+mod suspicion;
+mod unread;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use self::suspicion::Suspicion;
+pub(super) use self::unread::Unread;
+use super::binding::{CurrentBinding, Durable, Unbound};
+use super::dead_letters::Parking;
+use super::in_hand::{Arrival, InHand};
+use super::outcome::RunError;
+use super::output::Output;
+use super::settlement::Settler;
+use crate::base::reason::ReasonCode;
+use crate::delivery::{Budget, Marker, Received, Source, SourceError};
+use crate::message::envelope::Body;
+use crate::telemetry::Metrics;
+
+/// The part of the loop that receives messages.
+pub(super) struct Intake {
+    source: Box<dyn Source>,
+    /// Why the binding will end, once its open pulls have ended.
+    ending: Option<SourceError>,
+    suspicion: Suspicion,
+    /// How many messages the batches can have together.
+    permits: usize,
+    /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
+    stream_makes_markers: bool,
+    /// Messages for which the sink did not say in time whether it has them.
+    undecided: Vec<Received>,
+    /// Settle markers and unread messages. Each returns the message that it could not decide.
+    tasks: JoinSet<Option<Box<Received>>>,
+    unread: Arc<Unread>,
+    binding: Arc<CurrentBinding>,
+    in_hand: Arc<InHand>,
+    settler: Arc<Settler>,
+    parking: Arc<Parking>,
+    metrics: Arc<Metrics>,
+}
+
+/// What the intake has waited for.
+#[derive(Debug)]
+pub(super) enum IntakeEvent {
+    /// A pull has returned these deliveries, perhaps none.
+    Pulled(Vec<Received>),
+    /// The sink does not say whether it has a message.
+    SinkUnresponsive,
+    /// Something that the intake has handled itself.
+    Handled,
+}
+
+impl Intake {
+    pub(super) fn new(
+        unread: Unread,
+        binding: &Arc<CurrentBinding>,
+        in_hand: &Arc<InHand>,
+        settler: &Arc<Settler>,
+        parking: &Arc<Parking>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            source: Box::new(Unbound),
+            ending: None,
+            suspicion: Suspicion::new(0, binding.crash_limit()),
+            permits: 0,
+            stream_makes_markers: false,
+            undecided: Vec::new(),
+            tasks: JoinSet::new(),
+            unread: Arc::new(unread),
+            binding: Arc::clone(binding),
+            in_hand: Arc::clone(in_hand),
+            settler: Arc::clone(settler),
+            parking: Arc::clone(parking),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Continues with the source of a new binding.
+    pub(super) fn bind(
+        &mut self,
+        mut source: Box<dyn Source>,
+        durable: &Durable,
+        permits: usize,
+        crash_limit: u64,
+    ) {
+        self.permits = permits;
+        self.stream_makes_markers = durable.stream_makes_markers;
+        self.suspicion = Suspicion::new(permits, crash_limit);
+        for left in durable
+            .left_behind
+            .into_iter()
+            .chain(source.take_left_behind())
+        {
+            self.suspicion.left_behind(left, Instant::now());
+        }
+        self.source = source;
+    }
+
+    /// Drops the source. Returns the deliveries that it had not handed over yet.
+    pub(super) fn unbind(&mut self) -> Vec<Received> {
+        self.ending = None;
+        std::mem::replace(&mut self.source, Box::new(Unbound)).take_rest()
+    }
+
+    /// Ends the binding when the open pulls have ended, so that their messages need no second
+    /// delivery.
+    pub(super) fn end_after_open_pulls(&mut self, why: SourceError) {
+        self.ending.get_or_insert(why);
+    }
+
+    pub(super) const fn is_ending(&self) -> bool {
+        self.ending.is_some()
+    }
+
+    /// Why the binding ends now, if it has waited for its open pulls.
+    pub(super) fn take_end(&mut self) -> Option<SourceError> {
+        self.ending.take_if(|_| self.source.open_pulls() == 0)
+    }
+
+    /// Pulls within `budget`, until something happens. Cancel-safe.
+    pub(super) async fn next_event(&mut self, budget: Budget) -> Result<IntakeEvent, RunError> {
+        tokio::select! {
+            biased;
+            Some(result) = self.tasks.join_next() => {
+                let Some(undecided) = result.map_err(|error| RunError::task_failed(&error))? else {
+                    return Ok(IntakeEvent::Handled);
+                };
+                self.undecided.push(*undecided);
+                Ok(IntakeEvent::SinkUnresponsive)
+            }
+            pulled = self.source.pull(budget) => match pulled {
+                Ok(deliveries) => Ok(IntakeEvent::Pulled(deliveries)),
+                Err(SourceError::Again { detail }) => {
+                    self.note_failed_pull(&detail);
+                    Ok(IntakeEvent::Handled)
+                }
+                Err(error) => Err(error.into()),
+            }
+        }
+    }
+
+    fn note_failed_pull(&mut self, detail: &str) {
+        debug!(detail, "the pull failed; jetsink pulls again soon");
+        self.suspicion.restart();
+        if let Some(left) = self.source.take_left_behind() {
+            self.suspicion.left_behind(left, Instant::now());
+        }
+    }
+
+    /// Takes the deliveries of one pull into memory, and passes those to be written to `output`.
+    pub(super) fn accept(&mut self, deliveries: Vec<Received>, output: &mut Output, now: Instant) {
+        self.count(&deliveries, now);
+        let mut markers = Vec::new();
+        for delivery in deliveries {
+            match delivery.into_marker(self.stream_makes_markers) {
+                Ok(marker) => markers.push(marker),
+                Err(delivery) => self.accept_message(*delivery, output, now),
+            }
+        }
+        if !markers.is_empty() {
+            self.acknowledge_markers(markers);
+        }
+    }
+
+    fn count(&mut self, deliveries: &[Received], now: Instant) {
+        // Messages without a consumer sequence were read from the stream, not delivered.
+        let counts = deliveries
+            .iter()
+            .map(Received::envelope)
+            .filter(|envelope| envelope.consumer_sequence > 0)
+            .map(|envelope| envelope.delivery_count);
+        self.suspicion
+            .arrived(counts.clone().max().unwrap_or(0), now);
+        self.metrics.messages_received.add(counts.clone().count());
+        let redeliveries = counts.filter(|count| *count > 1).count();
+        self.metrics.redeliveries_received.add(redeliveries);
+    }
+
+    fn acknowledge_markers(&mut self, markers: Vec<Marker>) {
+        info!(
+            count = markers.len(),
+            "jetsink acknowledges markers that the server has stored for deleted or expired messages, and does not write them to the sink"
+        );
+        self.metrics.markers_acknowledged.add(markers.len());
+        let settler = Arc::clone(&self.settler);
+        self.tasks.spawn(async move {
+            settler.acknowledge_markers(markers).await;
+            None
+        });
+    }
+
+    /// Takes one delivery into memory, unless a copy of the message is there already.
+    fn accept_message(&mut self, received: Received, output: &mut Output, now: Instant) {
+        let envelope = received.envelope();
+        if envelope.body == Body::Lost && self.in_hand.holds_sequence(envelope.stream_sequence) {
+            // This delivery reports a message as lost that is still in memory. The server delivers
+            // the advisory again, and jetsink then checks again.
+            return;
+        }
+        match self.in_hand.arrive(received, now) {
+            Arrival::First(received) => self.route(received, output, now),
+            Arrival::Copy { replaced } => {
+                self.metrics.second_deliveries.increment();
+                self.metrics.deliveries_dropped.add(usize::from(replaced));
+            }
+        }
+    }
+
+    /// Decides where a delivery goes: to the sink, to the dead-letter stream, or first to the
+    /// question whether the sink has it already.
+    fn route(&mut self, received: Received, output: &mut Output, now: Instant) {
+        let reason = received.verdict().map(|verdict| verdict.reason);
+        let is_at_crash_limit = received.envelope().delivery_count >= self.binding.crash_limit();
+        if reason == Some(ReasonCode::UndeliverableMessage) {
+            // No client can receive it, so no sink has it.
+            match received.into_rejected() {
+                Ok(rejected) => self.parking.reject(rejected),
+                Err(received) => output.push(*received, now),
+            }
+        } else if reason.is_some() || is_at_crash_limit {
+            let unread = Arc::clone(&self.unread);
+            self.tasks
+                .spawn(async move { unread.settle(received).await.err() });
+        } else {
+            output.push(received, now);
+        }
+    }
+
+    /// Routes the messages again for which the sink did not say whether it has them.
+    pub(super) fn route_undecided(&mut self, output: &mut Output, now: Instant) {
+        for received in self.take_undecided() {
+            self.route(received, output, now);
+        }
+    }
+
+    /// Takes the messages for which the sink did not say whether it has them.
+    pub(super) fn take_undecided(&mut self) -> Vec<Received> {
+        std::mem::take(&mut self.undecided)
+    }
+
+    /// Whether no pull is open, and no message is in the care of the intake.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.has_open_pulls() && self.tasks.is_empty() && self.undecided.is_empty()
+    }
+
+    pub(super) fn open_pulls(&self) -> usize {
+        self.source.open_pulls()
+    }
+
+    pub(super) fn has_open_pulls(&self) -> bool {
+        self.open_pulls() > 0
+    }
+
+    /// See [`Source::withdraw`].
+    pub(super) fn withdraw_pulls(&mut self) {
+        self.source.withdraw();
+    }
+
+    /// See [`Source::stay_pinned`].
+    pub(super) fn stay_pinned(&mut self, stays: bool) {
+        self.source.stay_pinned(stays);
+    }
+
+    /// See [`Source::finish`].
+    pub(super) fn finish(&mut self) {
+        self.source.finish();
+    }
+
+    pub(super) fn note_ack_floor(&mut self, ack_floor: u64) {
+        self.suspicion.settled_up_to(ack_floor);
+    }
+
+    /// How many messages the batches can have together.
+    pub(super) const fn permits(&self) -> usize {
+        self.permits
+    }
+
+    /// How many messages can be in memory now: fewer than the permits after a start or a crash.
+    pub(super) const fn cap(&self) -> usize {
+        self.suspicion.cap()
+    }
+
+    /// How many more messages the cap allows, if `tried` of those in memory have been in a write.
+    pub(super) fn room(&self, tried: usize) -> usize {
+        let in_flight = self.in_hand.usage().batches.messages;
+        self.suspicion.room(in_flight, tried, Instant::now())
+    }
+}
+
+#[cfg(test)]
+impl Intake {
+    /// An intake with these permits, after so many pulls that brought new messages.
+    pub(super) fn pretend_pulls(&mut self, permits: usize, pulls: usize) {
+        self.permits = permits;
+        self.suspicion = Suspicion::new(permits, 10);
+        for _ in 0..pulls {
+            self.suspicion.arrived(1, Instant::now());
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Messages that must be neither checked nor written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::warn;
+
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::delivery::{Recalled, Received, Rejection, Sink};
+use crate::message::envelope::Body;
+use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::settlement::Settler;
+use crate::telemetry::Metrics;
+
+/// Decides about messages by asking the sink, without reading them.
+pub(in crate::runner) struct Unread {
+    sink: Arc<dyn Sink>,
+    /// For the sink's response.
+    timeout: Duration,
+    settler: Arc<Settler>,
+    parking: Arc<Parking>,
+    metrics: Arc<Metrics>,
+}
+
+impl Unread {
+    pub(in crate::runner) fn new(
+        sink: &Arc<dyn Sink>,
+        timeout: Duration,
+        settler: &Arc<Settler>,
+        parking: &Arc<Parking>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            sink: Arc::clone(sink),
+            timeout,
+            settler: Arc::clone(settler),
+            parking: Arc::clone(parking),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Settles a message without reading it, since it has reached the crash limit, the server gave
+    /// up on it, or another client terminated it. If the sink has the message, jetsink acknowledges
+    /// it: a server or a daemon that is killed between commit and ack also raises the count.
+    /// Otherwise the message is dead-lettered.
+    ///
+    /// # Errors
+    /// Returns the message if the sink does not say in time whether it has the message.
+    pub(super) async fn settle(&self, received: Received) -> Result<(), Box<Received>> {
+        let received = match received.recall(&*self.sink, self.timeout).await {
+            Recalled::Stored(committed) => {
+                self.settler.acknowledge(vec![committed]).await;
+                return Ok(());
+            }
+            Recalled::Unknown(received) => received,
+            Recalled::NoAnswer(received) => return Err(received),
+        };
+        match received.into_rejected() {
+            Ok(rejected) => {
+                self.metrics
+                    .messages_lost
+                    .add(usize::from(rejected.envelope().body == Body::Lost));
+                self.parking
+                    .log(Event::GivenUp, rejected.envelope(), rejected.rejection());
+                self.parking.reject(rejected);
+            }
+            Err(received) => {
+                let deliveries = received.envelope().delivery_count;
+                warn!(
+                    stream_sequence = received.identity().sequence,
+                    subject = received.envelope().subject,
+                    deliveries,
+                    "the message was delivered delivery.crash_limit times and perhaps crashes jetsink: jetsink publishes a dead letter without reading it"
+                );
+                self.parking.reject(received.reject_unread(Rejection {
+                    stage: Stage::Delivery,
+                    reason: ReasonCode::SuspectedCrash,
+                    error_type: ErrorType::UndeliverableMessage,
+                    detail: format!(
+                        "delivered {deliveries} times and never settled; dead-lettered unread"
+                    ),
+                    quote: None,
+                }));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! Fits the limits of the settings to what the bound durable allows.
+
+use tracing::{info, warn};
+
+use super::in_hand::Load;
+use super::settings::DeliverySettings;
+use crate::delivery::Budget;
+
+/// The batch size and the limits of memory, lowered to what the durable allows. All messages in
+/// memory, with the parked ones, must stay below its `max_ack_pending`. Otherwise the server would
+/// deliver nothing new.
+pub(super) fn fit_memory(
+    settings: &DeliverySettings,
+    max_ack_pending: Option<usize>,
+) -> (usize, Load) {
+    let mut batch_size = settings.batch_size;
+    let wanted = settings
+        .batch_size
+        .saturating_mul(settings.max_in_flight_batches)
+        .max(1);
+    let limit = max_ack_pending
+        .filter(|limit| *limit > 0)
+        .unwrap_or(usize::MAX);
+    let parked = settings
+        .max_parked
+        .unwrap_or_else(|| (limit / 4).min(wanted / 4))
+        .clamp(1, limit.div_ceil(2));
+    let permits = wanted.min(limit.saturating_sub(parked)).max(1);
+    if permits < wanted {
+        batch_size = batch_size.min(permits.div_ceil(2)).max(1);
+        info!(
+            max_ack_pending = limit,
+            batch_size,
+            needed = wanted.saturating_add(settings.max_parked.unwrap_or(wanted / 4).max(1)),
+            "the durable allows fewer unsettled messages than the batches need, so jetsink uses fewer or smaller batches; for full \
+             batches set max_ack_pending of the durable to the number in `needed`"
+        );
+    }
+    let bytes = settings
+        .batch_bytes
+        .saturating_mul(settings.max_in_flight_batches);
+    let bounds = Load {
+        batches: Budget {
+            messages: permits,
+            bytes,
+        },
+        parked: Budget {
+            messages: parked,
+            bytes: settings.parked_bytes,
+        },
+    };
+    (batch_size, bounds)
+}
+
+/// The crash limit must be below `max_deliver`, since the server gives up after the last delivery.
+/// But if `max_deliver` is 2 or 3, the limit equals it: otherwise a single crash could dead-letter
+/// all messages in memory.
+pub(super) fn fit_crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 {
+    match max_deliver {
+        Some(max_deliver) if max_deliver <= configured => {
+            let limit = if max_deliver > 3 {
+                max_deliver - 1
+            } else {
+                max_deliver.max(2)
+            };
+            warn!(
+                max_deliver,
+                crash_limit = limit,
+                "max_deliver of the durable is not above delivery.crash_limit, so jetsink uses a lower crash_limit; to avoid this, set max_deliver = -1"
+            );
+            limit
+        }
+        Some(_) | None => configured,
+    }
+}

@@ -1,0 +1,189 @@
+//! Reads the state of the durable regularly: for metrics, for the sink, and to notice a durable
+//! that was replaced or a loop that stands still.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::binding::{Bound, CurrentBinding};
+use super::outcome::RunError;
+use super::settings::DeliverySettings;
+use super::standstill::{Position, Standstill};
+use crate::delivery::{ConsumerFacts, Sink, SourceError};
+use crate::telemetry::Metrics;
+
+/// The part of the loop that asks the server about the durable.
+#[derive(Debug)]
+pub(super) struct Monitor {
+    /// A graceful stop does not wait for these.
+    requests: JoinSet<Response>,
+    /// When the next regular request is due; `None` while one is in flight or no durable is bound.
+    next_request: Option<Instant>,
+    /// `delivery.watch_interval`.
+    interval: Duration,
+    standstill: Standstill,
+    /// Everything up to this stream sequence is known to be settled.
+    ack_floor: watch::Sender<u64>,
+    binding: Arc<CurrentBinding>,
+    metrics: Arc<Metrics>,
+}
+
+/// Why the state of the durable is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Occasion {
+    Regular,
+    /// To see whether other daemons pull.
+    Handover,
+}
+
+/// The server's response to one request.
+#[derive(Debug)]
+pub(super) struct Response {
+    pub(super) facts: Result<ConsumerFacts, SourceError>,
+    pub(super) occasion: Occasion,
+    bound: Arc<Bound>,
+}
+
+impl Monitor {
+    pub(super) fn new(
+        settings: &DeliverySettings,
+        binding: &Arc<CurrentBinding>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        // A write, its retry after the longest delay, and the time until the next check.
+        let longest_round =
+            2 * (settings.write_timeout + settings.retry.max) + settings.watch_interval;
+        Self {
+            requests: JoinSet::new(),
+            next_request: None,
+            interval: settings.watch_interval,
+            standstill: Standstill::new(longest_round, Instant::now()),
+            ack_floor: watch::Sender::new(0),
+            binding: Arc::clone(binding),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    pub(super) fn bind(&mut self, max_ack_pending: Option<usize>, now: Instant) {
+        self.standstill.begin(max_ack_pending, now);
+        self.next_request = Some(now);
+    }
+
+    pub(super) const fn unbind(&mut self) {
+        self.next_request = None;
+    }
+
+    pub(super) const fn next_wake(&self) -> Option<Instant> {
+        self.next_request
+    }
+
+    pub(super) fn request_if_due(&mut self, now: Instant) {
+        if self.next_request.take_if(|due| *due <= now).is_some() {
+            self.request(Occasion::Regular);
+        }
+    }
+
+    /// Asks for the state of the durable, if one is bound.
+    pub(super) fn request(&mut self, occasion: Occasion) {
+        let Some(bound) = self.binding.get() else {
+            return;
+        };
+        self.requests.spawn(async move {
+            let facts = bound.watch.facts().await;
+            Response {
+                facts,
+                occasion,
+                bound,
+            }
+        });
+    }
+
+    /// Waits for a response. `None`: it belongs to an earlier binding. Cancel-safe.
+    pub(super) async fn next_response(&mut self) -> Result<Option<Response>, RunError> {
+        let Some(response) = self.requests.join_next().await else {
+            return std::future::pending().await;
+        };
+        let response = response.map_err(|error| RunError::task_failed(&error))?;
+        let current = self.binding.get();
+        let is_current = current.is_some_and(|bound| Arc::ptr_eq(&bound, &response.bound));
+        Ok(is_current.then_some(response))
+    }
+
+    /// Publishes the state that a response has. `None`: the request has failed.
+    ///
+    /// # Errors
+    /// The durable is gone or has changed, so its binding must end.
+    pub(super) fn accept(
+        &mut self,
+        response: Response,
+        now: Instant,
+    ) -> Result<Option<ConsumerFacts>, SourceError> {
+        if response.occasion == Occasion::Regular {
+            self.next_request = Some(now + self.interval);
+        }
+        let facts = match response.facts {
+            Ok(facts) => facts,
+            Err(error @ (SourceError::Gone { .. } | SourceError::Changed { .. })) => {
+                return Err(error);
+            }
+            Err(error) => {
+                warn!(%error, "jetsink cannot read the state of the durable; it still stores messages, and asks again later");
+                return Ok(None);
+            }
+        };
+        if facts.incarnation != response.bound.durable.incarnation {
+            let detail = "the durable was replaced, or restored from a copy".into();
+            return Err(SourceError::Gone { detail });
+        }
+        self.metrics.consumer_pending.set(facts.pending);
+        self.metrics.consumer_ack_pending.set(facts.ack_pending);
+        self.metrics.consumer_redelivered.set(facts.redelivered);
+        self.metrics.consumer_ack_floor.set(facts.ack_floor);
+        self.ack_floor.send_replace(facts.ack_floor);
+        Ok(Some(facts))
+    }
+
+    /// Checks whether messages move. If that is in doubt, the next request comes sooner.
+    pub(super) fn check_progress(
+        &mut self,
+        facts: ConsumerFacts,
+        position: Position,
+        now: Instant,
+    ) {
+        self.standstill.check(facts, position, now);
+        let delay = self
+            .standstill
+            .next_check(self.interval, position.in_flight);
+        self.next_request = self.next_request.map(|_| now + delay);
+    }
+
+    /// Deliveries have come, or a round has ended.
+    pub(super) fn note_progress(&mut self, now: Instant) {
+        self.standstill.moved(now);
+    }
+
+    /// The text for readiness while nothing moves.
+    pub(super) fn standstill(&self) -> Option<Arc<str>> {
+        self.standstill.detail()
+    }
+
+    /// Tells the sink each new ack floor, so that it can forget older messages. Run it as a task of
+    /// its own: if the sink hangs, neither the loop nor a stop must wait. Never ends.
+    pub(super) fn forward_ack_floor(
+        &self,
+        sink: Arc<dyn Sink>,
+    ) -> impl Future<Output = ()> + use<> {
+        let ack_floor = self.ack_floor.clone();
+        async move {
+            let mut latest = ack_floor.subscribe();
+            while latest.changed().await.is_ok() {
+                let sequence = *latest.borrow_and_update();
+                sink.note_ack_floor(sequence).await;
+            }
+        }
+    }
+}

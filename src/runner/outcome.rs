@@ -1,0 +1,32 @@
+//! How a run ends.
+
+use tokio::task::JoinError;
+
+use crate::delivery::SourceError;
+
+/// How a graceful stop ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ended {
+    /// Every message in memory was stored or given back in time.
+    pub drained: bool,
+    /// Messages that are neither stored nor given back.
+    pub unfinished: usize,
+}
+
+/// Why a binding ended. The messages in memory stay there.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum RunError {
+    /// The source has ended. This is never [`SourceError::Again`].
+    #[error(transparent)]
+    Ended(#[from] SourceError),
+    /// An invariant is broken: a mistake in this program.
+    #[error("internal error: {0}")]
+    Bug(String),
+}
+
+impl RunError {
+    /// A task of the runner has panicked.
+    pub(super) fn task_failed(error: &JoinError) -> Self {
+        Self::Bug(error.to_string())
+    }
+}

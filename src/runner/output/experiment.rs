@@ -1,0 +1,364 @@
+//! When failed messages are tried again (docs/internals/guarantees.md#blame).
+//!
+//! A failed message is tried again once. Each further try waits until the sink has stored something
+//! else: only then can it tell anything about the message. While nothing is stored, trials find out
+//! whether the sink works: the oldest message and one other, with growing delays. When new messages
+//! fail too, the flow is narrowed to these trials.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::lanes::End;
+use super::queues::Queues;
+use super::round::{Purpose, RoundOutcome};
+use super::track_record::{FAILURES_OF_AN_OUTAGE, TrackRecord};
+use crate::runner::attempts::Cause;
+use crate::runner::delays::Delays;
+use crate::runner::work::{Tried, Work};
+
+/// The most writes in one round of records that are written in small batches.
+const WRITES_OF_A_ROUND: usize = 32;
+
+/// Chooses the failed records for further rounds, and the time for those rounds.
+#[derive(Debug)]
+pub(super) struct Experiment {
+    series: Series,
+    is_trial_running: bool,
+    is_probing: bool,
+    /// `delivery.strict`.
+    strict: bool,
+    sink_name: &'static str,
+    track_record: Arc<Mutex<TrackRecord>>,
+    delays: Arc<Delays>,
+}
+
+/// The trials since the last success.
+#[derive(Debug)]
+struct Series {
+    /// The successful writes of the sink when the series began.
+    successes: u64,
+    failed_trials: u32,
+    /// When the next trial is due.
+    next_trial: Instant,
+    /// When a trial is due that has a message which has not failed yet. This comes sooner, so that
+    /// a series of bad messages does not delay the good ones behind it for long.
+    next_new_message: Instant,
+    /// How many untried messages a narrowed flow holds. Each trial with an unclear failure doubles
+    /// it, so that the newest message soon lies behind a long series of bad ones.
+    lookahead: usize,
+    /// The log has said that nothing succeeds.
+    is_announced: bool,
+}
+
+/// What the output must do after a failed round.
+#[derive(Clone, Copy, Debug, Default)]
+#[must_use]
+pub(super) struct FollowUp {
+    /// The failures have only begun, so it is too early to hand messages over to other daemons.
+    pub(super) postpones_handover: bool,
+    /// Writes that time out can mean a sink that hangs, and then a hold is right.
+    pub(super) needs_probe: bool,
+}
+
+impl Series {
+    const fn new(successes: u64, now: Instant) -> Self {
+        Self {
+            successes,
+            failed_trials: 0,
+            next_trial: now,
+            next_new_message: now,
+            lookahead: 1,
+            is_announced: false,
+        }
+    }
+}
+
+impl Experiment {
+    pub(super) fn new(
+        strict: bool,
+        sink_name: &'static str,
+        track_record: Arc<Mutex<TrackRecord>>,
+        delays: &Arc<Delays>,
+    ) -> Self {
+        Self {
+            series: Series::new(0, Instant::now()),
+            is_trial_running: false,
+            is_probing: false,
+            strict,
+            sink_name,
+            track_record,
+            delays: Arc::clone(delays),
+        }
+    }
+
+    fn successes(&self) -> u64 {
+        self.track_record.lock().successes
+    }
+
+    /// Whether so many new messages have failed in a row that jetsink suspects the sink.
+    pub(super) fn seems_down(&self) -> bool {
+        self.track_record.lock().failures_in_a_row >= FAILURES_OF_AN_OUTAGE
+    }
+
+    /// The last error since the last success.
+    pub(super) fn last_error(&self) -> Option<Arc<str>> {
+        self.track_record.lock().last_error.clone()
+    }
+
+    /// Whether only trials are written. A strict lane waits for its first record instead.
+    pub(super) fn is_narrowed(&self) -> bool {
+        !self.strict && self.seems_down()
+    }
+
+    /// Whether messages wait here that another daemon can perhaps store.
+    pub(super) fn nothing_succeeds(&self) -> bool {
+        self.seems_down()
+            || (self.series.failed_trials > 0 && self.series.successes == self.successes())
+    }
+
+    /// How many more messages the next trial wants to choose from. `None`: the flow is not
+    /// narrowed.
+    pub(super) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
+        self.is_narrowed()
+            .then(|| self.series.lookahead.saturating_sub(queues.lanes.len()))
+    }
+
+    /// Other daemons can store what this one would pull ahead.
+    pub(super) const fn reset_lookahead(&mut self) {
+        self.series.lookahead = 1;
+    }
+
+    /// When a trial can become due.
+    pub(super) const fn wakes(&self) -> [Instant; 2] {
+        [self.series.next_trial, self.series.next_new_message]
+    }
+
+    /// Whether the waiting records can only be decided if another message comes.
+    pub(super) fn needs_witness(&self, queues: &Queues, settles_together: bool) -> bool {
+        if !queues.lanes.is_empty() {
+            return false;
+        }
+        let undecided = || {
+            queues
+                .retries
+                .iter()
+                .filter(|tried| !waits_for_partition(tried))
+        };
+        let successes = self.successes();
+        // Where one acknowledgement settles many messages, each witness stays unsettled behind the
+        // waiting record, so none must be wasted.
+        let has_unused_witness =
+            settles_together && undecided().any(|tried| tried.history.has_seen_success(successes));
+        undecided().next().is_some() && !has_unused_witness
+    }
+
+    /// Sets the time of the next trial after a round.
+    pub(super) fn note_round(&mut self, outcome: &RoundOutcome, now: Instant) -> FollowUp {
+        self.restart_after_success(now);
+        let was_trial = outcome.purpose == Purpose::Trial;
+        self.is_trial_running &= !was_trial;
+        if !outcome.failed || outcome.hold.is_some() {
+            return FollowUp::default();
+        }
+        let postpones_handover =
+            !self.nothing_succeeds() || (!self.series.is_announced && self.seems_down());
+        let (failures, last_error) = {
+            let track_record = self.track_record.lock();
+            (
+                track_record.failures_in_a_row,
+                track_record.last_error.clone(),
+            )
+        };
+        let seems_down = failures >= FAILURES_OF_AN_OUTAGE;
+        let series = &mut self.series;
+        // A rehearsal is a success too, and then there is no error.
+        if was_trial && last_error.is_some() {
+            series.failed_trials = series.failed_trials.saturating_add(1);
+        }
+        if was_trial && outcome.is_unclear && seems_down {
+            series.lookahead = series.lookahead.saturating_mul(2);
+        }
+        series.next_trial = now + self.delays.retry(series.failed_trials + 1);
+        series.next_new_message = now + self.delays.retry(failures / FAILURES_OF_AN_OUTAGE);
+        if seems_down && !series.is_announced {
+            series.is_announced = true;
+            warn!(
+                sink = self.sink_name,
+                detail = last_error.as_deref(),
+                "the sink is down, or these messages are wrong: jetsink tries single messages until one is stored"
+            );
+        }
+        let needs_probe = seems_down && outcome.is_unclear && !self.is_probing;
+        self.is_probing |= needs_probe;
+        FollowUp {
+            postpones_handover,
+            needs_probe,
+        }
+    }
+
+    /// The probe that [`FollowUp::needs_probe`] asked for has ended.
+    pub(super) const fn end_probe(&mut self) {
+        self.is_probing = false;
+    }
+
+    fn restart_after_success(&mut self, now: Instant) {
+        let successes = self.successes();
+        if successes == self.series.successes {
+            return;
+        }
+        if self.series.is_announced {
+            info!(
+                sink = self.sink_name,
+                "the sink works again: it has stored a message"
+            );
+        }
+        self.series = Series::new(successes, now);
+    }
+
+    /// After a hold, every record that only met the outage gets its next try. It comes before all
+    /// newer ones, so an outage does not change the order.
+    pub(super) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
+        self.series.next_trial = now;
+        if !self.is_narrowed() {
+            return_to_lanes(queues, now, |tried| tried.due <= now);
+        }
+    }
+
+    /// Takes the records that are due and have a reason for another try, as the work of
+    /// `most_rounds` rounds at the most. Those above suspicion go back to their lanes instead.
+    pub(super) fn take_retries(
+        &self,
+        queues: &mut Queues,
+        most_rounds: usize,
+        now: Instant,
+    ) -> Vec<Vec<Work>> {
+        let mut rounds = Vec::new();
+        if queues.retries.is_empty() || !queues.suspects.is_empty() {
+            return rounds;
+        }
+        let successes = self.successes();
+        let is_narrowed = self.is_narrowed();
+        let is_ready =
+            |tried: &Tried| tried.due <= now && has_reason_to_retry(tried, successes, is_narrowed);
+        if !is_narrowed {
+            return_to_lanes(queues, now, is_ready);
+        }
+        let is_wanted =
+            |tried: &Tried| is_ready(tried) && (!is_narrowed || waits_for_partition(tried));
+        let kind = |tried: &Tried| {
+            (
+                tried.history.largest_batch,
+                tried.history.is_throttled_alone(),
+            )
+        };
+        while rounds.len() < most_rounds
+            && let Some(first) = queues.retries.iter().find(|tried| is_wanted(tried))
+        {
+            let wanted = kind(first);
+            let size = first
+                .history
+                .largest_batch
+                .saturating_mul(WRITES_OF_A_ROUND);
+            let size = size.min(queues.lanes.batch_size());
+            let work = queues
+                .retries
+                .extract_if(.., |tried| is_wanted(tried) && kind(tried) == wanted);
+            rounds.push(work.take(size).map(Work::Again).collect());
+        }
+        rounds
+    }
+
+    /// Takes the messages of a trial, if one is due and a round `may_start`.
+    pub(super) fn take_trial(
+        &mut self,
+        queues: &mut Queues,
+        may_start: bool,
+        now: Instant,
+    ) -> Option<Vec<Work>> {
+        let is_narrowed = self.is_narrowed();
+        if queues.retries.is_empty() && !is_narrowed {
+            return None;
+        }
+        self.restart_after_success(now);
+        let has_new_message = is_narrowed && !queues.lanes.is_empty();
+        let is_due = self.series.next_trial <= now
+            || (has_new_message && self.series.next_new_message <= now);
+        if !is_due || self.is_trial_running || !may_start {
+            return None;
+        }
+        // A message that perhaps crashes jetsink is written alone, after those before it.
+        if !queues.suspects.is_empty() && queues.lanes.is_empty() {
+            return None;
+        }
+        let take_new = |queues: &mut Queues, end| {
+            has_new_message
+                .then(|| queues.lanes.take_one(end))
+                .flatten()
+        };
+        let oldest = self
+            .take_waiting(queues, now, |tried| tried.record.identity())
+            .or_else(|| take_new(queues, End::Oldest));
+        // The newest message has the least in common with the oldest one.
+        let other = take_new(queues, End::Newest).or_else(|| {
+            self.take_waiting(queues, now, |tried| {
+                (tried_alone_at(tried), Reverse(tried.record.identity()))
+            })
+        });
+        let work: Vec<_> = oldest.into_iter().chain(other).collect();
+        self.is_trial_running = !work.is_empty();
+        self.is_trial_running.then_some(work)
+    }
+
+    /// Takes the record with the lowest `key` among those that only a trial can move.
+    fn take_waiting<Key: Ord>(
+        &self,
+        queues: &mut Queues,
+        now: Instant,
+        key: impl Fn(&Tried) -> Key,
+    ) -> Option<Work> {
+        let successes = self.successes();
+        let is_narrowed = self.is_narrowed();
+        let candidates = queues.retries.iter().enumerate().filter(|(_, tried)| {
+            tried.due <= now
+                && !waits_for_partition(tried)
+                && (is_narrowed || !has_reason_to_retry(tried, successes, false))
+        });
+        let (index, _) = candidates.min_by_key(|(_, tried)| key(tried))?;
+        Some(Work::Again(queues.retries.remove(index)))
+    }
+}
+
+/// Returns each record to its position in the order, if it `is_ready` and nothing suggests that it
+/// is the cause of its failures.
+fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Tried) -> bool) {
+    let returning = queues.retries.extract_if(.., |tried| {
+        is_ready(tried)
+            && tried.history.failures_among_successes == 0
+            && !waits_for_partition(tried)
+    });
+    queues
+        .lanes
+        .put_first(returning.map(Work::Again).collect(), now);
+}
+
+/// Whether the next try is worth more than the last one.
+fn has_reason_to_retry(tried: &Tried, successes: u64, is_narrowed: bool) -> bool {
+    waits_for_partition(tried)
+        || tried.history.has_seen_success(successes)
+        || (tried.history.failures == 1 && !is_narrowed)
+}
+
+fn waits_for_partition(tried: &Tried) -> bool {
+    tried.history.cause() == Some(Cause::PartitionDown)
+}
+
+/// When the record last failed; `None` if it has only failed together with others.
+fn tried_alone_at(tried: &Tried) -> Option<Instant> {
+    let history = &tried.history;
+    let was_alone = history.largest_batch == 1 || history.is_isolated;
+    history.last.filter(|_| was_alone).map(|last| last.at)
+}

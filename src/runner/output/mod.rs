@@ -1,0 +1,600 @@
+//! Output: forms batches, runs their rounds, and decides when failed records are tried again.
+//!
+//! [`Output`] is the part of the loop. Each round is a task that uses the shared [`Rounds`].
+
+mod admit;
+mod blame;
+mod experiment;
+mod handover;
+mod hold;
+mod lanes;
+mod queues;
+mod refusals;
+mod round;
+mod track_record;
+mod wait_report;
+mod writer;
+mod writes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+pub(super) use self::blame::Blame;
+use self::experiment::Experiment;
+use self::handover::Handover;
+use self::hold::{Change, Hold};
+use self::lanes::Ready;
+use self::queues::Queues;
+pub(super) use self::round::Rounds;
+use self::round::{Purpose, RoundOutcome};
+use self::wait_report::WaitReport;
+pub(super) use self::writer::Writer;
+use super::dead_letters::TRIAL;
+use super::delays::Delays;
+use super::in_hand::{InHand, Load};
+use super::outcome::RunError;
+use super::settings::DeliverySettings;
+use super::settlement::Redelivery;
+use super::work::Work;
+use crate::delivery::Received;
+use crate::disposition::Fault;
+use crate::telemetry::{BatchEnd, Metrics};
+
+/// The part of the loop that gets messages into the sink.
+pub(super) struct Output {
+    queues: Queues,
+    hold: Hold,
+    experiment: Experiment,
+    handover: Handover,
+    wait_report: WaitReport,
+    /// `delivery.dead_letter_sequences`, as of the last reload.
+    abandoned: watch::Receiver<Vec<u64>>,
+    phase: Phase,
+    /// Work on messages in memory. A graceful stop waits for these tasks.
+    tasks: JoinSet<Finished>,
+    /// A graceful stop does not wait for these.
+    probes: JoinSet<Finished>,
+    /// Rounds that are running.
+    running: usize,
+    /// Those of them that retry waiting records.
+    retrying: usize,
+    max_in_flight_batches: usize,
+    linger: Duration,
+    rounds: Arc<Rounds>,
+    in_hand: Arc<InHand>,
+    metrics: Arc<Metrics>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Running,
+    Stopping,
+    /// The stop has no time to send all messages in memory.
+    OutOfTime,
+}
+
+/// The result of a task of the output.
+#[derive(Debug)]
+enum Finished {
+    Round(RoundOutcome),
+    /// Settlements that belong to no round were sent.
+    Settled,
+    /// Messages were given back to the server, except these.
+    Kept(Vec<Work>),
+    HoldProbe(Result<(), Fault>),
+    /// A probe after writes that failed with an unclear error.
+    OutageProbe(Result<(), Fault>),
+}
+
+/// What the output has waited for, and handled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OutputEvent {
+    RoundEnded,
+    Other,
+}
+
+/// How the other parts limit new rounds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RoundLimits {
+    /// Only the trial of the breaker can run: one small round at a time.
+    pub(super) is_breaker_open: bool,
+    /// The intake pulls nothing while so many messages are in memory.
+    pub(super) intake_cap: usize,
+}
+
+impl Output {
+    pub(super) fn new(
+        rounds: Rounds,
+        settings: &DeliverySettings,
+        in_hand: &Arc<InHand>,
+        delays: &Arc<Delays>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        let writer = &rounds.writer;
+        let track_record = rounds.blame.track_record();
+        Self {
+            queues: Queues::new(settings, writer.sink_limits()),
+            hold: Hold::new(writer, delays, metrics),
+            experiment: Experiment::new(settings.strict, writer.sink_name(), track_record, delays),
+            handover: Handover::default(),
+            wait_report: WaitReport::new(Instant::now()),
+            abandoned: watch::channel(settings.dead_letter_sequences.clone()).1,
+            phase: Phase::Running,
+            tasks: JoinSet::new(),
+            probes: JoinSet::new(),
+            running: 0,
+            retrying: 0,
+            max_in_flight_batches: settings.max_in_flight_batches,
+            linger: settings.linger,
+            rounds: Arc::new(rounds),
+            in_hand: Arc::clone(in_hand),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Takes over the batch size that a new binding allows, and its ack wait.
+    pub(super) fn bind(&mut self, batch_size: usize, ack_wait: Duration, now: Instant) {
+        self.queues.lanes.set_batch_size(batch_size);
+        self.handover.bind(ack_wait, now);
+    }
+
+    /// Follows the changes of `delivery.dead_letter_sequences`.
+    pub(super) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
+        self.abandoned = sequences;
+    }
+
+    /// Queues a new delivery for the sink.
+    pub(super) fn push(&mut self, received: Received, now: Instant) {
+        self.queues.push(received, now);
+    }
+
+    // Starting rounds
+
+    /// Starts every round that can start now.
+    pub(super) fn start_rounds(&mut self, limits: RoundLimits, now: Instant) {
+        // New messages keep half of the rounds, since the waiting ones can be slow to fail.
+        let for_retries = self
+            .max_in_flight_batches
+            .div_ceil(2)
+            .saturating_sub(self.retrying);
+        let for_retries = for_retries.min(self.free_rounds(limits));
+        for work in self
+            .experiment
+            .take_retries(&mut self.queues, for_retries, now)
+        {
+            self.start(Ready::out_of_turn(work), Purpose::Retry, limits);
+        }
+        let most_records = if limits.is_breaker_open {
+            TRIAL
+        } else {
+            usize::MAX
+        };
+        while self.free_rounds(limits) > 0 && !self.experiment.is_narrowed() {
+            let linger = self.linger(limits);
+            let Some(batch) = self.queues.lanes.next_batch(now, linger, most_records) else {
+                break;
+            };
+            self.start(batch, Purpose::Store, limits);
+        }
+        if !self.is_writing()
+            && self.queues.lanes.is_empty()
+            && let Some(suspect) = self.queues.suspects.pop_front()
+        {
+            self.start(
+                Ready::out_of_turn(vec![Work::New(suspect)]),
+                Purpose::Store,
+                limits,
+            );
+        }
+        let may_start = self.free_rounds(limits) > 0;
+        if let Some(work) = self.experiment.take_trial(&mut self.queues, may_start, now) {
+            self.start(Ready::out_of_turn(work), Purpose::Trial, limits);
+        }
+    }
+
+    const fn free_rounds(&self, limits: RoundLimits) -> usize {
+        let most = if limits.is_breaker_open {
+            1
+        } else {
+            self.max_in_flight_batches
+        };
+        most.saturating_sub(self.running)
+    }
+
+    /// How long a batch that is not full waits for more messages. `None`: no more can come.
+    fn linger(&self, limits: RoundLimits) -> Option<Duration> {
+        let in_flight = self.in_hand.usage().batches.messages;
+        let may_come =
+            self.phase == Phase::Running && (self.is_writing() || in_flight < limits.intake_cap);
+        may_come.then_some(self.linger)
+    }
+
+    fn start(&mut self, batch: Ready, purpose: Purpose, limits: RoundLimits) {
+        self.metrics.batches.increment(match batch.limit {
+            Some(limit) => limit,
+            None if self.phase != Phase::Running => BatchEnd::Stopping,
+            None if self.linger(limits).is_none() => BatchEnd::Recovery,
+            None => BatchEnd::Linger,
+        });
+        self.running += 1;
+        self.retrying += usize::from(purpose == Purpose::Retry);
+        let rounds = Arc::clone(&self.rounds);
+        self.tasks
+            .spawn(async move { Finished::Round(rounds.run(batch, purpose).await) });
+    }
+
+    /// Gives up on the failed records that `delivery.dead_letter_sequences` lists.
+    pub(super) fn abandon_listed(&mut self) {
+        let listed = self.queues.take_failed(&self.abandoned.borrow());
+        for tried in listed {
+            let rounds = Arc::clone(&self.rounds);
+            self.tasks.spawn(async move {
+                rounds.blame.abandon(tried.record).await;
+                Finished::Settled
+            });
+        }
+    }
+
+    /// When the output needs the loop to wake up, although no task has ended. `next_trial` is that
+    /// of an open breaker, until which no round starts.
+    pub(super) fn next_wake(
+        &self,
+        limits: RoundLimits,
+        next_trial: Option<Instant>,
+        now: Instant,
+    ) -> Option<Instant> {
+        // What is due but could not start waits for other work, whose end wakes the loop.
+        let is_ahead = |wake: &Instant| *wake > now;
+        if self.is_held() || next_trial.is_some() {
+            let end = if self.is_held() {
+                self.hold.next_probe()
+            } else {
+                next_trial
+            };
+            return end
+                .into_iter()
+                .chain(self.handover.due())
+                .filter(is_ahead)
+                .min();
+        }
+        let retries = self.queues.retries.iter().map(|tried| tried.due);
+        retries
+            .chain(self.experiment.wakes())
+            .chain(self.queues.lanes.next_wake(now, self.linger(limits)))
+            .filter(is_ahead)
+            .min()
+    }
+
+    // The results of tasks
+
+    /// Waits until a task ends, and handles its result. Cancel-safe.
+    pub(super) async fn next_event(&mut self) -> Result<OutputEvent, RunError> {
+        let finished = tokio::select! {
+            biased;
+            Some(finished) = self.tasks.join_next() => finished,
+            Some(finished) = self.probes.join_next() => finished,
+            else => std::future::pending().await,
+        };
+        match finished.map_err(|error| RunError::task_failed(&error))? {
+            Finished::Round(outcome) => {
+                self.end_round(outcome);
+                return Ok(OutputEvent::RoundEnded);
+            }
+            Finished::Settled => {}
+            Finished::Kept(work) => self.queues.put_back(work),
+            Finished::HoldProbe(result) => {
+                let change = self.hold.note_probe(result);
+                self.follow_hold(change);
+            }
+            Finished::OutageProbe(result) => {
+                self.experiment.end_probe();
+                if let Err(fault) = result
+                    && self.experiment.seems_down()
+                {
+                    self.begin_hold(fault.detail());
+                }
+            }
+        }
+        Ok(OutputEvent::Other)
+    }
+
+    fn end_round(&mut self, outcome: RoundOutcome) {
+        let now = Instant::now();
+        self.running = self.running.saturating_sub(1);
+        self.retrying -= usize::from(outcome.purpose == Purpose::Retry);
+        if outcome.committed {
+            self.hold.note_commit();
+        }
+        if outcome.is_cut_short {
+            self.phase = Phase::OutOfTime;
+        }
+        let follow_up = self.experiment.note_round(&outcome, now);
+        if follow_up.postpones_handover {
+            self.handover.postpone(now);
+        }
+        if follow_up.needs_probe {
+            self.probe(Finished::OutageProbe);
+        }
+        if !outcome.unacknowledged.is_empty() {
+            let settler = Arc::clone(&self.rounds.settler);
+            self.tasks.spawn(async move {
+                settler.acknowledge(outcome.unacknowledged).await;
+                Finished::Settled
+            });
+        }
+        self.queues.put_back(outcome.retries);
+        if let Some(detail) = outcome.hold {
+            self.begin_hold(&detail);
+        } else if outcome.committed || outcome.failed || !self.may_fail_again() {
+            // If writes still fail, readiness now has their error.
+            self.hold.clear_sink_down();
+        }
+    }
+
+    /// Whether a record in memory has perhaps failed at the sink, and can fail again.
+    fn may_fail_again(&self) -> bool {
+        self.is_writing() || self.queues.has_failed_record()
+    }
+
+    // Holds and probes
+
+    /// Stops writing until a probe of the sink passes.
+    pub(super) fn begin_hold(&mut self, detail: &str) {
+        let change = self.hold.begin_outage(detail);
+        self.follow_hold(change);
+    }
+
+    fn follow_hold(&mut self, change: Change) {
+        let now = Instant::now();
+        match change {
+            Change::None => {}
+            Change::OutageBegan => self.handover.postpone(now),
+            Change::OutageEnded => {
+                self.experiment.retry_after_hold(&mut self.queues, now);
+                // A probe does not always see the outage, and readiness would then change with
+                // every hold. So while failed records wait, only a write clears the reason.
+                if !self.may_fail_again() {
+                    self.hold.clear_sink_down();
+                }
+            }
+        }
+    }
+
+    /// Probes the sink before anything more is pulled.
+    pub(super) fn begin_routine_probe(&mut self, now: Instant) {
+        self.hold.begin_routine_probe(now);
+    }
+
+    /// Starts the probe of a hold if it is due, or that of a sink that has been idle.
+    pub(super) fn start_due_probe(&mut self, is_breaker_open: bool, now: Instant) {
+        let is_idle =
+            !self.is_held() && !is_breaker_open && self.in_hand.usage() == Load::default();
+        if is_idle && self.phase == Phase::Running && self.rounds.writer.needs_probe(now) {
+            self.begin_routine_probe(now);
+        }
+        if self.hold.take_due_probe(now) {
+            self.probe(Finished::HoldProbe);
+        }
+    }
+
+    fn probe(&mut self, finished: fn(Result<(), Fault>) -> Finished) {
+        let writer = Arc::clone(&self.rounds.writer);
+        self.probes
+            .spawn(async move { finished(writer.probe().await) });
+    }
+
+    // Giving messages back
+
+    pub(super) const fn handover(&mut self) -> &mut Handover {
+        &mut self.handover
+    }
+
+    /// Whether a waiting message could go to another daemon.
+    pub(super) fn has_work_to_hand_over(&self) -> bool {
+        let mut retries = self.queues.retries.iter();
+        retries.any(|tried| self.rounds.settler.may_give_back(&tried.record.identity()))
+            || !self.queues.lanes.is_empty()
+    }
+
+    /// Gives the waiting messages and the `undecided` ones back for other daemons, as far as their
+    /// delivery counts allow. Returns their number.
+    pub(super) fn hand_over(&mut self, undecided: Vec<Received>) -> usize {
+        self.experiment.reset_lookahead();
+        let settler = &self.rounds.settler;
+        let work = self.queues.take_if(undecided, |work| {
+            settler.may_give_back(&work.envelope().identity())
+        });
+        let count = work.len();
+        self.give_back(work);
+        count
+    }
+
+    /// Begins the graceful stop. Batches that need several writes are continued until
+    /// `sending_ends`.
+    pub(super) fn begin_stop(&mut self, sending_ends: Instant) {
+        self.rounds.stop_sending_at(sending_ends);
+        if self.phase == Phase::Running {
+            self.phase = Phase::Stopping;
+        }
+    }
+
+    /// Lets the messages be written that have arrived during a routine probe.
+    pub(super) const fn skip_routine_probe(&mut self) {
+        self.hold.skip_routine_probe();
+    }
+
+    /// Whether the stop can write no more: the sink is down or too slow, or a strict lane waits.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_held()
+            || self.experiment.is_narrowed()
+            || self.queues.lanes.is_blocked()
+            || self.phase == Phase::OutOfTime
+    }
+
+    /// Gives back all waiting messages and the `undecided` ones, for the stop.
+    pub(super) fn give_back_all(&mut self, undecided: Vec<Received>) {
+        let settler = &self.rounds.settler;
+        let work = self.queues.take_if(undecided, |work| {
+            settler.is_returnable(&work.envelope().identity())
+        });
+        self.give_back(work);
+    }
+
+    /// Gives back the records that wait for a retry, for the stop.
+    pub(super) fn give_back_failed(&mut self) {
+        let settler = &self.rounds.settler;
+        let failed = self
+            .queues
+            .retries
+            .extract_if(.., |tried| settler.is_returnable(&tried.record.identity()));
+        let work = failed.map(Work::Again).collect();
+        self.give_back(work);
+    }
+
+    fn give_back(&mut self, work: Vec<Work>) {
+        if work.is_empty() {
+            return;
+        }
+        let settler = Arc::clone(&self.rounds.settler);
+        self.tasks
+            .spawn(async move { Finished::Kept(settler.give_back(work, Redelivery::Now).await) });
+    }
+
+    // The state, for the other parts
+
+    /// Whether a round is running.
+    pub(super) const fn is_writing(&self) -> bool {
+        self.running > 0
+    }
+
+    /// Whether a batch is in a round or in a lane.
+    pub(super) fn has_batches(&self) -> bool {
+        self.is_writing() || !self.queues.lanes.is_empty()
+    }
+
+    pub(super) fn has_suspects(&self) -> bool {
+        !self.queues.suspects.is_empty()
+    }
+
+    /// Whether no message is in the care of the output.
+    pub(super) fn is_idle(&self) -> bool {
+        self.tasks.is_empty() && self.queues.is_empty()
+    }
+
+    /// Whether no write can begin before a probe has passed.
+    pub(super) const fn is_held(&self) -> bool {
+        self.hold.is_active()
+    }
+
+    /// Whether the hold is for a probe although no write has failed: at the start, or when idle.
+    pub(super) const fn is_routine_probe(&self) -> bool {
+        self.hold.is_routine_probe()
+    }
+
+    /// Whether the hold is for a sink that is down.
+    pub(super) const fn is_outage(&self) -> bool {
+        self.hold.is_outage()
+    }
+
+    /// Whether only trials are written, since new messages fail too.
+    pub(super) fn is_narrowed(&self) -> bool {
+        self.experiment.is_narrowed()
+    }
+
+    /// Whether messages wait here that another daemon can perhaps store.
+    pub(super) fn nothing_succeeds(&self) -> bool {
+        self.experiment.nothing_succeeds()
+    }
+
+    /// Whether the output is slow because of the destination, and not stuck: a long write makes
+    /// progress, or the next try is not due yet.
+    pub(super) fn waits_for_destination(&self) -> bool {
+        if self.is_writing() {
+            self.rounds.writer.is_progressing()
+        } else {
+            !self.queues.retries.is_empty() || self.queues.lanes.is_blocked()
+        }
+    }
+
+    /// How many more messages the next trial wants to choose from. `None`: the flow is not
+    /// narrowed.
+    pub(super) fn wanted_for_trial(&self) -> Option<usize> {
+        self.experiment.wanted_for_trial(&self.queues)
+    }
+
+    /// Whether the output wants no message now, because it tests the sink or is about to hand its
+    /// messages over.
+    pub(super) fn is_testing_sink(&self) -> bool {
+        self.is_held()
+            || (self.nothing_succeeds() && self.handover.is_imminent(Instant::now()))
+            || self
+                .wanted_for_trial()
+                .is_some_and(|wanted| self.is_writing() || wanted == 0)
+    }
+
+    /// Whether waiting records can only be decided if another message comes.
+    pub(super) fn needs_witness(&self) -> bool {
+        let settles_together = self.rounds.settler.settles_together();
+        !self.is_writing()
+            && self
+                .experiment
+                .needs_witness(&self.queues, settles_together)
+    }
+
+    /// How many waiting records have been in a round before.
+    pub(super) fn tried(&self) -> usize {
+        self.queues.tried().count()
+    }
+
+    /// The subject whose lane holds more than its share of `permits`, if one does.
+    pub(super) fn subject_over_share(&self, permits: usize) -> Option<&str> {
+        self.queues.lanes.subject_over_share(permits)
+    }
+
+    // Readiness and metrics
+
+    /// Updates the metrics, and what the log and readiness say about waiting messages.
+    pub(super) fn report(&mut self) {
+        self.metrics.hold_active.set(i64::from(self.is_outage()));
+        let is_sink_down = self.hold.sink_down().is_some();
+        let pacer = self.rounds.writer.pacer();
+        self.wait_report
+            .refresh(&self.in_hand, pacer, is_sink_down, &self.metrics);
+    }
+
+    /// Updates [`slow_writes`](Self::slow_writes).
+    pub(super) fn check_write_speed(&self) {
+        self.rounds.writer.check_speed();
+    }
+
+    /// The text for readiness while the sink is down, or new messages fail and none is stored.
+    pub(super) fn sink_down(&self) -> Option<Arc<str>> {
+        self.hold.sink_down().or_else(|| {
+            // The failed messages may have gone to other daemons.
+            let still_fails = self.experiment.seems_down() && self.may_fail_again();
+            still_fails.then(|| self.experiment.last_error()).flatten()
+        })
+    }
+
+    /// The text for readiness about messages that keep failing.
+    pub(super) fn waiting_messages(&self) -> Option<Arc<str>> {
+        self.wait_report.text()
+    }
+
+    /// The text for readiness while writes take too long.
+    pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
+        self.rounds.writer.slow_writes()
+    }
+}
+
+#[cfg(test)]
+impl Output {
+    /// Ends a hold as a passed probe does while failed records wait.
+    pub(super) fn pretend_probe_passed(&mut self) {
+        let _outage_ended = self.hold.note_probe(Ok(()));
+    }
+}

@@ -1,0 +1,331 @@
+//! One round of one batch: gate → write → settle.
+//!
+//! After a round each record is acknowledged, rejected, given back, or returned to the loop for
+//! another try. A batch never sleeps for a record that failed (adr/0009).
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, OnceLock};
+
+use tokio::time::Instant;
+
+use super::admit::{Admission, Checker};
+use super::blame::{Assessment, Blame, Write};
+use super::lanes::Ready;
+use super::refusals::{Failed, Refusals};
+use super::writer::{SLICE, Writer};
+use crate::delivery::{Admitted, Committed, Gate, Turn, WriteOutcome};
+use crate::disposition::Fault;
+use crate::message::envelope::Identity;
+use crate::runner::attempts::History;
+use crate::runner::dead_letters::Parking;
+use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
+use crate::runner::settlement::{Redelivery, Settler};
+use crate::runner::work::{Tried, Work};
+use crate::telemetry::Metrics;
+
+/// Why a round runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Purpose {
+    #[default]
+    Store,
+    /// To try records again that have failed while others were stored.
+    Retry,
+    /// To find out whether the sink works: each record is written alone, and the round ends at the
+    /// first success.
+    Trial,
+}
+
+/// What a round leaves to its caller.
+#[derive(Debug, Default)]
+pub(super) struct RoundOutcome {
+    pub(super) purpose: Purpose,
+    /// Records for another round.
+    pub(super) retries: Vec<Work>,
+    /// Committed messages whose acknowledgement must wait for earlier ones. The next round does not wait for it.
+    pub(super) unacknowledged: Vec<Committed>,
+    /// Why the sink cannot be reached, if it cannot.
+    pub(super) hold: Option<String>,
+    /// Whether the sink committed anything.
+    pub(super) committed: bool,
+    /// Whether the last write failed in a way that can mean an outage.
+    pub(super) failed: bool,
+    /// Whether it had an unclear error.
+    pub(super) is_unclear: bool,
+    /// Whether records were left unsent because jetsink stops.
+    pub(super) is_cut_short: bool,
+}
+
+/// Runs the rounds of one runner, several at once.
+pub(in crate::runner) struct Rounds {
+    checker: Checker,
+    pub(super) writer: Arc<Writer>,
+    refusals: Refusals,
+    pub(super) blame: Blame,
+    pub(super) settler: Arc<Settler>,
+    parking: Arc<Parking>,
+    /// `delivery.strict`.
+    strict: bool,
+    /// How a failed record comes again, if it does not stay in memory.
+    redelivery: Redelivery,
+    /// When the graceful stop gives up sending the messages of a slow destination.
+    sending_ends: OnceLock<Instant>,
+}
+
+/// A round between its checks and its settlements.
+struct Round<'a> {
+    rounds: &'a Rounds,
+    began: Instant,
+    histories: HashMap<Identity, History>,
+    /// The records of the next writes.
+    groups: VecDeque<Vec<Admitted>>,
+    committed: Vec<Committed>,
+    given_back: Vec<Work>,
+    /// The sink has shown that it still works, so its refusals are about the messages.
+    messages_are_wrong: bool,
+    outcome: RoundOutcome,
+}
+
+impl Rounds {
+    pub(in crate::runner) fn new(
+        gate: &Arc<dyn Gate>,
+        settings: &DeliverySettings,
+        writer: Arc<Writer>,
+        blame: Blame,
+        settler: &Arc<Settler>,
+        parking: &Arc<Parking>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        let redelivery = match settings.temporary_failure_action {
+            TemporaryFailureAction::LeaveUnacked => Redelivery::Silently,
+            TemporaryFailureAction::HoldBatch | TemporaryFailureAction::Nak => Redelivery::WhenDue,
+        };
+        Self {
+            checker: Checker::new(gate, settler, parking, metrics),
+            writer,
+            refusals: Refusals::new(settings.breaker.is_some()),
+            blame,
+            settler: Arc::clone(settler),
+            parking: Arc::clone(parking),
+            strict: settings.strict,
+            redelivery,
+            sending_ends: OnceLock::new(),
+        }
+    }
+
+    /// Checks a batch, writes it, and settles what is decided.
+    pub(super) async fn run(&self, batch: Ready, purpose: Purpose) -> RoundOutcome {
+        let Ready {
+            work,
+            turn,
+            first_try,
+            ..
+        } = batch;
+        let work = self.settler.keep_owned(work).await;
+        let Admission { records, histories } = self.checker.admit(work).await;
+        let outcome = RoundOutcome {
+            purpose,
+            ..RoundOutcome::default()
+        };
+        if records.is_empty() {
+            turn.wait().await;
+            return outcome;
+        }
+        let mut round = Round {
+            rounds: self,
+            began: Instant::now(),
+            groups: groups(records, &histories, purpose),
+            histories,
+            committed: Vec::new(),
+            given_back: Vec::new(),
+            messages_are_wrong: false,
+            outcome,
+        };
+        let mut first = Some((turn, first_try.ahead));
+        while let Some(group) = round.groups.pop_front() {
+            let (turn, ahead) = first.take().unwrap_or((Turn::now(), 0));
+            round.store(group, turn, ahead).await;
+        }
+        // With `delivery.strict` no later record may overtake one that failed. So the next batch
+        // waits until this round ends.
+        let _until_the_end = self.strict.then_some(first_try);
+        round.settle().await
+    }
+
+    /// After this time no round continues a batch that needs several writes.
+    pub(super) fn stop_sending_at(&self, end: Instant) {
+        self.sending_ends.get_or_init(|| end);
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        self.sending_ends
+            .get()
+            .is_some_and(|end| *end <= Instant::now())
+    }
+}
+
+/// Divides the records into writes, so that none is in a larger batch than its history allows.
+fn groups(
+    records: Vec<Admitted>,
+    histories: &HashMap<Identity, History>,
+    purpose: Purpose,
+) -> VecDeque<Vec<Admitted>> {
+    if histories.is_empty() && purpose != Purpose::Trial {
+        return VecDeque::from([records]);
+    }
+    let mut groups: VecDeque<Vec<Admitted>> = VecDeque::new();
+    let mut limit = 0;
+    for record in records {
+        let largest_batch = match purpose {
+            Purpose::Store | Purpose::Retry => histories
+                .get(&record.identity())
+                .map_or(usize::MAX, |history| history.largest_batch),
+            Purpose::Trial => 1,
+        };
+        limit = limit.min(largest_batch);
+        match groups.back_mut().filter(|group| group.len() < limit) {
+            Some(group) => group.push(record),
+            None => {
+                limit = largest_batch;
+                groups.push_back(vec![record]);
+            }
+        }
+    }
+    groups
+}
+
+impl Round<'_> {
+    /// Writes one group, and decides about each of its records.
+    async fn store(&mut self, group: Vec<Admitted>, turn: Turn, ahead: u32) {
+        let rounds = self.rounds;
+        let size = group.len();
+        let WriteOutcome {
+            mut committed,
+            failed,
+        } = self.write(group, turn, ahead).await;
+        let (deferred, failed): (Failed, Failed) = failed
+            .into_iter()
+            .partition(|(_, fault)| *fault == Fault::Deferred);
+        let deferred: Vec<_> = deferred.into_iter().map(|(record, _)| record).collect();
+        let (mut failed, undecided) = rounds
+            .refusals
+            .sort_out(
+                &rounds.writer,
+                &rounds.parking,
+                &committed,
+                failed,
+                &mut self.messages_are_wrong,
+            )
+            .await;
+        if rounds.strict && failed.len() > 1 {
+            // Only the first failure stops the lane, and the records behind it wait with it.
+            self.return_untried(failed.drain(1..).map(|(record, _)| record));
+        }
+        self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
+        let write = Write {
+            histories: &self.histories,
+            size,
+        };
+        let assessment = rounds.blame.assess(&write, &committed, failed).await;
+        let has_stored = !committed.is_empty();
+        let has_failed = assessment.has_failure;
+        self.outcome.committed |= has_stored;
+        self.outcome.failed = assessment.may_be_outage && !has_stored;
+        self.committed.append(&mut committed);
+        self.take(assessment);
+
+        let has_deferred = !deferred.is_empty();
+        for group in [deferred]
+            .into_iter()
+            .chain(halves(undecided).into_iter().rev())
+        {
+            if !group.is_empty() {
+                self.groups.push_front(group);
+            }
+        }
+        self.outcome.is_cut_short = has_deferred && rounds.is_out_of_time();
+        if self.must_end(has_failed, has_deferred) {
+            let rest = std::mem::take(&mut self.groups);
+            self.return_untried(rest.into_iter().flatten());
+        } else if has_deferred && !rounds.settler.settles_together() {
+            rounds
+                .settler
+                .acknowledge(std::mem::take(&mut self.committed))
+                .await;
+        }
+    }
+
+    /// Whether the remaining records go back to the loop.
+    fn must_end(&self, has_failed: bool, has_deferred: bool) -> bool {
+        let outcome = &self.outcome;
+        let seems_down = outcome.failed && (has_deferred || self.began.elapsed() > SLICE);
+        let is_decided = match outcome.purpose {
+            Purpose::Store | Purpose::Retry => seems_down,
+            Purpose::Trial => outcome.committed,
+        };
+        is_decided
+            || outcome.is_cut_short
+            || outcome.hold.is_some()
+            || (has_failed && self.rounds.strict)
+    }
+
+    async fn write(&self, group: Vec<Admitted>, turn: Turn, ahead: u32) -> WriteOutcome {
+        let is_throttled_alone = |record: &Admitted| {
+            self.histories
+                .get(&record.identity())
+                .is_some_and(History::is_throttled_alone)
+        };
+        let adapts = !group.iter().all(is_throttled_alone);
+        self.rounds.writer.write(group, turn, ahead, adapts).await
+    }
+
+    fn take(&mut self, mut assessment: Assessment) {
+        self.committed.append(&mut assessment.remembered);
+        self.given_back
+            .extend(assessment.given_back.into_iter().map(Work::Again));
+        self.outcome
+            .retries
+            .extend(assessment.waiting.into_iter().map(Work::Again));
+        self.outcome.hold = self.outcome.hold.take().or(assessment.hold);
+    }
+
+    /// Returns records to the loop that this round has not tried.
+    fn return_untried(&mut self, records: impl Iterator<Item = Admitted>) {
+        let due = Instant::now();
+        for record in records {
+            let history = self
+                .histories
+                .get(&record.identity())
+                .copied()
+                .unwrap_or_default();
+            self.outcome.retries.push(Work::Again(Tried {
+                record,
+                history,
+                due,
+            }));
+        }
+    }
+
+    async fn settle(mut self) -> RoundOutcome {
+        let rounds = self.rounds;
+        if !self.given_back.is_empty() {
+            let given_back = std::mem::take(&mut self.given_back);
+            let kept = rounds
+                .settler
+                .give_back(given_back, rounds.redelivery)
+                .await;
+            self.outcome.retries.extend(kept);
+        }
+        if rounds.settler.settles_together() {
+            self.outcome.unacknowledged = self.committed;
+        } else {
+            rounds.settler.acknowledge(self.committed).await;
+        }
+        self.outcome
+    }
+}
+
+/// Splits records among which the sink refuses one, to find it.
+fn halves(mut records: Vec<Admitted>) -> [Vec<Admitted>; 2] {
+    let second = records.split_off(records.len() / 2);
+    [records, second]
+}

@@ -1,0 +1,186 @@
+//! Every call of the output to the sink, each with its timeout and under the rate limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::writes::Writes;
+use crate::delivery::{
+    self, Admitted, BatchOrder, Order, Recollection, Sink, SinkLimits, Turn, WriteOutcome,
+};
+use crate::disposition::Fault;
+use crate::disposition::backpressure::{Pacer, Pacing};
+use crate::runner::settings::DeliverySettings;
+use crate::runner::settlement::Ownership;
+use crate::telemetry::Metrics;
+
+/// A write begins no request after this time. What it has stored is acknowledged, and another write
+/// continues with the rest.
+pub(super) const SLICE: Duration = Duration::from_secs(2);
+/// The timeout for a sink that needs ownership. It is long, since without a response nobody knows
+/// what such a sink will store.
+const OWNED_WRITE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Calls the sink. The loop and its rounds share it.
+#[derive(Debug)]
+pub(in crate::runner) struct Writer {
+    sink: Arc<dyn Sink>,
+    order: BatchOrder,
+    /// `delivery.write_timeout`.
+    timeout: Duration,
+    /// `None` if the sink does not need it.
+    ownership: Option<Arc<Ownership>>,
+    pacer: Arc<Pacer>,
+    writes: Writes,
+    metrics: Arc<Metrics>,
+    wake_loop: Arc<Notify>,
+}
+
+impl Writer {
+    pub(in crate::runner) fn new(
+        sink: &Arc<dyn Sink>,
+        settings: &DeliverySettings,
+        ownership: Option<Arc<Ownership>>,
+        metrics: &Arc<Metrics>,
+        wake_loop: &Arc<Notify>,
+    ) -> Self {
+        let order = match settings.order {
+            _ if settings.strict => BatchOrder::Strict,
+            Order::Any => BatchOrder::Any,
+            Order::Stream | Order::Subject => BatchOrder::Kept,
+        };
+        Self {
+            sink: Arc::clone(sink),
+            order,
+            timeout: settings.write_timeout,
+            ownership,
+            pacer: Arc::new(Pacer::new(settings.rate_limit)),
+            writes: Writes::new(Instant::now()),
+            metrics: Arc::clone(metrics),
+            wake_loop: Arc::clone(wake_loop),
+        }
+    }
+
+    pub(super) fn sink_name(&self) -> &'static str {
+        self.sink.name()
+    }
+
+    pub(super) fn sink_limits(&self) -> SinkLimits {
+        self.sink.limits()
+    }
+
+    pub(super) fn pacer(&self) -> &Pacer {
+        &self.pacer
+    }
+
+    /// Writes the records as one batch. Its timeout includes those of the `ahead` batches that it
+    /// waits for. `adapts`: a throttled request slows the whole sink down.
+    pub(super) async fn write(
+        &self,
+        records: Vec<Admitted>,
+        turn: Turn,
+        ahead: u32,
+        adapts: bool,
+    ) -> WriteOutcome {
+        let timeout = if self.ownership.is_some() {
+            OWNED_WRITE_TIMEOUT
+        } else {
+            self.timeout
+        };
+        let pacing = Arc::new(Pacing::new(
+            Arc::clone(&self.pacer),
+            timeout,
+            Some(SLICE),
+            adapts,
+        ));
+        let end = async {
+            let deadline = pacing.write_deadline(timeout.saturating_mul(ahead.saturating_add(1)));
+            let Some(ownership) = &self.ownership else {
+                return deadline.await;
+            };
+            tokio::select! {
+                biased;
+                why = ownership.ended() => why,
+                why = deadline => why,
+            }
+        };
+        let began = Instant::now();
+        self.metrics.batch_records.observe(records.len());
+        self.begin_call(began);
+        let written = delivery::write_paced(
+            records,
+            &*self.sink,
+            turn,
+            end,
+            self.order,
+            Arc::clone(&pacing),
+        )
+        .await;
+        self.metrics.write_seconds.observe(began.elapsed());
+        let has_timed_out = written.committed.is_empty()
+            && began.elapsed() >= timeout
+            && written.failed.iter().any(|(_, fault)| fault.is_unclear());
+        self.end_call(has_timed_out);
+        written
+    }
+
+    /// See [`Sink::probe`].
+    pub(super) async fn probe(&self) -> Result<(), Fault> {
+        let probed = timeout(self.timeout, self.sink.probe()).await;
+        probed.unwrap_or_else(|_| {
+            Err(Fault::transient(format!(
+                "the probe did not end within {:?}",
+                self.timeout
+            )))
+        })
+    }
+
+    /// Asks the sink whether it has a record whose writes failed.
+    pub(super) async fn recall(&self, record: Admitted) -> Recollection {
+        record.recall(&*self.sink, self.timeout).await
+    }
+
+    /// Whether the sink certainly still stores what it has stored before.
+    pub(super) async fn still_accepts(&self) -> bool {
+        timeout(self.timeout, self.sink.still_accepts()).await == Ok(Some(true))
+    }
+
+    /// See [`Sink::rehearse`].
+    pub(super) async fn rehearse(&self) -> Option<bool> {
+        timeout(self.timeout, self.sink.rehearse()).await.ok()?
+    }
+
+    /// Starts to time a write, or a probe that can hang like one.
+    pub(super) fn begin_call(&self, now: Instant) {
+        self.writes.began(now);
+    }
+
+    pub(super) fn end_call(&self, has_timed_out: bool) {
+        if self.writes.ended(has_timed_out, Instant::now()) {
+            self.wake_loop.notify_one();
+        }
+    }
+
+    /// Whether the sink has had no call for so long that it must be probed.
+    pub(super) fn needs_probe(&self, now: Instant) -> bool {
+        self.writes.needs_probe(now)
+    }
+
+    /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.
+    pub(super) fn is_progressing(&self) -> bool {
+        self.pacer.paused_until().is_some() || self.pacer.last_progress().elapsed() < self.timeout
+    }
+
+    /// Updates [`slow_writes`](Self::slow_writes).
+    pub(super) fn check_speed(&self) {
+        self.writes
+            .check(self.pacer.last_progress(), Instant::now());
+    }
+
+    /// The text for readiness while writes take too long.
+    pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
+        self.writes.slow()
+    }
+}

@@ -1,0 +1,82 @@
+//! Makes the parts of a runner and connects them.
+
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::binding::CurrentBinding;
+use super::dead_letters::{DeadLetters, Parking, PublishQueue};
+use super::delays::Delays;
+use super::in_hand::InHand;
+use super::intake::{Intake, Unread};
+use super::output::{Blame, Output, Rounds, Writer};
+use super::ports::Ports;
+use super::settings::DeliverySettings;
+use super::settlement::Settler;
+use crate::telemetry::Metrics;
+
+/// The parts before they are put to use. Each has only the others that it calls.
+pub(super) struct Parts {
+    pub(super) intake: Intake,
+    pub(super) output: Output,
+    pub(super) dead_letters: DeadLetters,
+    pub(super) publish_queue: PublishQueue,
+    pub(super) settler: Arc<Settler>,
+    pub(super) binding: Arc<CurrentBinding>,
+    pub(super) in_hand: Arc<InHand>,
+    /// A task has freed permits, or has changed something that stops the pulls.
+    pub(super) wake_loop: Arc<Notify>,
+}
+
+impl Parts {
+    /// `seed` is for jitter.
+    pub(super) fn new(
+        ports: &Ports,
+        settings: &Arc<DeliverySettings>,
+        metrics: &Arc<Metrics>,
+        seed: u64,
+    ) -> Self {
+        let Ports {
+            gate,
+            sink,
+            clock,
+            spans,
+        } = ports;
+        let binding = Arc::new(CurrentBinding::new(settings.crash_limit));
+        let in_hand = Arc::new(InHand::new(spans.clone()));
+        let delays = Arc::new(Delays::new(settings.retry, seed));
+        let wake_loop = Arc::new(Notify::new());
+
+        let settler = Settler::new(
+            ports, settings, &binding, &in_hand, &delays, metrics, &wake_loop,
+        );
+        let settler = Arc::new(settler);
+
+        let parking = Arc::new(Parking::new(settings.breaker, metrics, &wake_loop));
+        let dead_letters = DeadLetters::new(&parking, &delays, metrics);
+        let publish_queue =
+            PublishQueue::new(&parking, &binding, &in_hand, clock, &delays, metrics);
+
+        let writer = Writer::new(sink, settings, settler.ownership(), metrics, &wake_loop);
+        let writer = Arc::new(writer);
+        let blame = Blame::new(
+            settings, &writer, &settler, &parking, &in_hand, &delays, metrics,
+        );
+        let rounds = Rounds::new(gate, settings, writer, blame, &settler, &parking, metrics);
+        let output = Output::new(rounds, settings, &in_hand, &delays, metrics);
+
+        let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
+        let intake = Intake::new(unread, &binding, &in_hand, &settler, &parking, metrics);
+
+        Self {
+            intake,
+            output,
+            dead_letters,
+            publish_queue,
+            settler,
+            binding,
+            in_hand,
+            wake_loop,
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! Settlement: ends the stay of a message in memory with an ack, a term or a nak, and extends its
+//! lease until then.
+
+mod lease;
+mod ownership;
+mod sender;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+pub(super) use self::ownership::Ownership;
+use self::sender::Sender;
+use super::attempts::{History, Ledger};
+use super::binding::CurrentBinding;
+use super::delays::Delays;
+use super::delivery_count::may_be_given_back;
+use super::in_hand::InHand;
+use super::ports::Ports;
+use super::settings::DeliverySettings;
+use super::work::Work;
+use crate::base::clock::{Clock, Timestamp};
+use crate::delivery::{
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence,
+};
+use crate::message::envelope::Identity;
+use crate::telemetry::Metrics;
+
+const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
+/// How often a round checks whether jetsink owns its messages again.
+const OWNERSHIP_CHECK: Duration = Duration::from_millis(50);
+
+/// When the server must deliver a message again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Redelivery {
+    /// Now, perhaps to another daemon.
+    Now,
+    /// When its next try is due.
+    WhenDue,
+    /// After the ack wait: jetsink sends nothing.
+    Silently,
+}
+
+/// Settles the messages of one runner. The loop and its tasks share it.
+pub(super) struct Settler {
+    sender: Sender,
+    /// `None` if the sink does not need it.
+    ownership: Option<Arc<Ownership>>,
+    /// How often the records that were given back have failed.
+    ledger: Mutex<Ledger>,
+    /// `dead_letter.ack_term_after_publish`.
+    terminates: bool,
+    in_progress_cap: Duration,
+    binding: Arc<CurrentBinding>,
+    in_hand: Arc<InHand>,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    wake_loop: Arc<Notify>,
+}
+
+impl Settler {
+    pub(super) fn new(
+        ports: &Ports,
+        settings: &DeliverySettings,
+        binding: &Arc<CurrentBinding>,
+        in_hand: &Arc<InHand>,
+        delays: &Arc<Delays>,
+        metrics: &Arc<Metrics>,
+        wake_loop: &Arc<Notify>,
+    ) -> Self {
+        let confirm = if settings.ack_confirmation.enabled {
+            Confirm::Every
+        } else {
+            Confirm::Last
+        };
+        Self {
+            sender: Sender::new(
+                Arc::clone(binding),
+                confirm,
+                Arc::clone(delays),
+                Arc::clone(metrics),
+                Arc::clone(wake_loop),
+            ),
+            ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
+            ledger: Mutex::default(),
+            terminates: settings.ack_term_after_publish,
+            in_progress_cap: settings.in_progress_cap,
+            binding: Arc::clone(binding),
+            in_hand: Arc::clone(in_hand),
+            clock: Arc::clone(&ports.clock),
+            metrics: Arc::clone(metrics),
+            wake_loop: Arc::clone(wake_loop),
+        }
+    }
+
+    /// Acknowledges the committed messages, and all copies of them that arrived meanwhile.
+    pub(super) async fn acknowledge(&self, committed: Vec<Committed>) {
+        if committed.is_empty() {
+            return;
+        }
+        #[cfg(feature = "testing")]
+        crate::base::failpoint::hit("runner.before_ack");
+        self.metrics.messages_committed.add(committed.len());
+        let proofs: Vec<CommitProof> = committed.iter().map(Committed::proof).collect();
+        let identities = || proofs.iter().map(CommitProof::identity);
+        self.measure_lag(identities().map(|identity| identity.stored_at));
+        let bytes = self.in_hand.note_stored(identities());
+        self.metrics.bytes_committed.add(bytes);
+        let acks = committed.into_iter().map(Committed::acknowledge);
+        self.sender.send(acks.collect()).await;
+        #[cfg(feature = "testing")]
+        crate::base::failpoint::hit("runner.after_ack");
+        let copies = self.in_hand.leave(identities());
+        let acks = copies.into_iter().filter_map(|copy| {
+            let proof = proofs
+                .iter()
+                .find(|proof| proof.identity() == copy.identity())?;
+            proof.share(copy).ok().map(Committed::acknowledge)
+        });
+        self.sender.send(acks.collect()).await;
+    }
+
+    /// Notes how far behind the sink is.
+    fn measure_lag(&self, stored_at: impl Iterator<Item = Timestamp> + Clone) {
+        let Timestamp(now) = self.clock.now();
+        self.metrics.last_commit.set(now / NANOSECONDS_PER_SECOND);
+        if let Some(Timestamp(oldest)) = stored_at.clone().min()
+            && let Some(Timestamp(newest)) = stored_at.max()
+        {
+            let age = u64::try_from(now.saturating_sub(oldest)).unwrap_or(0);
+            self.metrics.message_age.observe(Duration::from_nanos(age));
+            self.metrics
+                .stored_up_to
+                .set(newest / NANOSECONDS_PER_SECOND);
+        }
+    }
+
+    /// Acknowledges deletion markers, which have nothing to store.
+    pub(super) async fn acknowledge_markers(&self, markers: Vec<Marker>) {
+        let acks = markers.into_iter().map(Marker::acknowledge);
+        self.sender.send(acks.collect()).await;
+    }
+
+    /// Settles the originals of confirmed dead letters, and all copies that arrived meanwhile.
+    pub(super) async fn settle_originals(&self, confirmed: Vec<DeadLettered>) {
+        #[cfg(feature = "testing")]
+        crate::base::failpoint::hit("dead_letter.before_settle");
+        let proofs: Vec<DeadLetterProof> = confirmed.iter().map(DeadLettered::proof).collect();
+        let identities = || proofs.iter().map(DeadLetterProof::identity);
+        let _bytes = self.in_hand.note_stored(identities());
+        let settle = if self.terminates {
+            DeadLettered::terminate
+        } else {
+            DeadLettered::acknowledge
+        };
+        let settlements = confirmed.into_iter().map(settle);
+        self.sender.send(settlements.collect()).await;
+        let copies = self.in_hand.leave(identities());
+        self.wake_loop.notify_one();
+        let settlements = copies.into_iter().filter_map(|copy| {
+            let proof = proofs
+                .iter()
+                .find(|proof| proof.identity() == copy.identity())?;
+            proof.share(copy).ok().map(settle)
+        });
+        self.sender.send(settlements.collect()).await;
+    }
+
+    /// Whether the server leaves settlements unconfirmed. Pulling stops until it confirms them.
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        self.sender.has_unconfirmed()
+    }
+
+    /// Whether one acknowledgement settles a message and all before it.
+    pub(super) fn settles_together(&self) -> bool {
+        self.binding.settles_together()
+    }
+
+    /// Whether the bound durable can take this message back, whatever its delivery count is.
+    pub(super) fn is_returnable(&self, identity: &Identity) -> bool {
+        self.deliveries_if_returnable(identity).is_some()
+    }
+
+    /// Whether a nak can give this message back without bringing it near the crash limit.
+    pub(super) fn may_give_back(&self, identity: &Identity) -> bool {
+        let crash_limit = self.binding.crash_limit();
+        self.deliveries_if_returnable(identity)
+            .is_some_and(|deliveries| may_be_given_back(deliveries, crash_limit))
+    }
+
+    fn deliveries_if_returnable(&self, identity: &Identity) -> Option<u64> {
+        let durable = self.binding.get()?.durable;
+        // The server would deliver the message out of order, and no later one could be
+        // acknowledged.
+        if durable.settles_together && !self.binding.is_final() {
+            return None;
+        }
+        self.in_hand.returnable(identity, durable.incarnation)
+    }
+
+    /// Gives messages back to the server, so that another daemon gets them, or this one later.
+    ///
+    /// The limits of a stream also remove messages that are delivered and not settled, and those
+    /// never come again. So this asks the stream first, and returns the messages that it perhaps no
+    /// longer has. They stay in memory until they are stored.
+    pub(super) async fn give_back(&self, work: Vec<Work>, redelivery: Redelivery) -> Vec<Work> {
+        let identities: Vec<_> = work
+            .iter()
+            .map(|message| message.envelope().identity())
+            .collect();
+        let presence = self.binding.presence(&identities).await;
+        let mut kept = Vec::new();
+        let mut naks = Vec::new();
+        for (message, presence) in work.into_iter().zip(presence) {
+            let identity = message.envelope().identity();
+            if presence != Presence::Stored {
+                self.in_hand.keep([identity]);
+                kept.push(message);
+                continue;
+            }
+            let mut delay = None;
+            if let Work::Again(tried) = &message
+                && tried.history.failures > 0
+            {
+                self.ledger.lock().keep(identity, tried.history);
+                delay = (redelivery == Redelivery::WhenDue)
+                    .then(|| tried.due.duration_since(Instant::now()));
+            }
+            naks.push(message.release(delay));
+            // A copy of the message is a delivery too, so it is given back as well.
+            let copies = self.in_hand.leave([identity]);
+            naks.extend(copies.into_iter().map(|copy| copy.release(delay)));
+        }
+        if redelivery == Redelivery::Silently {
+            self.metrics.deliveries_dropped.add(naks.len());
+        } else {
+            self.sender.release(naks).await;
+        }
+        kept
+    }
+
+    /// Takes the history of a message that was given back and has come again.
+    pub(super) fn take_history(&self, identity: &Identity) -> Option<History> {
+        self.ledger.lock().take(identity)
+    }
+
+    /// `None` if the sink does not need it.
+    pub(super) fn ownership(&self) -> Option<Arc<Ownership>> {
+        self.ownership.clone()
+    }
+
+    /// Returns the messages that jetsink can write. It drops those that the server has perhaps
+    /// given to another daemon; they come again if no daemon settles them.
+    pub(super) async fn keep_owned(&self, work: Vec<Work>) -> Vec<Work> {
+        let Some(ownership) = &self.ownership else {
+            return work;
+        };
+        while !ownership.is_certain() {
+            if self.binding.is_final() && self.binding.get().is_none() {
+                // jetsink stops without a connection. If the messages come again, the sink
+                // recognises them.
+                return work;
+            }
+            sleep(OWNERSHIP_CHECK).await;
+        }
+        let Some(before) = ownership.lost_before() else {
+            return work;
+        };
+        let is_lost = |message: &Work| {
+            let identity = message.envelope().identity();
+            self.in_hand.arrived_before(&identity, before) && self.may_give_back(&identity)
+        };
+        let (lost, mut owned): (Vec<_>, Vec<_>) = work.into_iter().partition(is_lost);
+        if !lost.is_empty() {
+            owned.extend(self.give_back(lost, Redelivery::Silently).await);
+        }
+        owned
+    }
+
+    /// Keeps the server from redelivering the messages in memory. Never ends.
+    pub(super) async fn extend_leases(self: Arc<Self>) {
+        lease::extend_leases(
+            &self.binding,
+            &self.in_hand,
+            self.ownership.as_deref(),
+            self.in_progress_cap,
+            &self.metrics,
+        )
+        .await;
+    }
+}
+
+#[cfg(test)]
+impl Settler {
+    pub(super) fn pretend_unconfirmed(&self) {
+        self.sender.pretend_unconfirmed();
+    }
+}

@@ -1,0 +1,81 @@
+//! Sinks with [`Guarantee::OnceWithOneWriter`] store a message twice if two daemons write it at the
+//! same time. For them jetsink writes a message only while the server certainly gives it to no
+//! other daemon (docs/internals/guarantees.md#ownership).
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::delivery::Guarantee;
+use crate::runner::settings::DeliverySettings;
+
+/// Time to read the deliveries that have waited in the socket.
+const SOCKET_DRAIN: Duration = Duration::from_secs(1);
+
+/// Until when the server certainly gives another daemon no message that jetsink holds.
+#[derive(Debug)]
+pub(in crate::runner) struct Ownership {
+    until: watch::Sender<Instant>,
+    /// The server has perhaps given away the messages that arrived before this time.
+    lost_before: Mutex<Option<Instant>>,
+}
+
+impl Ownership {
+    /// `None` if the sink does not need it, or if jetsink sends no in-progress. The configuration
+    /// warns of the latter.
+    pub(super) fn new(guarantee: Guarantee, settings: &DeliverySettings) -> Option<Self> {
+        let is_needed = guarantee == Guarantee::OnceWithOneWriter && settings.in_progress;
+        let until = watch::Sender::new(Instant::now());
+        is_needed.then(|| Self {
+            until,
+            lost_before: Mutex::default(),
+        })
+    }
+
+    /// The server has confirmed in-progress, sent at this time, for all messages in memory whose
+    /// last one is older than a third of the ack wait. So two thirds are certain. The last sixth is
+    /// for a write that is given up and still on its way to the sink.
+    pub(super) fn confirmed(&self, at: Instant, ack_wait: Duration) {
+        self.until.send_modify(|until| {
+            if *until < Instant::now() {
+                self.lose_before(*until);
+            }
+            *until = at + ack_wait / 2;
+        });
+    }
+
+    /// Notes that the process stood still. Deliveries that waited in the socket meanwhile arrive
+    /// now, and only look new.
+    pub(super) fn woke_late(&self) {
+        self.lose_before(Instant::now() + SOCKET_DRAIN);
+    }
+
+    fn lose_before(&self, time: Instant) {
+        let mut lost_before = self.lost_before.lock();
+        *lost_before = lost_before.max(Some(time));
+    }
+
+    /// The server has perhaps given away the messages that arrived before this time.
+    pub(super) fn lost_before(&self) -> Option<Instant> {
+        *self.lost_before.lock()
+    }
+
+    pub(super) fn is_certain(&self) -> bool {
+        Instant::now() < *self.until.borrow()
+    }
+
+    /// Waits until another daemon can get the messages, so that a write must end. Returns the
+    /// reason.
+    pub(in crate::runner) async fn ended(&self) -> String {
+        loop {
+            let until = *self.until.borrow();
+            sleep_until(until).await;
+            if !self.is_certain() {
+                return "the server does not confirm in-progress, so another daemon can get the messages"
+                    .into();
+            }
+        }
+    }
+}

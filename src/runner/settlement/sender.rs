@@ -1,0 +1,189 @@
+//! Sends settlements to the server, and makes sure that they arrive
+//! (docs/internals/guarantees.md#acknowledgements).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use crate::delivery::{Confirm, Settled, Settlement, SettlementKind};
+use crate::runner::binding::{Bound, CurrentBinding};
+use crate::runner::delays::Delays;
+use crate::telemetry::Metrics;
+
+/// After this many tries jetsink asks the server whether the durable is still the same one.
+const TRIES: u32 = 3;
+
+/// Sends acks, terms and naks through the current binding.
+pub(super) struct Sender {
+    binding: Arc<CurrentBinding>,
+    confirm: Confirm,
+    /// Batches that the server does not confirm.
+    unconfirmed: AtomicUsize,
+    delays: Arc<Delays>,
+    metrics: Arc<Metrics>,
+    wake_loop: Arc<Notify>,
+}
+
+impl Sender {
+    pub(super) const fn new(
+        binding: Arc<CurrentBinding>,
+        confirm: Confirm,
+        delays: Arc<Delays>,
+        metrics: Arc<Metrics>,
+        wake_loop: Arc<Notify>,
+    ) -> Self {
+        Self {
+            binding,
+            confirm,
+            unconfirmed: AtomicUsize::new(0),
+            delays,
+            metrics,
+            wake_loop,
+        }
+    }
+
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        self.unconfirmed.load(Ordering::Acquire) > 0
+    }
+
+    /// Sends settlements until the server confirms them, or until they turn out to belong to a
+    /// durable that was replaced. While the server does not confirm, pulling stops and readiness
+    /// names the reason. While no durable is bound, the settlements wait for the next binding.
+    pub(super) async fn send(&self, settlements: Vec<Settlement>) {
+        if settlements.is_empty() {
+            return;
+        }
+        self.count_sent(&settlements);
+        let began = Instant::now();
+        let mut unconfirmed = UnconfirmedBatch {
+            sender: self,
+            is_counted: false,
+        };
+        let mut rest = settlements;
+        let mut tries = 0u32;
+        let mut ended = None;
+        while let Some(bound) = self.binding.next(ended.as_ref()).await {
+            rest = self.drop_stale(rest, &bound);
+            if rest.is_empty() {
+                return;
+            }
+            rest = match bound.acker.settle(rest, self.confirm).await {
+                Settled::Done => return self.metrics.ack_seconds.observe(began.elapsed()),
+                Settled::Gone(rest) => {
+                    ended = Some(bound);
+                    rest
+                }
+                Settled::Unconfirmed(rest) => {
+                    tries += 1;
+                    self.count_unconfirmed(&rest);
+                    if tries >= TRIES {
+                        if bound
+                            .watch
+                            .facts()
+                            .await
+                            .is_ok_and(|facts| facts.incarnation != bound.durable.incarnation)
+                        {
+                            ended = Some(bound);
+                        } else {
+                            unconfirmed.announce(tries);
+                            sleep(self.delays.retry(tries - TRIES + 1)).await;
+                        }
+                    }
+                    rest
+                }
+            };
+        }
+    }
+
+    /// Drops settlements of a durable that was replaced or restored: they would settle new messages
+    /// with the same sequences.
+    fn drop_stale(&self, mut settlements: Vec<Settlement>, bound: &Bound) -> Vec<Settlement> {
+        let before = settlements.len();
+        settlements.retain(|settlement| settlement.incarnation() == bound.durable.incarnation);
+        let dropped = before - settlements.len();
+        if dropped > 0 {
+            self.metrics.settlements_gone.add(dropped);
+            info!(
+                settlements = dropped,
+                "the durable was replaced, or restored from a copy: jetsink does not acknowledge messages of the old one, so the server can deliver them again"
+            );
+        }
+        settlements
+    }
+
+    /// Gives messages back. Needs no confirmation, since without a nak the server delivers them
+    /// again after the ack wait.
+    pub(super) async fn release(&self, settlements: Vec<Settlement>) {
+        if settlements.is_empty() {
+            return;
+        }
+        self.count_sent(&settlements);
+        let Some(bound) = self.binding.get() else {
+            self.metrics.deliveries_dropped.add(settlements.len());
+            return;
+        };
+        let settlements = self.drop_stale(settlements, &bound);
+        match bound.acker.settle(settlements, Confirm::Nothing).await {
+            Settled::Done => {}
+            Settled::Unconfirmed(rest) => self.metrics.deliveries_dropped.add(rest.len()),
+            Settled::Gone(rest) => self.metrics.settlements_gone.add(rest.len()),
+        }
+    }
+
+    fn count_sent(&self, settlements: &[Settlement]) {
+        for settlement in settlements {
+            match settlement.kind() {
+                SettlementKind::Ack => self.metrics.acks_sent.increment(),
+                SettlementKind::Nak { .. } => self.metrics.naks_sent.increment(),
+                SettlementKind::Term { .. } => self.metrics.terms_sent.increment(),
+            }
+        }
+    }
+
+    fn count_unconfirmed(&self, rest: &[Settlement]) {
+        self.metrics.settlements_unconfirmed.add(rest.len());
+        let terms = rest
+            .iter()
+            .filter(|settlement| matches!(settlement.kind(), SettlementKind::Term { .. }));
+        self.metrics.terms_unconfirmed.add(terms.count());
+    }
+}
+
+/// Counts one batch whose acks the server does not confirm, from `announce` until the drop. So the
+/// count is also right when the task is dropped.
+struct UnconfirmedBatch<'a> {
+    sender: &'a Sender,
+    is_counted: bool,
+}
+
+impl UnconfirmedBatch<'_> {
+    fn announce(&mut self, tries: u32) {
+        if !self.is_counted {
+            self.is_counted = true;
+            self.sender.unconfirmed.fetch_add(1, Ordering::AcqRel);
+        }
+        warn!(
+            tries,
+            "the server does not confirm acknowledgements: jetsink stops pulling and sends them again"
+        );
+        self.sender.wake_loop.notify_one();
+    }
+}
+
+impl Drop for UnconfirmedBatch<'_> {
+    fn drop(&mut self) {
+        if self.is_counted && self.sender.unconfirmed.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.sender.wake_loop.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+impl Sender {
+    pub(super) fn pretend_unconfirmed(&self) {
+        self.unconfirmed.store(1, Ordering::Release);
+    }
+}

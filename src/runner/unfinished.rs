@@ -1,0 +1,102 @@
+//! The messages that a graceful stop could not store, and what becomes of them.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tracing::{error, warn};
+
+use super::binding::CurrentBinding;
+use super::in_hand::InHand;
+use crate::delivery::Presence;
+use crate::message::envelope::Identity;
+use crate::telemetry::Metrics;
+
+/// The messages in memory that are not stored, and whether the stream still has them.
+#[derive(Debug)]
+pub(super) struct Unfinished(Vec<(Identity, Presence)>);
+
+impl Unfinished {
+    /// Asks the stream about them, for `limit` at the most.
+    pub(super) async fn find(in_hand: &InHand, binding: &CurrentBinding, limit: Duration) -> Self {
+        let messages = in_hand.not_stored();
+        let presence = timeout(limit, binding.presence(&messages)).await;
+        let presence = presence.unwrap_or_else(|_| vec![Presence::Unknown; messages.len()]);
+        Self(messages.into_iter().zip(presence).collect())
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether the stream certainly has all of them.
+    pub(super) fn are_on_the_stream(&self) -> bool {
+        self.0
+            .iter()
+            .all(|(_, presence)| *presence == Presence::Stored)
+    }
+
+    /// Logs the messages, and counts the lost ones.
+    pub(super) fn report(&self, metrics: &Metrics) {
+        let sequences = |wanted: Presence| {
+            let wanted = self.0.iter().filter(|(_, presence)| *presence == wanted);
+            wanted
+                .map(|(identity, _)| identity.sequence)
+                .collect::<Vec<_>>()
+        };
+        let stored = sequences(Presence::Stored);
+        let lost = sequences(Presence::Removed);
+        let unknown = sequences(Presence::Unknown);
+        if !stored.is_empty() {
+            warn!(
+                count = stored.len(),
+                "jetsink stops with this many messages that it has not stored. The stream has them, so the server will deliver them again"
+            );
+        }
+        if !unknown.is_empty() {
+            let sequences = ranges(&unknown);
+            warn!(
+                count = unknown.len(),
+                sequences,
+                "jetsink exits without storing these messages, and cannot ask whether the stream still has them. If it has not, they are lost"
+            );
+        }
+        if !lost.is_empty() {
+            metrics.messages_lost.add(lost.len());
+            let sequences = ranges(&lost);
+            error!(
+                count = lost.len(),
+                sequences,
+                "messages are lost, unless an earlier delivery of them was stored: the stream no longer has them, and jetsink \
+                 could not store them in time"
+            );
+        }
+    }
+}
+
+/// Ascending sequences as text, such as `5-24, 30`.
+fn ranges(sequences: &[u64]) -> String {
+    let mut text = String::new();
+    for run in sequences.chunk_by(|one, next| one + 1 == *next) {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else {
+            continue;
+        };
+        let comma = if text.is_empty() { "" } else { ", " };
+        let run = if first == last {
+            format!("{comma}{first}")
+        } else {
+            format!("{comma}{first}-{last}")
+        };
+        text.push_str(&run);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ranges;
+
+    #[test]
+    fn sequences_are_named_in_ranges() {
+        assert_eq!(ranges(&[5, 6, 7, 9, 11, 12]), "5-7, 9, 11-12");
+    }
+}

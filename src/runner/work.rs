@@ -1,0 +1,68 @@
+//! A message on its way to the sink.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::attempts::History;
+use crate::delivery::{Admitted, Received, Settlement};
+use crate::message::envelope::Envelope;
+
+/// A record on its way to the sink.
+#[derive(Debug)]
+pub(super) enum Work {
+    /// The checks have not seen this message yet.
+    New(Received),
+    /// The message passed the checks, and an earlier round did not store it.
+    Again(Tried),
+}
+
+/// A record that waits for its next try.
+#[derive(Debug)]
+pub(super) struct Tried {
+    pub(super) record: Admitted,
+    pub(super) history: History,
+    /// The earliest time of the next try.
+    pub(super) due: Instant,
+}
+
+impl Work {
+    pub(super) const fn envelope(&self) -> &Envelope {
+        match self {
+            Self::New(received) => received.envelope(),
+            Self::Again(tried) => tried.record.envelope(),
+        }
+    }
+
+    /// The record, if it has been in a round before.
+    pub(super) const fn tried(&self) -> Option<&Tried> {
+        match self {
+            Self::New(_) => None,
+            Self::Again(tried) => Some(tried),
+        }
+    }
+
+    /// See [`tried`](Self::tried).
+    pub(super) fn into_tried(self) -> Option<Tried> {
+        match self {
+            Self::New(_) => None,
+            Self::Again(tried) => Some(tried),
+        }
+    }
+
+    /// The largest batch in which the record can be written.
+    pub(super) const fn largest_batch(&self) -> usize {
+        match self {
+            Self::New(_) => usize::MAX,
+            Self::Again(tried) => tried.history.largest_batch,
+        }
+    }
+
+    /// Gives the delivery back for redelivery after `delay`.
+    pub(super) fn release(self, delay: Option<Duration>) -> Settlement {
+        match self {
+            Self::New(received) => received.release(delay),
+            Self::Again(tried) => tried.record.release(delay),
+        }
+    }
+}
