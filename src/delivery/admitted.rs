@@ -214,7 +214,7 @@ pub async fn write(
 }
 
 /// As [`write`], under the limits and with the deadline of `pacing`.
-pub(crate) async fn write_with(
+async fn write_with(
     records: Vec<Admitted>,
     sink: &dyn Sink,
     turn: Turn,

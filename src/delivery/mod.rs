@@ -26,7 +26,7 @@ mod settlement;
 mod turn;
 
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
-pub(crate) use admitted::{Recollection, write_paced, write_with};
+pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,

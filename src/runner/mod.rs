@@ -29,6 +29,7 @@ mod outcome;
 mod output;
 mod parts;
 mod ports;
+mod replay;
 mod settings;
 mod settlement;
 mod standstill;
@@ -40,6 +41,7 @@ pub use self::binding::{Binding, Durable};
 pub use self::event_loop::Runner;
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
+pub(crate) use self::replay::{Added, Replay};
 pub use self::settings::{
     AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
     TemporaryFailureAction,

@@ -23,6 +23,7 @@ pub(super) use self::notices::Event;
 pub(super) use self::parking::Parking;
 pub(super) use self::publish_queue::PublishQueue;
 use super::delays::Delays;
+use crate::delivery::Rejected;
 use crate::telemetry::{Metrics, NotReady};
 
 /// What the loop knows about rejected messages.
@@ -72,6 +73,12 @@ impl DeadLetters {
     /// A new binding can perhaps publish, so the troubles of the last one no longer count.
     pub(super) fn note_new_binding(&self) {
         self.parking.end_all_troubles();
+    }
+
+    /// Takes the newly rejected messages, for a caller that runs no [`PublishQueue`].
+    pub(super) fn take_rejected(&self) -> impl Iterator<Item = Box<Rejected>> + use<> {
+        let (incoming, _released) = self.parking.take_incoming();
+        incoming.into_iter().map(|incoming| incoming.rejected)
     }
 
     /// Why dead letters are not confirmed, for readiness.

@@ -136,6 +136,11 @@ impl Output {
         }
     }
 
+    /// The rounds, for a caller that runs them without the loop.
+    pub(super) fn into_rounds(self) -> Arc<Rounds> {
+        self.rounds
+    }
+
     /// Takes over the batch size that a new binding allows, and its ack wait.
     pub(super) fn bind(&mut self, batch_size: usize, ack_wait: Duration, now: Instant) {
         self.queues.lanes.set_batch_size(batch_size);

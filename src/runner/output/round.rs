@@ -13,7 +13,7 @@ use super::blame::{Assessment, Blame, Write};
 use super::lanes::Ready;
 use super::refusals::{Failed, Refusals};
 use super::writer::{SLICE, Writer};
-use crate::delivery::{Admitted, Committed, Gate, Turn, WriteOutcome};
+use crate::delivery::{Admitted, Committed, Gate, Received, Turn, WriteOutcome};
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::runner::attempts::History;
@@ -33,6 +33,9 @@ pub(super) enum Purpose {
     /// To find out whether the sink works: each record is written alone, and the round ends at the
     /// first success.
     Trial,
+    /// To store records that belong to no durable, so that none is acknowledged. They were rejected
+    /// once before, so even many refusals say nothing against the sink.
+    Replay,
 }
 
 /// What a round leaves to its caller.
@@ -41,7 +44,8 @@ pub(super) struct RoundOutcome {
     pub(super) purpose: Purpose,
     /// Records for another round.
     pub(super) retries: Vec<Work>,
-    /// Committed messages whose acknowledgement must wait for earlier ones. The next round does not wait for it.
+    /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
+    /// next round does not wait for it.
     pub(super) unacknowledged: Vec<Committed>,
     /// Why the sink cannot be reached, if it cannot.
     pub(super) hold: Option<String>,
@@ -137,7 +141,7 @@ impl Rounds {
             histories,
             committed: Vec::new(),
             given_back: Vec::new(),
-            messages_are_wrong: false,
+            messages_are_wrong: purpose == Purpose::Replay,
             outcome,
         };
         let mut first = Some((turn, first_try.ahead));
@@ -149,6 +153,31 @@ impl Rounds {
         // waits until this round ends.
         let _until_the_end = self.strict.then_some(first_try);
         round.settle().await
+    }
+
+    /// Runs only the checks of a round. `None`: the message is rejected and parked.
+    pub(in crate::runner) async fn check(&self, received: Received) -> Option<Admitted> {
+        let mut admission = self.checker.admit(vec![Work::New(received)]).await;
+        admission.records.pop()
+    }
+
+    /// Runs a round for [`Purpose::Replay`]. Returns the stored records and the failed ones;
+    /// refused ones are parked.
+    pub(in crate::runner) async fn replay(
+        &self,
+        records: Vec<Admitted>,
+    ) -> (Vec<Committed>, Vec<Tried>) {
+        let untried = |record| {
+            Work::Again(Tried {
+                record,
+                history: History::default(),
+                due: Instant::now(),
+            })
+        };
+        let batch = Ready::out_of_turn(records.into_iter().map(untried).collect());
+        let outcome = self.run(batch, Purpose::Replay).await;
+        let failed = outcome.retries.into_iter().filter_map(Work::into_tried);
+        (outcome.unacknowledged, failed.collect())
     }
 
     /// After this time no round continues a batch that needs several writes.
@@ -176,7 +205,7 @@ fn groups(
     let mut limit = 0;
     for record in records {
         let largest_batch = match purpose {
-            Purpose::Store | Purpose::Retry => histories
+            Purpose::Store | Purpose::Retry | Purpose::Replay => histories
                 .get(&record.identity())
                 .map_or(usize::MAX, |history| history.largest_batch),
             Purpose::Trial => 1,
@@ -246,7 +275,7 @@ impl Round<'_> {
         if self.must_end(has_failed, has_deferred) {
             let rest = std::mem::take(&mut self.groups);
             self.return_untried(rest.into_iter().flatten());
-        } else if has_deferred && !rounds.settler.settles_together() {
+        } else if has_deferred && !self.leaves_acks_to_caller() {
             rounds
                 .settler
                 .acknowledge(std::mem::take(&mut self.committed))
@@ -254,12 +283,17 @@ impl Round<'_> {
         }
     }
 
+    /// See [`RoundOutcome::unacknowledged`].
+    fn leaves_acks_to_caller(&self) -> bool {
+        self.outcome.purpose == Purpose::Replay || self.rounds.settler.settles_together()
+    }
+
     /// Whether the remaining records go back to the loop.
     fn must_end(&self, has_failed: bool, has_deferred: bool) -> bool {
         let outcome = &self.outcome;
         let seems_down = outcome.failed && (has_deferred || self.began.elapsed() > SLICE);
         let is_decided = match outcome.purpose {
-            Purpose::Store | Purpose::Retry => seems_down,
+            Purpose::Store | Purpose::Retry | Purpose::Replay => seems_down,
             Purpose::Trial => outcome.committed,
         };
         is_decided
@@ -315,7 +349,7 @@ impl Round<'_> {
                 .await;
             self.outcome.retries.extend(kept);
         }
-        if rounds.settler.settles_together() {
+        if self.leaves_acks_to_caller() {
             self.outcome.unacknowledged = self.committed;
         } else {
             rounds.settler.acknowledge(self.committed).await;

@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use self::message::Plan;
-use self::pipeline::Pipeline;
+use self::pipeline::ThroughPipeline;
 use self::publish::Publisher;
 use self::verdicts::Counts;
 use super::Failure;
@@ -208,7 +208,7 @@ struct Destination {
 /// How the messages are sent again.
 enum Way {
     Publish(Box<Publisher>),
-    Pipeline(Box<Pipeline>),
+    Pipeline(Box<ThroughPipeline>),
 }
 
 impl Way {
@@ -253,7 +253,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut way = if arguments.through_pipeline {
         arguments.ask(&mut session, None, &how).await?;
-        Way::Pipeline(Box::new(Pipeline::open(&session, arguments.dry_run).await?))
+        Way::Pipeline(Box::new(
+            ThroughPipeline::open(&session, arguments.dry_run).await?,
+        ))
     } else {
         let mut publisher =
             Box::new(Publisher::open(&session, arguments.plan.clone(), arguments.wait).await?);

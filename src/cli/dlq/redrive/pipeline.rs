@@ -13,47 +13,47 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{Confirmed, Destination, Pass, Taken};
+use crate::base::clock::SystemClock;
 use crate::base::error::chain;
+use crate::base::reason::ReasonCode;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::letters::Found;
 use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::session::Session;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::{
-    Admitted, BatchOrder, Committed, Recalled, Received, Sink, Turn, WriteOutcome, write_with,
-};
-use crate::disposition::backpressure::{Pacer, Pacing};
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::delivery::{Rejection, Sink};
+use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::nats::replayed;
 use crate::pipeline::{OpenSinkError, open_sink};
+use crate::runner::{Added, Ports, Replay};
 use crate::stages::Gate;
-use crate::telemetry::Health;
+use crate::telemetry::{Health, Metrics};
 
-/// How long jetsink waits for the sink to open. It does not open while a daemon that writes to the same place holds the lock.
-const OPEN: Duration = Duration::from_secs(10);
-const WRITE: Duration = Duration::from_secs(60);
-const CLOSE: Duration = Duration::from_secs(10);
-/// How often a throttled message is sent again before the command stops. The pause grows by a second each time.
-const THROTTLED_RETRIES: u64 = 8;
-const BATCH: usize = 200;
-const BATCH_BYTES: usize = 4 << 20;
+/// How long jetsink waits for the sink to open. It does not open while a daemon that writes to the
+/// same destination holds the lock.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The checks and the sink of the configuration.
-pub(super) struct Pipeline {
+/// Sends the originals of dead letters through the checks and into the sink of the configuration.
+pub(super) struct ThroughPipeline {
     settings: Settings,
-    gate: Gate,
     originals: Originals,
-    /// `None` in a dry run: the daemon may have it open.
-    sink: Option<Arc<dyn Sink>>,
-    pacer: Arc<Pacer>,
-    /// Messages that passed the checks, each with its dead letter.
-    batch: Vec<(Admitted, Taken)>,
-    bytes: usize,
+    mode: Mode,
+    /// The dead letters whose messages are in the batch of the replay.
+    batched: Vec<(Identity, Taken)>,
 }
 
-impl Pipeline {
+enum Mode {
+    /// Only checks. The sink stays closed, since a daemon may have it open.
+    DryRun(Arc<Gate>),
+    Write {
+        replay: Replay,
+        sink: Arc<dyn Sink>,
+    },
+}
+
+impl ThroughPipeline {
     pub(super) async fn open(session: &Session, is_dry_run: bool) -> Result<Self, Failure> {
         let Some(settings) = session.settings.clone() else {
             return Err(Failure::refused(
@@ -62,28 +62,32 @@ impl Pipeline {
         };
         let gate =
             Gate::open(settings.gate.clone()).map_err(|error| Failure::refused(chain(&error)))?;
-        let sink = if is_dry_run {
-            None
+        let gate = Arc::new(gate);
+        let mode = if is_dry_run {
+            Mode::DryRun(gate)
         } else {
-            Some(open(&settings).await?)
-        };
-        if let Some(sink) = &sink {
+            // The parts of the runner count what they do. A command serves no metrics.
+            let metrics = Metrics::new().map_err(|error| Failure::refused(chain(&error)))?;
+            let sink = open(&settings).await?;
             let consumer = &settings.consumer;
             session
                 .connection
-                .read_and_describe_stream(&**sink, &consumer.stream, &consumer.durable)
+                .read_and_describe_stream(&*sink, &consumer.stream, &consumer.durable)
                 .await;
-        }
-        let originals = Originals::new(&session.connection);
-        let pacer = Arc::new(Pacer::new(settings.delivery.rate_limit));
+            let ports = Ports {
+                gate,
+                sink: Arc::clone(&sink),
+                clock: Arc::new(SystemClock),
+                spans: None,
+            };
+            let replay = Replay::new(ports, settings.delivery.rate_limit, &Arc::new(metrics));
+            Mode::Write { replay, sink }
+        };
         Ok(Self {
             settings,
-            gate,
-            originals,
-            sink,
-            pacer,
-            batch: Vec::new(),
-            bytes: 0,
+            originals: Originals::new(&session.connection),
+            mode,
+            batched: Vec::new(),
         })
     }
 
@@ -109,48 +113,43 @@ impl Pipeline {
             stream: None,
             from_source_stream,
         };
+        if matches!(&self.mode, Mode::Write { replay, .. } if !replay.has_room_for(&envelope)) {
+            self.write(pass).await?;
+        }
+        let replay = match &mut self.mode {
+            Mode::DryRun(gate) => {
+                return predict(envelope, gate, &self.settings).map(|()| destination);
+            }
+            Mode::Write { replay, .. } => replay,
+        };
+        let identity = envelope.identity();
         let taken = Taken {
             letter,
             from_source_stream,
         };
-        let Some(sink) = self.sink.clone() else {
-            let admitted = self.admit(replayed(envelope))?;
-            let refusal = self.settings.sink.chosen().refuses(admitted.envelope());
-            return refusal.map_or(Ok(destination), |refusal| {
-                Err(Failure::Kept(refused(&refusal)))
-            });
-        };
-        let (identity, weight, limits) = (envelope.identity(), envelope.weight(), sink.limits());
-        let is_there = self.batch.iter().any(|(own, _)| own.identity() == identity);
-        let is_full = self.batch.len() >= BATCH.min(limits.max_records)
-            || self.bytes + weight > BATCH_BYTES.min(limits.max_bytes);
-        if is_there || is_full {
-            self.write(pass).await?;
-        }
-        match replayed(envelope).recall(&*sink, OPEN).await {
-            Recalled::Stored(_proof) => {
-                pass.delete(&[Confirmed {
+        let added = replay.add(replayed(envelope)).await.map_err(|error| {
+            Failure::refused(format!(
+                "stopped: {error}; repair the sink, then run the command again"
+            ))
+        })?;
+        match added {
+            Added::Batched => self.batched.push((identity, taken)),
+            Added::AlreadyStored => {
+                let confirmed = Confirmed {
                     taken,
                     already_there: true,
-                }])
-                .await?;
+                };
+                pass.delete(&[confirmed]).await?;
             }
-            Recalled::Unknown(received) => {
-                self.batch.push((self.admit(*received)?, taken));
-                self.bytes += weight;
-            }
-            Recalled::NoAnswer(_) => {
-                return Err(Failure::refused(
-                    "stopped: the sink cannot say whether it has the message; repair the sink, then run the command again",
-                ));
-            }
+            Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
         }
         Ok(destination)
     }
 
     /// The message as the pipeline would receive it now, or why the dead letter has to stay.
     async fn envelope(&mut self, letter: &Recovered) -> Result<Envelope, String> {
-        let (summary, consumer) = (&letter.summary, &self.settings.consumer);
+        let summary = &letter.summary;
+        let consumer = &self.settings.consumer;
         let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
         else {
             return Err("it does not say when and where its original was stored".into());
@@ -166,58 +165,45 @@ impl Pipeline {
         Ok(envelope)
     }
 
-    /// Runs the checks.
-    fn admit(&self, received: Received) -> Result<Admitted, Failure> {
-        received.admit(&self.gate).map_err(|rejected| {
-            let rejection = rejected.rejection();
-            let (stage, reason) = (rejection.stage.as_str(), rejection.reason);
-            Failure::Kept(format!(
-                "rejected again, {stage}: {reason}: {}",
-                rejection.detail
-            ))
-        })
-    }
-
     /// Writes the batch, and deletes the dead letters whose messages are committed.
     pub(super) async fn write(&mut self, pass: &mut Pass) -> Result<(), Failure> {
-        let batch = std::mem::take(&mut self.batch);
-        self.bytes = 0;
-        let Some(sink) = self.sink.clone().filter(|_| !batch.is_empty()) else {
+        let Mode::Write { replay, .. } = &mut self.mode else {
             return Ok(());
         };
-        let (records, letters): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
-        let outcome = write(&*sink, &self.pacer, records).await;
-        let (mut committed, mut refused, mut ended) = (outcome.committed, Vec::new(), Ok(()));
-        for (record, _) in outcome.failed {
-            let identity = record.identity();
-            match write_alone(&*sink, &self.pacer, record).await {
-                Ok(Ok(proof)) => committed.push(proof),
-                Ok(Err(why)) => refused.push((identity, why)),
-                Err(failure) => {
-                    ended = Err(failure);
-                    break;
-                }
-            }
+        if self.batched.is_empty() {
+            return Ok(());
         }
+        let flushed = replay.flush().await;
         let mut confirmed = Vec::new();
-        for (identity, taken) in identities.into_iter().zip(letters) {
-            if committed.iter().any(|proof| proof.identity() == identity) {
+        for (identity, taken) in std::mem::take(&mut self.batched) {
+            let mut refusals = flushed.refused.iter();
+            if flushed
+                .stored
+                .iter()
+                .any(|proof| proof.identity() == identity)
+            {
                 confirmed.push(Confirmed {
                     taken,
                     already_there: false,
                 });
-            } else if let Some((_, why)) = refused.iter().find(|(own, _)| *own == identity) {
-                pass.keep(&taken.letter, why);
+            } else if let Some(rejected) = refusals.find(|rejected| rejected.identity() == identity)
+            {
+                let Rejection { reason, detail, .. } = rejected.rejection();
+                pass.keep(&taken.letter, &refused(*reason, detail));
             }
         }
-        pass.delete(&confirmed).await.and(ended)
+        pass.delete(&confirmed).await?;
+        flushed.error.map_or(Ok(()), |error| {
+            Err(Failure::refused(format!(
+                "stopped; the other dead letters stay: {error}"
+            )))
+        })
     }
 
     /// Closes the sink.
     pub(super) async fn close(&self, pass: &mut Pass) {
-        if let Some(sink) = &self.sink
-            && let Err(fault) = sink.close(CLOSE).await
+        if let Mode::Write { sink, .. } = &self.mode
+            && let Err(fault) = sink.close(CLOSE_TIMEOUT).await
         {
             pass.session.console.say(&format!(
                 "the sink could not finish everything: {}\n",
@@ -229,8 +215,8 @@ impl Pipeline {
 
 /// Why a dead letter belongs to another pipeline; `None` if it belongs to this one.
 pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
-    let (pipeline_stream, pipeline_durable) =
-        (&settings.consumer.stream, &settings.consumer.durable);
+    let pipeline_stream = &settings.consumer.stream;
+    let pipeline_durable = &settings.consumer.durable;
     let stream = letter.stream.as_deref().unwrap_or("-");
     if stream != pipeline_stream {
         return Some(format!(
@@ -247,60 +233,32 @@ pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Writes the records at a rate that the destination accepts.
-async fn write(sink: &dyn Sink, pacer: &Arc<Pacer>, records: Vec<Admitted>) -> WriteOutcome {
-    write_with(
-        records,
-        sink,
-        Turn::now(),
-        BatchOrder::Kept,
-        Pacing::new(Arc::clone(pacer), WRITE, None, true),
-    )
-    .await
+/// For a dry run: whether the checks and the sink would accept the message.
+fn predict(envelope: Envelope, gate: &Gate, settings: &Settings) -> Result<(), Failure> {
+    let admitted = replayed(envelope)
+        .admit(gate)
+        .map_err(|rejected| rejected_again(rejected.rejection()))?;
+    let refusal = settings.sink.chosen().refuses(admitted.envelope());
+    refusal.map_or(Ok(()), |refusal| {
+        Err(Failure::Kept(refused(refusal.reason, &refusal.detail)))
+    })
 }
 
-/// Writes a failed record again, alone. The sink may not have said which record of the batch it refuses, or it may have failed
-/// only for a moment. Returns the proof or the refusal.
-///
-/// # Errors
-/// The sink does not work, so the other dead letters stay too.
-async fn write_alone(
-    sink: &dyn Sink,
-    pacer: &Arc<Pacer>,
-    record: Admitted,
-) -> Result<Result<Committed, String>, Failure> {
-    let mut outcome = write(sink, pacer, vec![record]).await;
-    for pause in 1..=THROTTLED_RETRIES {
-        let Some((record, _)) = outcome.failed.pop_if(|(_, fault)| fault.is_throttling()) else {
-            break;
-        };
-        sleep(Duration::from_secs(pause)).await;
-        outcome = write(sink, pacer, vec![record]).await;
-    }
-    if let Some(proof) = outcome.committed.pop() {
-        return Ok(Ok(proof));
-    }
-    match outcome.failed.pop() {
-        Some((_, Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal))) => {
-            Ok(Err(refused(&refusal)))
-        }
-        failed => {
-            let detail = failed
-                .as_ref()
-                .map_or("it did not answer", |(_, fault)| fault.detail());
-            Err(Failure::refused(format!(
-                "stopped; the other dead letters stay: the {} sink: {detail}",
-                sink.name()
-            )))
-        }
-    }
+fn rejected_again(rejection: &Rejection) -> Failure {
+    let Rejection {
+        stage,
+        reason,
+        detail,
+        ..
+    } = rejection;
+    Failure::Kept(format!(
+        "rejected again, {}: {reason}: {detail}",
+        stage.as_str()
+    ))
 }
 
-fn refused(refusal: &Refusal) -> String {
-    format!(
-        "refused by the sink: {}: {}",
-        refusal.reason, refusal.detail
-    )
+fn refused(reason: ReasonCode, detail: &str) -> String {
+    format!("refused by the sink: {reason}: {detail}")
 }
 
 async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
@@ -310,7 +268,7 @@ async fn open(settings: &Settings) -> Result<Arc<dyn Sink>, Failure> {
     let opening = open_sink(settings, &health, &stop);
     let opened = tokio::select! {
         opened = opening => opened,
-        () = async { sleep(OPEN).await; late.cancel(); std::future::pending().await } => Err(OpenSinkError::Stopped),
+        () = async { sleep(OPEN_TIMEOUT).await; late.cancel(); std::future::pending().await } => Err(OpenSinkError::Stopped),
     };
     match opened {
         Ok(sink) => Ok(sink),
