@@ -208,6 +208,8 @@ async fn the_spellings_of_postgresql_stay_and_a_number_needs_a_unit() {
         r#"{"grid":[[1],[2,3]]}"#,
         r#"{"grid":[[]]}"#,
         r#"{"day":""}"#,
+        r#"{"at":[32769.239]}"#,
+        r#"{"at":"1798240615 UTC"}"#,
     ];
     assert_refused(
         &write(&*sink, 1, &bodies).await,
@@ -217,6 +219,8 @@ async fn the_spellings_of_postgresql_stay_and_a_number_needs_a_unit() {
             (4, "column grid"),
             (5, "column grid"),
             (6, "set empty_is_null"),
+            (7, "not a time"),
+            (8, "not a time"),
         ],
     );
     assert_eq!(

@@ -65,15 +65,15 @@ struct Parsed {
     is_standard: bool,
 }
 
-/// The value for a column of timestamps.
+/// The value for a column of timestamps. `is_json`: the text is JSON other than a string.
 pub(super) fn timestamp<'a>(
     text: &'a str,
-    is_json_number: bool,
+    is_json: bool,
     limits: &TimeLimits,
     options: &ColumnOptions,
 ) -> Result<Value<'a>, Mismatch> {
     let guesses_unit = matches!(limits.reader, TimeReader::Guessing { .. });
-    let Some(time) = parse(text, is_json_number, guesses_unit, options)? else {
+    let Some(time) = parse(text, is_json, guesses_unit, options)? else {
         return unknown_spelling(text, limits, options);
     };
     let offset = time.offset.unwrap_or(Offset::UTC);
@@ -104,11 +104,11 @@ pub(super) fn timestamp<'a>(
 /// The value for a column of dates. A time gives the date that it is written with.
 pub(super) fn date<'a>(
     text: &'a str,
-    is_json_number: bool,
+    is_json: bool,
     limits: &TimeLimits,
     options: &ColumnOptions,
 ) -> Result<Value<'a>, Mismatch> {
-    match parse(text, is_json_number, false, options)? {
+    match parse(text, is_json, false, options)? {
         Some(time) => {
             let day = limits.check(time.local.start_of_day())?;
             Ok(Value::Text(day.date().to_string().into()))
@@ -126,7 +126,7 @@ pub(in crate::sinks::kit::table) fn is_format(format: &str) -> bool {
 /// `None`: jetsink does not know this spelling.
 fn parse(
     text: &str,
-    is_json_number: bool,
+    is_json: bool,
     guesses_unit: bool,
     options: &ColumnOptions,
 ) -> Result<Option<Parsed>, Mismatch> {
@@ -137,6 +137,10 @@ fn parse(
         return Ok(Some(time));
     }
     let Some(number) = Number::parse(text) else {
+        // A database would pick the digits out of an array such as `[2026, 1]`.
+        if is_json {
+            return Err(Mismatch::NotTime);
+        }
         return Ok(standard(text).or_else(|| with_separate_zone(text)));
     };
     let guessed = || {
@@ -149,8 +153,8 @@ fn parse(
         return since_1970(&number, unit).map(Some);
     }
     let compact = match text.len() {
-        8 if !is_json_number => with_format(text, "%Y%m%d"),
-        14 if !is_json_number => with_format(text, "%Y%m%d%H%M%S"),
+        8 if !is_json => with_format(text, "%Y%m%d"),
+        14 if !is_json => with_format(text, "%Y%m%d%H%M%S"),
         _ => None,
     };
     compact.map(Some).ok_or(Mismatch::NoUnit)
@@ -248,7 +252,8 @@ fn unknown_spelling<'a>(
     }
     let is_safe = match limits.reader {
         TimeReader::None => false,
-        TimeReader::Strict | TimeReader::StrictWithoutOffset => true,
+        // PostgreSQL would read the digits of `1798240615 UTC` as year, month and day.
+        TimeReader::Strict | TimeReader::StrictWithoutOffset => digit_groups(text).count() != 1,
         TimeReader::Guessing { .. } => has_year_within(text, limits) && !is_impossible_date(text),
     };
     if is_safe {
@@ -258,11 +263,15 @@ fn unknown_spelling<'a>(
     }
 }
 
+fn digit_groups(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|sign: char| !sign.is_ascii_digit())
+        .filter(|digits| !digits.is_empty())
+}
+
 /// Whether the text has a day and a year, and the column holds all of that year.
 fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
-    let mut numbers = text.split(|sign: char| !sign.is_ascii_digit());
-    let has_day = numbers.clone().any(|digits| matches!(digits.len(), 1 | 2));
-    let year = numbers
+    let has_day = digit_groups(text).any(|digits| digits.len() <= 2);
+    let year = digit_groups(text)
         .find(|digits| digits.len() == 4)
         .and_then(|year| year.parse::<i16>().ok());
     has_day && year.is_some_and(|year| (limits.first.year()..limits.last.year()).contains(&year))
