@@ -6,50 +6,54 @@ use bytes::Bytes;
 
 use crate::base::json;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::{Converter, Layout, Rows, Value};
+use crate::sinks::kit::table::{Converter, Rows, Value};
 
-/// Rows that are ready for `COPY`, and those that do not fit the table.
-#[derive(Default)]
-pub(super) struct Lines {
-    pub(super) text: Bytes,
-    /// The row of each line.
-    pub(super) rows: Vec<usize>,
+/// Lines are sent in chunks of about this size, so that the server stores one while jetsink converts
+/// the next.
+const CHUNK_BYTES: usize = 16 << 10;
+
+/// Converts rows while `COPY` asks for them, and leaves out those that do not fit the table.
+pub(super) struct Lines<'a> {
+    rows: &'a Rows,
+    converter: &'a Converter,
+    pending: Range<usize>,
+    /// The row of each line so far.
+    pub(super) written: Vec<usize>,
     pub(super) refused: Vec<(usize, Refusal)>,
-    /// A value is missing whose column gets its default, which `COPY` cannot give it.
-    pub(super) needs_defaults: bool,
 }
 
-impl Lines {
-    pub(super) fn new(
-        rows: &Rows,
-        numbers: Range<usize>,
-        converter: &Converter,
-        layout: &Layout,
-    ) -> Self {
-        let uses_default: Vec<_> = layout
-            .names()
-            .map(|name| layout.uses_default(name))
-            .collect();
-        let mut lines = Self::default();
+impl<'a> Lines<'a> {
+    pub(super) fn new(rows: &'a Rows, numbers: Range<usize>, converter: &'a Converter) -> Self {
+        Self {
+            rows,
+            converter,
+            written: Vec::with_capacity(numbers.len()),
+            pending: numbers,
+            refused: Vec::new(),
+        }
+    }
+
+    /// The next lines; `None` after the last.
+    pub(super) fn next_chunk(&mut self) -> Option<Bytes> {
         let mut text = Vec::new();
         let mut values = Vec::new();
-        for row in numbers {
-            if let Err(refusal) = converter.convert(rows, row, &mut values) {
-                lines.refused.push((row, refusal));
+        while text.len() < CHUNK_BYTES
+            && let Some(row) = self.pending.next()
+        {
+            if let Err(refusal) = self.converter.convert(self.rows, row, &mut values) {
+                self.refused.push((row, refusal));
                 continue;
             }
-            for (column, (value, uses_default)) in values.iter().zip(&uses_default).enumerate() {
+            for (column, value) in values.iter().enumerate() {
                 if column > 0 {
                     text.push(b'\t');
                 }
-                lines.needs_defaults |= *uses_default && matches!(value, Value::Null);
                 write_field(value, &mut text);
             }
             text.push(b'\n');
-            lines.rows.push(row);
+            self.written.push(row);
         }
-        lines.text = text.into();
-        lines
+        (!text.is_empty()).then(|| text.into())
     }
 }
 

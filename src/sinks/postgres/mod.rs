@@ -75,8 +75,7 @@ impl Postgres {
         let mut names_taken = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            let lines = session.lines(rows, numbers.clone());
-            let written = session.write(&lines, way).await;
+            let written = session.write(rows, numbers.clone(), way).await;
             // The next session reads the table again. So it converts to the new types, and its error
             // can name what is missing.
             let is_outdated = matches!(
@@ -94,7 +93,7 @@ impl Postgres {
                 Err(Failure::TableChanged) if !is_new => {}
                 Err(Failure::Unsuited) if way == Way::Direct => way = Way::Staged,
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
-                written => return written.map(|()| lines.refused),
+                written => return written,
             }
         }
     }

@@ -13,7 +13,7 @@ use super::connect::connect;
 use super::copy_text::Lines;
 use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, list, qualified, quoted};
 
 /// The temporary table for rows that may be there already.
@@ -121,26 +121,29 @@ impl Session {
         })
     }
 
-    /// Converts rows for the table as this session knows it.
-    pub(super) fn lines(&self, rows: &Rows, numbers: Range<usize>) -> Lines {
-        Lines::new(rows, numbers, &self.converter, &self.judge.layout)
-    }
-
-    /// Stores lines in one transaction.
-    pub(super) async fn write(&mut self, lines: &Lines, way: Way) -> Result<(), Failure> {
-        let needs_stage = lines.needs_defaults || !self.judge.layout.key.is_empty();
+    /// Stores some rows in one transaction. Returns those that it has left out, since they do not fit.
+    pub(super) async fn write(
+        &mut self,
+        rows: &Rows,
+        numbers: Range<usize>,
+        way: Way,
+    ) -> Result<Vec<(usize, Refusal)>, Failure> {
+        // `COPY` can neither replace a row nor give a named column its default.
+        let layout = &self.judge.layout;
+        let needs_stage = !layout.key.is_empty() || rows.may_need_defaults(numbers.clone(), layout);
         let way = if way == Way::Direct && needs_stage {
             Way::Staged
         } else {
             way
         };
-        let error = match self.transaction(lines.text.clone(), way).await {
-            Ok(written) => return written,
+        let mut lines = Lines::new(rows, numbers, &self.converter);
+        let error = match self.transaction(&mut lines, way).await {
+            Ok(written) => return written.map(|()| lines.refused),
             Err(error) => error,
         };
         self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
         Err(match self.judge.failure(&error, way) {
-            Failure::Row(line, fault) => match lines.rows.get(line) {
+            Failure::Row(line, fault) => match lines.written.get(line) {
                 Some(row) => Failure::Row(*row, fault),
                 None => Failure::Fault(fault),
             },
@@ -153,7 +156,11 @@ impl Session {
     }
 
     /// The outer error is the server's, and leaves the transaction open.
-    async fn transaction(&self, lines: Bytes, way: Way) -> Result<Result<(), Failure>, Error> {
+    async fn transaction(
+        &self,
+        lines: &mut Lines<'_>,
+        way: Way,
+    ) -> Result<Result<(), Failure>, Error> {
         let version = rows(&self.client, &self.begin).await?.pop();
         if version.is_none_or(|[_, version]| version != self.version) {
             self.client.batch_execute("ROLLBACK").await?;
@@ -163,13 +170,12 @@ impl Session {
             Way::Direct => self.copy(&self.table, lines).await?,
             Way::Staged => drop(self.insert_staged(lines).await?),
             Way::Rehearsal => {
-                let has_row = !lines.is_empty();
                 let inserted = self.insert_staged(lines).await?;
                 self.client
                     .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
                     .await?;
                 // A trigger or a conflict has skipped the row, so it has not taken the whole way.
-                return Ok(if has_row && inserted == 0 {
+                return Ok(if lines.refused.is_empty() && inserted == 0 {
                     Err(Failure::Unsuited)
                 } else {
                     Ok(())
@@ -180,7 +186,7 @@ impl Session {
     }
 
     /// Inserts lines through the temporary table. Returns how many rows have changed.
-    async fn insert_staged(&self, lines: Bytes) -> Result<u64, Error> {
+    async fn insert_staged(&self, lines: &mut Lines<'_>) -> Result<u64, Error> {
         let columns = self.judge.layout.columns_in_sql();
         let stage = format!(
             "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {} WITH NO DATA",
@@ -204,13 +210,15 @@ impl Session {
         !self.is_broken
     }
 
-    async fn copy(&self, table: &str, lines: Bytes) -> Result<(), Error> {
+    async fn copy(&self, table: &str, lines: &mut Lines<'_>) -> Result<(), Error> {
         let sql = format!(
             "COPY {table} ({}) FROM STDIN",
             self.judge.layout.columns_in_sql()
         );
         let mut sink = pin!(self.client.copy_in::<_, Bytes>(&sql).await?);
-        sink.send(lines).await?;
+        while let Some(chunk) = lines.next_chunk() {
+            sink.send(chunk).await?;
+        }
         sink.finish().await.map(drop)
     }
 

@@ -2,6 +2,7 @@
 //! valid when the table changes before they are stored.
 
 use std::fmt;
+use std::ops::Range;
 
 use super::layout::{Layout, Source};
 
@@ -73,6 +74,25 @@ impl Rows {
     /// Whether a message was delivered before, so that the table can have its row already.
     pub(in crate::sinks) const fn may_be_stored(&self) -> bool {
         self.may_be_stored
+    }
+
+    /// Whether one of these rows can lack the value of a column that then gets its default.
+    pub(in crate::sinks) fn may_need_defaults(
+        &self,
+        mut numbers: Range<usize>,
+        layout: &Layout,
+    ) -> bool {
+        let uses_default = || {
+            layout
+                .columns
+                .iter()
+                .map(|column| column.options.use_default)
+        };
+        // A whole body can be `null`.
+        let may_be_missing =
+            |((kind, _), uses_default)| uses_default && matches!(kind, Kind::Missing | Kind::Body);
+        uses_default().any(|uses| uses)
+            && numbers.any(|row| self.cells(row).zip(uses_default()).any(may_be_missing))
     }
 
     /// The values of a row, in the order of the columns.
