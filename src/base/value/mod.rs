@@ -14,7 +14,9 @@ mod url;
 use std::path::Path;
 
 pub use checks::{Checks, Mistake};
-pub(crate) use data_type::{DataType, Digits};
+pub(crate) use data_type::DataType;
+#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
