@@ -75,7 +75,13 @@ jetsink=${jetsink#"$PWD/"}
 
 say "2. Start a nats-server on loopback, with JetStream in $folder"
 server=$(command -v nats-server || true)
-[ -n "$server" ] || { "$top/tests/tools.sh" nats-server && server=$top/target/tools/nats-server; }
+if [ -z "$server" ]; then
+    # The new server is built with Go. Without Go, Debian's older one will do.
+    for name in nats-server nats-server-2.9; do
+        "$top/tests/tools.sh" "$name" && server=$top/target/tools/$name && break
+    done
+    [ -n "$server" ] || fail "the quickstart needs nats-server on PATH, or Go to build one"
+fi
 cat >"$folder/server.conf" <<CONF
 listen: "127.0.0.1:-1"
 ports_file_dir: "$folder"
