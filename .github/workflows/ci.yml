@@ -1,0 +1,51 @@
+# Runs .ci/run, which holds every check. The steps before it only prepare the machine.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  checks:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      # Debian 12 has nats-server 2.9, the oldest server that the tests cover.
+      image: rust:1.95-bookworm
+      # The tests mount small file systems, create user namespaces and trace system calls.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - uses: azure/setup-kubectl@v4
+        with:
+          version: v1.34.3
+      # With helm, kubectl, cargo-deny and actionlint on PATH, tests/tools.sh needs no micromamba.
+      - name: Install the other prerequisites
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install --yes --no-install-recommends jq python3-pip strace
+          rustup component add clippy rustfmt
+          cargo install --locked --version 0.19.0 cargo-deny
+          GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      - run: .ci/run
