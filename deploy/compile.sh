@@ -18,9 +18,11 @@ export RUSTFLAGS CFLAGS=${RUSTFLAGS//--remap-path-prefix/-ffile-prefix-map}
 if [ "${1:-}" = --static ]; then
     # With --target the flags are not for build scripts, which cannot be static.
     platform=$(rustc -vV | sed -n 's/^host: //p')
-    RUSTFLAGS+=" -C target-feature=+crt-static" cargo build --locked --release --bin jetsink --target "$platform"
-    echo "$target/$platform/release/jetsink"
+    RUSTFLAGS+=" -C target-feature=+crt-static" cargo build --locked --profile shipped --bin jetsink --target "$platform"
+    target+=/$platform
 else
-    cargo build --locked --release --bin jetsink
-    echo "$target/release/jetsink"
+    cargo build --locked --profile shipped --bin jetsink
 fi
+# Callers may rely on this path, whatever the profile is called.
+install -D "$target/shipped/jetsink" "$target/release/jetsink"
+echo "$target/release/jetsink"
