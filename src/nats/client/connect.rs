@@ -98,7 +98,7 @@ impl Connection {
         observer: Arc<dyn Observer>,
     ) -> Result<Self, NatsError> {
         // This fails when the provider is installed already, which does no harm.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let _readable = sign(&settings.sign_in, &[]).map_err(|error| {
             NatsError::Settings(format!(
                 "{}: {}",

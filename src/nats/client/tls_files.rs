@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{PemObject as _, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -28,7 +28,7 @@ pub(super) fn check(tls: &TlsSettings) -> Result<(), NatsError> {
         let key_is = |fault: &str| wrong("nats.tls.key_file", key, fault);
         let secret = PrivateKeyDer::from_pem_slice(&bytes)
             .map_err(|_| key_is("holds no private key (PEM, without a password)"))?;
-        CertifiedKey::from_der(own, secret, &ring::default_provider()).map_err(|_| {
+        CertifiedKey::from_der(own, secret, &aws_lc_rs::default_provider()).map_err(|_| {
             key_is("is not the key of the certificate in nats.tls.certificate_file")
         })?;
     }

@@ -81,7 +81,7 @@ fn processor_time() -> Duration {
 
 /// The client needs a configuration for TLS, also for URLs without it.
 pub(crate) fn client() -> reqwest::Client {
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let client = rustls::ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions();
     let tls = client

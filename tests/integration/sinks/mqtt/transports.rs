@@ -9,7 +9,7 @@ use jetsink::sinks::{OpenError, SinkSettings as _};
 use jetsink::testing::conformance::{large_message, messages, write_now};
 use rcgen::{CertifiedKey, KeyPair};
 use rustls::ServerConfig;
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -89,7 +89,7 @@ async fn alpn_selects_the_broker_on_a_shared_port() {
     let ca_file = broker.folder().join("ca.pem");
     std::fs::write(&ca_file, certified.cert.pem()).unwrap();
     let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

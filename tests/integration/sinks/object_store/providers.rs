@@ -72,7 +72,7 @@ async fn conforms_at(
 
 #[expect(clippy::future_not_send, reason = "each test has a thread of its own")]
 async fn conforms(bucket: &str) {
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .unwrap();
     let part = Cell::new(0);
