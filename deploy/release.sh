@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Makes the files of a release: .deb, .rpm and .tar.gz with the program for hosts, the licence texts of its parts, a list of them (SBOM in
-# the form of CycloneDX), and checksums. The same commit gives the same bytes, with the same Rust and C compiler.
+# the form of CycloneDX), and checksums. The same commit gives the same bytes, with the same Rust, C compiler and
+# Go (which builds nfpm, and so compresses the packages).
 #
 #   deploy/release.sh [OUTPUT-FOLDER]     [target/dist]
 #
