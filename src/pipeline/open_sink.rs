@@ -41,26 +41,28 @@ pub(crate) async fn open_sink(
     };
     let mut rng = Rng::random();
     let mut failures = 0u32;
+    let mut logged = String::new();
     loop {
-        match sink.chosen().open(&source).await {
+        let (reason, cause) = match sink.chosen().open(&source).await {
             Ok(sink) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
                 return Ok(sink);
             }
             Err(OpenError::Refused(error)) => return Err(OpenSinkError::Refused(error)),
-            Err(OpenError::Locked(detail)) => health.not_ready(NotReady::SinkLocked, detail),
-            Err(OpenError::Down(detail)) => {
+            Err(OpenError::Locked(cause)) => (NotReady::SinkLocked, cause),
+            Err(OpenError::Down(cause)) => {
                 health.clear(NotReady::SinkLocked);
-                health.not_ready(NotReady::SinkDown, detail);
+                (NotReady::SinkDown, cause)
             }
+        };
+        if cause != logged {
+            // In a field its quotes would be escaped, and SQL in it could not be pasted.
+            warn!("jetsink cannot open the sink yet, and pulls nothing until it can: {cause}");
+            logged.clone_from(&cause);
         }
+        health.not_ready(reason, cause);
         failures = failures.saturating_add(1);
-        if failures == 1 {
-            warn!(
-                "jetsink cannot open the sink yet; the line before says why. It tries again, and pulls nothing until then"
-            );
-        }
         health.progress();
         tokio::select! {
             () = sleep(backoff.delay(failures, &mut rng)) => {}
