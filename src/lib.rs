@@ -31,7 +31,7 @@
 //! |---|---|
 //! | [`cli`] | The commands. |
 //! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
-//! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] runs it. |
+//! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |
 //! | [`config`] | Loads and validates the settings, which each module declares for itself. |
 //! | [`jetstream`] | Assesses the stream and its consumer, at the start and while jetsink runs. |
 //! | [`telemetry`] | Logs, metrics, traces and health. |
@@ -102,10 +102,3 @@ pub mod testing;
 
 #[doc(hidden)]
 pub use old_paths::root::*;
-
-// Temporary aliases, for the files in `NOT_YET_REWRITTEN` of tests/tidy/imports.rs.
-#[allow(unused_imports, reason = "temporary")]
-use {
-    base::{closed_set, input, text},
-    disposition::backpressure,
-};

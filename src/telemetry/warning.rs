@@ -66,7 +66,7 @@ impl Warning {
                 "Run nats consumer resume STREAM DURABLE when the pause has served its purpose."
             }
             Self::DurableReset => {
-                "Nothing, if it was on purpose. The sink recognises repeated messages."
+                "Nothing, if it was on purpose. A sink that deduplicates recognizes repeated messages."
             }
             Self::StreamUnseen => "Grant the permission that the line names.",
         }

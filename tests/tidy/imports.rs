@@ -96,9 +96,6 @@ const OLD_PATHS: &[(&str, &str)] = &[
     ("watch", "jetstream::watch"),
 ];
 
-/// Files and folders that still use old paths.
-const NOT_YET_REWRITTEN: &[&str] = &[];
-
 /// If this is a path of an earlier release, the layer that has its item now.
 fn moved_to(path: &[String]) -> Option<&'static str> {
     if let [top, item, ..] = path
@@ -157,12 +154,6 @@ fn layers_import_only_what_they_may() {
 fn the_crate_uses_no_old_path() {
     let mut broken = Vec::new();
     for path in rust_files("src") {
-        if NOT_YET_REWRITTEN
-            .iter()
-            .any(|folder| path.starts_with(folder))
-        {
-            continue;
-        }
         for import in crate_paths(&without_comments(&text(&path))) {
             if let Some(layer) = moved_to(&import) {
                 broken.push(format!(

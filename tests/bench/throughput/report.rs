@@ -46,7 +46,7 @@ impl Report {
     /// A table in Markdown. The ratio is that of the rates, to the bare loop.
     pub(crate) fn table(&self) -> String {
         let mut text = format!("{} messages of 512 bytes, medians:\n\n", self.messages);
-        text.push_str("| | messages/s | ratio | processor time | of the server | allocations | peak memory |\n|---|---|---|---|---|---|---|\n");
+        text.push_str("| | messages/s | ratio | CPU time | server's CPU time | allocations | peak memory |\n|---|---|---|---|---|---|---|\n");
         let median = |runs: &[Figures], figure: fn(&Figures) -> f64| {
             median(runs.iter().map(figure).collect()).unwrap_or_default()
         };
@@ -75,7 +75,8 @@ impl Report {
                 .allocations
                 .get(name)
                 .map_or_else(|| "-".to_owned(), |count| format!("{count:.1}"));
-            let rate = rate(runs);
+            // Rates vary too much between rounds for more digits.
+            let rate = (rate(runs) / 1000.0).round() * 1000.0;
             writeln!(text, "| `{name}` | {rate:.0} | {ratio} | {own:.1} µs | {servers:.1} µs | {allocations} | {peak} MiB |")
                 .unwrap();
         }
