@@ -10,6 +10,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::Counter;
 use super::log_writer::LogWriter;
+use super::moved_targets;
 use super::settings::{LogFormat, LoggingSettings};
 
 /// Why logging could not be set up.
@@ -76,8 +77,13 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
             )));
         }
     }
+    // Of two directives for one target the later one counts, so those that are written come last.
+    let moved = directives
+        .iter()
+        .flat_map(|directive| moved_targets::directives_for(directive));
+    let all: Vec<_> = moved.chain(without_messages(&directives)).collect();
     EnvFilter::builder()
-        .parse(without_messages(&directives).join(","))
+        .parse(all.join(","))
         .map_err(|error| LogsError::Filter(error.to_string()))
 }
 

@@ -8,6 +8,7 @@ mod log_writer;
 pub mod logs;
 mod measures;
 mod metrics;
+mod moved_targets;
 mod settings;
 mod spans;
 mod warning;

@@ -89,8 +89,9 @@ impl Rows {
                 .map(|column| column.options.use_default)
         };
         // A whole body can be `null`.
-        let may_be_missing =
-            |((kind, _), uses_default)| uses_default && matches!(kind, Kind::Missing | Kind::Body { .. });
+        let may_be_missing = |((kind, _), uses_default)| {
+            uses_default && matches!(kind, Kind::Missing | Kind::Body { .. })
+        };
         uses_default().any(|uses| uses)
             && numbers.any(|row| self.cells(row).zip(uses_default()).any(may_be_missing))
     }

@@ -1,0 +1,76 @@
+//! Log targets of earlier releases. A filter that names one also applies to the modules that log those
+//! lines now.
+
+/// Each earlier target below `jetsink::`, with the present ones.
+const MOVED: [(&str, &[&str]); 21] = [
+    ("app", &["daemon", "pipeline"]),
+    (
+        "app::binding_loop",
+        &["pipeline::binding_loop", "pipeline::binder"],
+    ),
+    ("app::open_sink", &["pipeline::open_sink"]),
+    ("app::preflight", &["pipeline::preflight"]),
+    ("app::signals", &["daemon::reload", "daemon::systemd"]),
+    ("app::stream_watch", &["pipeline::stream_watch"]),
+    ("app::traces", &["daemon::traces"]),
+    ("runner::abandon", &["runner::output::wait_report"]),
+    ("runner::binding", &["runner::limits", "runner::event_loop"]),
+    ("runner::blame", &["runner::output::blame"]),
+    ("runner::breaker", &["runner::dead_letters"]),
+    ("runner::drain", &["runner::unfinished"]),
+    ("runner::experiment", &["runner::output::experiment"]),
+    ("runner::hold", &["runner::output::hold"]),
+    ("runner::notices", &["runner::dead_letters::notices"]),
+    (
+        "runner::publish_queue",
+        &["runner::dead_letters::publish_queue"],
+    ),
+    (
+        "runner::pulling",
+        &["runner::flow_control", "runner::monitor"],
+    ),
+    ("runner::refusals", &["runner::output::refusals"]),
+    ("runner::settle", &["runner::settlement"]),
+    ("runner::suspicion", &["runner::intake"]),
+    ("runner::waiting", &["runner::output::wait_report"]),
+];
+
+/// The directives that give today's targets the level of this directive.
+pub(super) fn directives_for(directive: &str) -> Vec<String> {
+    let Some((target, level)) = directive
+        .strip_prefix("jetsink::")
+        .and_then(|rest| rest.split_once('='))
+    else {
+        return Vec::new();
+    };
+    let moved = MOVED.iter().filter(|(earlier, _)| *earlier == target);
+    let present = moved.flat_map(|(_, present)| present.iter());
+    present
+        .map(|target| format!("jetsink::{target}={level}"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn an_earlier_target_leads_to_modules_that_exist() {
+        assert_eq!(
+            directives_for("jetsink::app=debug"),
+            ["jetsink::daemon=debug", "jetsink::pipeline=debug"]
+        );
+        assert_eq!(directives_for("jetsink::nats=debug"), [""; 0]);
+        for target in MOVED.iter().flat_map(|(_, present)| present.iter()) {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("src")
+                .join(target.replace("::", "/"));
+            assert!(
+                path.is_dir() || path.with_extension("rs").is_file(),
+                "{target}"
+            );
+        }
+    }
+}
