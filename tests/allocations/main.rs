@@ -20,7 +20,7 @@ mod tests {
     use serde_json::json;
     use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
-    use crate::harness::{Client, Server, ServerPlan, Settings, eventually};
+    use crate::harness::{Client, Server, ServerPlan, Settings, wait::eventually_every};
 
     #[global_allocator]
     static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -72,7 +72,9 @@ mod tests {
 
         let region = Region::new(ALLOCATOR);
         let daemon = std::thread::spawn(move || jetsink::app::run(file, loaded));
-        runtime.block_on(eventually(
+        // Each request allocates in this process, and a slow machine would need many.
+        runtime.block_on(eventually_every(
+            Duration::from_secs(1),
             Duration::from_secs(60),
             "everything is acknowledged",
             async || {

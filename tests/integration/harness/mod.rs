@@ -26,7 +26,7 @@ mod settings;
 mod subscriber;
 mod terminal;
 mod trace;
-mod wait;
+pub(crate) mod wait;
 
 pub(crate) use admin::{Metrics, Readiness, request};
 pub(crate) use bucket::Bucket;

@@ -12,10 +12,20 @@ const POLL_EVERY: Duration = Duration::from_millis(25);
 pub(crate) async fn eventually<T>(
     deadline: Duration,
     what: &str,
+    look: impl AsyncFnMut() -> Result<T, String>,
+) -> T {
+    eventually_every(POLL_EVERY, deadline, what, look).await
+}
+
+/// As [`eventually`], with this time between two calls.
+pub(crate) async fn eventually_every<T>(
+    period: Duration,
+    deadline: Duration,
+    what: &str,
     mut look: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
     let end = Instant::now() + deadline;
-    let mut tick = interval(POLL_EVERY);
+    let mut tick = interval(period);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = "nothing yet".to_owned();
     loop {
