@@ -22,7 +22,7 @@
 //! | [`message`] | The envelope that the server delivered, and the record that stages and sinks read. |
 //! | [`delivery`] | The states of a delivery and the only transitions between them. |
 //! | [`runner`] | The loop that moves batches through these states. |
-//! | [`stages`] | What a message must pass before the sink: authenticity, size, policy. |
+//! | [`stages`] | What comes before the sink: authenticity, size, policy, transform. |
 //! | [`sinks`] | The destinations, and the [`kit`](sinks::kit) that they share. |
 //! | [`disposition`] | The reaction to a failed write: retry, wait, slow down or dead-letter. |
 //! | [`dead_letter`] | The format of a dead letter. |
@@ -72,7 +72,8 @@
 //! ```
 //!
 //! # Invariants
-//! - A message is acknowledged only after the sink has stored it or its dead letter is confirmed.
+//! - A message is acknowledged only after the sink has stored it, its dead letter is confirmed, or
+//!   the `keep` of a transform has skipped it.
 //! - Stages check a message without I/O and without the clock. Sinks cannot settle messages.
 //! - Only [`nats`] uses async-nats. Only its pull loop and the test model make deliveries.
 //! - Every queue on the data path is bounded. `Drop` never sends. There is no global mutable state.

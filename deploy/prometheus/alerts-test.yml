@@ -35,6 +35,11 @@ tests:
       - { series: 'jetsink_messages_committed_total{instance="a"}', values: '3x40' }
       - { series: 'jetsink_consumer_paused{instance="a"}', values: '0x40' }
       - { series: 'jetsink_ready{instance="a"}', values: '1x40' }
+      - { series: 'jetsink_consumer_pending_messages{instance="skips"}', values: '9x40' }
+      - { series: 'jetsink_messages_committed_total{instance="skips"}', values: '3x40' }
+      - { series: 'jetsink_messages_skipped_total{instance="skips"}', values: '0+5x40' }
+      - { series: 'jetsink_consumer_paused{instance="skips"}', values: '0x40' }
+      - { series: 'jetsink_ready{instance="skips"}', values: '1x40' }
     alert_rule_test:
       - eval_time: 30m
         alertname: JetsinkStoresNothing

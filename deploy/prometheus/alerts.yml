@@ -24,7 +24,7 @@ groups:
           summary: "Messages are lost: {{ $labels.warning }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}."
       - alert: JetsinkStoresNothing
-        expr: jetsink_consumer_pending_messages > 0 and on (instance) increase(jetsink_messages_committed_total[10m]) == 0 and on (instance) jetsink_consumer_paused == 0 and on (instance) jetsink_ready == 1
+        expr: jetsink_consumer_pending_messages > 0 and on (instance) increase(jetsink_messages_committed_total[10m]) == 0 and on (instance) jetsink_consumer_paused == 0 and on (instance) jetsink_ready == 1 unless on (instance) increase(jetsink_messages_skipped_total[10m]) > 0
         for: 5m
         labels: { severity: page }
         annotations:

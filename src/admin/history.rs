@@ -22,6 +22,8 @@ pub(super) struct Sample {
     pub(super) at: Instant,
     /// Messages that the sink has stored since the start.
     pub(super) stored: u64,
+    /// Messages that a transform has skipped since the start.
+    pub(super) skipped: u64,
     /// Messages rejected since the start, by reason.
     pub(super) rejected: BTreeMap<String, u64>,
     /// Messages since the start whose bodies are gone.
@@ -41,6 +43,7 @@ impl Sample {
         Self {
             at: Instant::now(),
             stored: metrics.messages_committed.value(),
+            skipped: metrics.messages_skipped.value(),
             rejected: metrics.messages_rejected.counts_by("reason"),
             lost: metrics.messages_lost.value(),
             waiting: u64::try_from(waiting).unwrap_or(0),

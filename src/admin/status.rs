@@ -217,7 +217,7 @@ impl Flow {
     fn between(before: Option<&Sample>, now: &Sample, metrics: &Metrics) -> Self {
         let before = before.unwrap_or(now);
         let seconds = now.at.duration_since(before.at).as_secs_f64().max(1.0);
-        let done = |sample: &Sample| sample.stored + sample.all_rejected();
+        let done = |sample: &Sample| sample.stored + sample.skipped + sample.all_rejected();
         let per_second = |before: u64, now: u64| (now as f64 - before as f64) / seconds;
         let in_tenths = |rate: f64| (rate.max(0.0) * 10.0).round() / 10.0;
         let (settled, grows) = (

@@ -14,6 +14,8 @@ closed_set! {
         Size = "size",
         /// The pre-sink policy.
         Policy = "policy",
+        /// A rule of the transform.
+        Transform = "transform",
         /// The sink refused the record.
         Sink = "sink",
         /// The delivery itself: too many attempts or deliveries.
@@ -39,6 +41,8 @@ closed_set! {
         AttemptsExhausted = "AttemptsExhaustedError",
         /// The message cannot be delivered, seems to crash the daemon, was terminated or is gone.
         UndeliverableMessage = "UndeliverableMessageError",
+        /// A rule of the transform cannot be applied to the message.
+        Transform = "TransformError",
     }
 }
 
@@ -61,7 +65,7 @@ closed_set! {
         AuthenticityHeaderAmbiguous = "authenticity_header_ambiguous",
         /// No authenticity rule matches the subject, and unmatched subjects are rejected.
         SubjectNotCoveredByAuthenticityPolicy = "subject_not_covered_by_authenticity_policy",
-        /// The payload is above `size_policy.max_payload_bytes`.
+        /// The payload, or the one that a transform makes, is above `size_policy.max_payload_bytes`.
         PayloadTooLarge = "payload_too_large",
         /// More headers than `size_policy.max_header_count`.
         HeaderCountTooLarge = "header_count_too_large",
@@ -107,7 +111,11 @@ closed_set! {
         SchemaViolation = "schema_violation",
         /// No policy rule matches the subject, and unmatched subjects are rejected.
         SubjectNotCoveredByPolicy = "subject_not_covered_by_policy",
-        /// A policy rule or `payload_mode = "json_only"` asks for JSON and the payload is not strict JSON.
+        /// An expression of the transform has no result for the message.
+        ExpressionFailed = "expression_failed",
+        /// A path of the transform leads through a value of another type than it needs.
+        PathMismatch = "path_mismatch",
+        /// A policy rule, a transform or `payload_mode = "json_only"` asks for JSON and the payload is not strict JSON.
         PayloadNotJson = "payload_not_json",
         /// The sink cannot store the record, since its name would be too long.
         NameTooLong = "name_too_long",

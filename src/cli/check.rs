@@ -24,6 +24,7 @@ use crate::pipeline::{check_destination, plan};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
 use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
+use crate::stages::transform::TransformSettings;
 use crate::stages::{Gate, GateSettings};
 
 /// There are warnings, and no refusals.
@@ -47,7 +48,8 @@ pub(super) struct Arguments {
 pub(super) fn check(arguments: &Arguments) -> Done {
     let loaded = arguments.file.load()?;
     let gate = &loaded.settings.gate;
-    let (policy, keys) = (faults_of_policy(gate), faults_of_keys(gate));
+    let (policy, mut keys) = (faults_of_policy(gate), faults_of_keys(gate));
+    keys.extend(faults_of_transform(gate));
     let mut text = String::new();
     for warning in &loaded.settings.warnings {
         text.push_str(&format!("warning: {warning}\n"));
@@ -95,6 +97,7 @@ fn faults_of_policy(gate: &GateSettings) -> Vec<String> {
         GateSettings {
             authenticity,
             policy: Policy::Required(policy),
+            transform: TransformSettings::default(),
             ..gate.clone()
         }
     };
@@ -118,6 +121,7 @@ fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
         GateSettings {
             authenticity,
             policy: Policy::NotRequired,
+            transform: TransformSettings::default(),
             ..gate.clone()
         }
     };
@@ -128,6 +132,14 @@ fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
             .map(move |key| (place, key))
     });
     faults(keys.map(|(place, key)| only(place, key)))
+}
+
+/// What is wrong with the files of the transform, such as its key.
+fn faults_of_transform(gate: &GateSettings) -> Vec<String> {
+    faults(std::iter::once(GateSettings {
+        transform: gate.transform.clone(),
+        ..GateSettings::default()
+    }))
 }
 
 fn faults(gates: impl Iterator<Item = GateSettings>) -> Vec<String> {

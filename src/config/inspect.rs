@@ -14,6 +14,7 @@ use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
 use crate::base::secret::kind_of;
 use crate::base::value::{Form, Wrong, size};
+use crate::message::expression::Expression;
 use crate::message::record::{FieldPath, Template};
 
 /// Checks what is written. `file` is named in messages about values without a place.
@@ -203,6 +204,9 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
         (Kind::Text(Form::FieldPath), Value::String(text)) => FieldPath::parse(text)
             .map(drop)
             .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+        (Kind::Text(Form::Expression), Value::String(text)) => Expression::parse(text)
+            .map(drop)
+            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
         (Kind::Integer(range), Value::Number(number)) => match number.as_i128() {
@@ -288,6 +292,10 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
         Kind::Text(Form::JsonObject | Form::JsonTexts) => (
             "a JSON object as text",
             "text such as '{\"key\": \"value\"}'",
+        ),
+        Kind::Text(Form::Expression) => (
+            "an expression as text",
+            "text such as \"payload.total\" or \"2\"",
         ),
         Kind::Text(Form::Duration) => ("a duration", "text such as \"30s\""),
         Kind::Text(Form::Size) => ("a size", "text such as \"8 MiB\""),

@@ -10,6 +10,7 @@ use crate::sinks::SinkTable;
 use crate::stages::authenticity::AuthenticityTable;
 use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
 use crate::stages::policy::PolicyTable;
+use crate::stages::transform::TransformTable;
 use crate::stages::{GateSettings, SizeLimits};
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
@@ -27,7 +28,8 @@ pub struct Settings {
     pub delivery: DeliverySettings,
     /// `[dead_letter]`; `None` = rejected messages stay on the stream.
     pub dead_letter: Option<PublisherSettings>,
-    /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`.
+    /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`,
+    /// `[transform]`.
     pub gate: GateSettings,
     /// `[sink]`.
     pub sink: Box<SinkTable>,
@@ -76,6 +78,9 @@ pub(super) struct Sections {
     pub(super) size_policy: SizeLimits,
     /// Rules that a message must meet before it reaches the sink. See docs/guides/policy.md.
     pub(super) pre_sink_policy: PolicyTable,
+    /// Rules that skip messages, or change what the sink gets. They run after the checks. See
+    /// docs/guides/transform.md.
+    pub(super) transform: TransformTable,
     /// Where jetsink stores messages.
     pub(super) sink: SinkTable,
     /// The HTTP listener for `/status`, `/metrics`, `/livez` and `/readyz`.

@@ -15,6 +15,7 @@ use crate::stages::GateSettings;
 use crate::stages::authenticity::{Authenticity, SignedField};
 use crate::stages::metadata::MetadataSettings;
 use crate::stages::policy::Policy;
+use crate::stages::transform::TransformSettings;
 
 /// Checks everything. The settings are valid only if `findings` has no problem afterwards.
 pub(super) fn validate(
@@ -51,6 +52,10 @@ pub(super) fn validate(
     let policy = run.section("pre_sink_policy", |checks| {
         sections.pre_sink_policy.read(checks)
     });
+    let transform = run.section("transform", |checks| {
+        let signature = &sections.message_authenticity.headers;
+        sections.transform.read(signature, checks)
+    });
     let dead_letter = dead_letter(&sections, &mut run);
     let sink = Box::new(sink(&sections, instance, &mut run));
     run.section("", |checks| {
@@ -61,6 +66,10 @@ pub(super) fn validate(
         check_headers(&sections, checks);
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
+        check_transform(&sections, &transform, checks);
+        if let Some(letters) = &dead_letter {
+            warn_of_originals(&transform, letters, checks);
+        }
     });
     let Sections {
         nats,
@@ -89,6 +98,7 @@ pub(super) fn validate(
             size: size_policy,
             policy,
             metadata,
+            transform,
         },
         sink,
         admin,
@@ -332,6 +342,39 @@ fn check_policy(sections: &Sections, policy: &Policy, checks: &mut Checks<'_>) {
     {
         let subjects = rules.iter().map(|rule| &rule.subject).collect::<Vec<_>>();
         warn_of_rejected("pre_sink_policy", &subjects, sections, checks);
+    }
+}
+
+fn check_transform(sections: &Sections, transform: &TransformSettings, checks: &mut Checks<'_>) {
+    if let Some(index) = transform.first_rule_using_body() {
+        checks.require(
+            sections.consumer.headers_only == HeadersOnly::Refused,
+            &["consumer.headers_only"],
+            &format!("the durable leaves bodies out, and transform.rules[{index}] needs them"),
+            "set it to \"refused\" and bind a durable with bodies, or let the rule use only headers",
+        );
+    }
+}
+
+/// Warns where a dead letter, which has the original message, shows what a transform hides.
+fn warn_of_originals(
+    transform: &TransformSettings,
+    letters: &PublisherSettings,
+    checks: &mut Checks<'_>,
+) {
+    let record = &letters.record;
+    if record.include_payload && transform.redacts_body() {
+        checks.warn(
+            "dead letters have the original body, with the values that transform hides: restrict who reads \
+             their stream, or set dead_letter.include_payload = false",
+        );
+    }
+    let mut hidden = transform.redacted_headers();
+    let shown = hidden.find(|name| record.include_headers && !record.redact_headers.covers(name));
+    if let Some(name) = shown {
+        checks.warn(format!(
+            "dead letters have the header {name}, which transform hides: add it to dead_letter.redact_headers"
+        ));
     }
 }
 

@@ -144,6 +144,7 @@ fn span_data(
     ];
     let (outcome, status) = match end {
         SpanEnd::Stored => ("stored", Status::Unset),
+        SpanEnd::Skipped => ("skipped", Status::Unset),
         SpanEnd::GivenBack => ("given_back", Status::Unset),
         SpanEnd::DeadLetter(reason) => {
             attributes.push(KeyValue::new("error.type", reason.as_str()));

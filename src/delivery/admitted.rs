@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::batch::{BatchOrder, Circumstances, Slot, WriteBatch, WriteReport};
@@ -13,14 +14,16 @@ use super::settlement::{Handle, Settlement, SettlementKind};
 use super::turn::Turn;
 use crate::disposition::backpressure::Pacing;
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::Record;
+use crate::message::envelope::{Envelope, Headers, Identity};
+use crate::message::record::{Content, Record};
 
 /// A delivery that passed the gate and can be written.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub struct Admitted {
     record: Box<Record>,
+    /// What a transform has replaced. No sink sees it, and a dead letter gets it back.
+    original: Option<Box<Content>>,
     handle: Handle,
     warning: Option<Box<Rejection>>,
     /// Boxed, since most records never fail.
@@ -28,13 +31,18 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    pub(super) const fn new(
-        record: Box<Record>,
+    pub(super) fn new(
+        mut record: Box<Record>,
+        mut content: Option<Box<Content>>,
         handle: Handle,
         warning: Option<Box<Rejection>>,
     ) -> Self {
+        if let Some(content) = &mut content {
+            record.transform(content);
+        }
         Self {
             record,
+            original: content,
             handle,
             warning,
             last_failure: None,
@@ -47,7 +55,7 @@ impl Admitted {
         self.warning.as_deref()
     }
 
-    /// What is known about the message.
+    /// What is known about the message, after the transform.
     #[must_use]
     pub const fn envelope(&self) -> &Envelope {
         self.record.envelope()
@@ -63,6 +71,16 @@ impl Admitted {
     #[must_use]
     pub const fn identity(&self) -> Identity {
         self.handle.identity
+    }
+
+    /// The bytes that a transform has made, which are in memory beside the original.
+    pub(crate) fn added_bytes(&self) -> usize {
+        let Some(original) = &self.original else {
+            return 0;
+        };
+        let headers = original.headers.as_ref().map(|_| &self.record.headers);
+        let payload = original.payload.as_ref().map(|_| &self.record.payload);
+        headers.map_or(0, Headers::total_bytes) + payload.map_or(0, Bytes::len)
     }
 
     /// Where the last failed write sent the record.
@@ -89,12 +107,17 @@ impl Admitted {
         }
     }
 
-    /// Rejects the record: the sink refused it, or its attempts are used up.
+    /// Rejects the record: the sink refused it, or its attempts are used up. The dead letter has
+    /// the original message, so that a redrive runs the transform again.
     pub fn reject(self, mut rejection: Rejection) -> Rejected {
         rejection.quote = rejection
             .quote
             .or_else(|| self.last_failure.and_then(|failure| failure.1.quote));
-        Rejected::new(self.record.into_envelope(), self.handle, rejection)
+        let mut envelope = self.record.into_envelope();
+        if let Some(mut original) = self.original {
+            original.swap(&mut envelope);
+        }
+        Rejected::new(envelope, self.handle, rejection)
     }
 
     /// Rejects a record that the sink refused.

@@ -2,17 +2,19 @@
 //! seal makes sure that jetsink acknowledges no message before it is stored.
 //!
 //! ```text
-//! Received ──admit(gate)──▶ Admitted ──write(sink)──▶ Committed ───▶ acknowledge
+//! Received ─screen(gate)──▶ Admitted ──write(sink)──▶ Committed ───▶ acknowledge
 //!     │                        ├─ transient, sink down ─▶ Admitted   (retried in place, released, or held)
-//!     └──▶ Rejected ◀──────────┘ refused by the sink, or attempts used up; or read from the stream
-//!             └─ dead_letter(publisher) ─▶ DeadLettered ─▶ acknowledge | terminate
-//!                (publish failed: Rejected comes back)
+//!     ├──▶ Rejected ◀──────────┘ refused by the sink, or attempts used up; or read from the stream
+//!     │       └─ dead_letter(publisher) ─▶ DeadLettered ─▶ acknowledge | terminate
+//!     │          (publish failed: Rejected comes back)
+//!     └──▶ Skipped ───▶ acknowledge   (the `keep` of a transform is false)
 //! ```
 //!
 //! Each state is its own struct. Each transition consumes the old state and calls the port itself. `acknowledge` and
-//! `terminate` exist only on [`Committed`], [`DeadLettered`] and [`Marker`]. Each of these is built in one function,
-//! right after the line that awaited the confirmation. Dropping a delivery sends nothing, so the server delivers
-//! the message again.
+//! `terminate` exist only on [`Committed`], [`DeadLettered`], [`Skipped`] and [`Marker`]. Each of
+//! these is built in one function, right after the line that awaited the confirmation or decided
+//! that there is nothing to store. Dropping a delivery sends nothing, so the server delivers the
+//! message again.
 //!
 //! This folder stays flat and small. All its files can see the private fields, so all of them must be read to trust
 //! it.
@@ -23,6 +25,7 @@ mod ports;
 mod received;
 mod rejected;
 mod settlement;
+mod skipped;
 mod turn;
 
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
@@ -30,10 +33,12 @@ pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
-    DeadLetterPublisher, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled, Sink,
-    SinkLimits, Source, SourceError, StreamAge, StreamEnd, Verdict,
+    DeadLetterPublisher, Effect, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled,
+    Sink, SinkLimits, Source, SourceError, StreamAge, StreamEnd, Verdict,
 };
-pub use received::{Marker, Recalled, Received};
+pub use received::{Marker, Recalled, Received, Screened};
 pub use rejected::{DeadLetterProof, DeadLettered, Rejected, Rejection};
 pub use settlement::{Lease, Settlement, SettlementKind};
+pub(crate) use skipped::SkipProof;
+pub use skipped::Skipped;
 pub use turn::{Order, Turn, TurnOver, TurnQueue};

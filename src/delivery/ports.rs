@@ -15,7 +15,7 @@ use super::turn::Turn;
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, LeftBehind};
 use crate::message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
-use crate::message::record::Record;
+use crate::message::record::{Content, Record};
 
 /// A boxed future. It costs one allocation for each batch, not for each message.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -153,7 +153,7 @@ pub trait Gate: Send + Sync {
         self.judge(record)
     }
 
-    /// Whether a check is so slow (a public-key signature) that batches belong on the blocking pool.
+    /// Whether a stage is so slow (a public-key signature) that batches belong on the blocking pool.
     fn is_heavy(&self) -> bool {
         false
     }
@@ -166,6 +166,21 @@ pub struct Judgement {
     pub verdict: Verdict,
     /// The metadata of the message, as far as it could be read.
     pub metadata: SharedMetadata,
+    /// What the transform does with the message, unless it is rejected.
+    pub effect: Effect,
+}
+
+/// What the transform does with a message that has passed the checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effect {
+    /// The sink gets the message as it came.
+    #[default]
+    Unchanged,
+    /// The sink gets this content. A dead letter gets the original.
+    Changed(Box<Content>),
+    /// The message is acknowledged and not stored.
+    Skipped,
 }
 
 /// Whether jetsink writes a message.
@@ -185,6 +200,7 @@ impl From<Verdict> for Judgement {
         Self {
             verdict,
             metadata: SharedMetadata::NONE,
+            effect: Effect::Unchanged,
         }
     }
 }

@@ -5,9 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::admitted::{Admitted, Committed};
-use super::ports::{Gate, Sink, Verdict};
+use super::ports::{Effect, Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
+use super::skipped::Skipped;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::message::envelope::{Envelope, Identity, Incarnation};
 use crate::message::record::Record;
 
@@ -87,32 +89,51 @@ impl Received {
         }
     }
 
-    /// Runs the checks.
+    /// Runs the checks and the transform.
+    pub fn screen(self, gate: &dyn Gate) -> Screened {
+        match self.pass(gate) {
+            Ok(admitted) => Screened::Admitted(admitted),
+            Err(Stop::Rejected(rejected)) => Screened::Rejected(rejected),
+            Err(Stop::Skip(received)) => Screened::Skipped(Skipped::new(received.handle)),
+        }
+    }
+
+    /// As [`screen`](Self::screen), for a caller that cannot skip.
     ///
     /// # Errors
-    /// The rejected delivery, if a check rejects it or it can only be dead-lettered.
+    /// The rejected delivery, if a stage rejects or skips it, or it can only be dead-lettered.
     pub fn admit(self, gate: &dyn Gate) -> Result<Admitted, Box<Rejected>> {
-        if self.verdict.is_some() {
-            return self
-                .into_rejected()
-                .map_or_else(|own| own.admit(gate), |own| Err(Box::new(own)));
+        self.pass(gate).map_err(|stop| match stop {
+            Stop::Rejected(rejected) => rejected,
+            Stop::Skip(received) => Box::new(received.reject_unread(Rejection {
+                stage: Stage::Transform,
+                reason: ReasonCode::ExpressionFailed,
+                error_type: ErrorType::Transform,
+                detail: "keep is false, and only Received::screen can skip a message".into(),
+                quote: None,
+            })),
+        })
+    }
+
+    fn pass(mut self, gate: &dyn Gate) -> Result<Admitted, Stop> {
+        if let Some(verdict) = self.verdict.take() {
+            return Err(Stop::Rejected(Box::new(self.reject_unread(*verdict))));
         }
-        let Self {
-            mut record, handle, ..
-        } = self;
-        let judgement = gate.check_record(&record);
-        record.set_metadata(judgement.metadata);
-        match judgement.verdict {
-            Verdict::Permitted => Ok(Admitted::new(record, handle, None)),
-            Verdict::PermittedWithWarning(warning) => {
-                Ok(Admitted::new(record, handle, Some(warning)))
+        let judgement = gate.check_record(&self.record);
+        self.record.set_metadata(judgement.metadata);
+        let warning = match judgement.verdict {
+            Verdict::Permitted => None,
+            Verdict::PermittedWithWarning(warning) => Some(warning),
+            Verdict::Rejected(rejection) => {
+                return Err(Stop::Rejected(Box::new(self.reject_unread(rejection))));
             }
-            Verdict::Rejected(rejection) => Err(Box::new(Rejected::new(
-                record.into_envelope(),
-                handle,
-                rejection,
-            ))),
-        }
+        };
+        let content = match judgement.effect {
+            Effect::Unchanged => None,
+            Effect::Changed(content) => Some(content),
+            Effect::Skipped => return Err(Stop::Skip(self)),
+        };
+        Ok(Admitted::new(self.record, content, self.handle, warning))
     }
 
     /// Asks the sink whether it has the message already, without reading it.
@@ -153,6 +174,25 @@ impl Received {
     pub(super) fn into_handle(self) -> Handle {
         self.handle
     }
+}
+
+/// What the gate has made of a delivery.
+#[derive(Debug)]
+#[must_use = "a delivery that is dropped comes back after the ack wait"]
+#[non_exhaustive]
+pub enum Screened {
+    /// It can be written.
+    Admitted(Admitted),
+    /// It is not to be stored.
+    Skipped(Skipped),
+    /// It needs a dead letter.
+    Rejected(Box<Rejected>),
+}
+
+/// Why a delivery does not go to the sink.
+enum Stop {
+    Rejected(Box<Rejected>),
+    Skip(Received),
 }
 
 /// The answer of a sink to the question whether it has a message.

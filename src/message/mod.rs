@@ -5,6 +5,7 @@
 //! [`delivery`](crate::delivery) can.
 
 pub mod envelope;
+pub(crate) mod expression;
 pub mod record;
 
 pub use record::Record;

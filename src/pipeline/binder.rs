@@ -22,6 +22,7 @@ use crate::nats::{
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
+use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics};
 
 /// How long the connection, and then the sink, can take to close. With the default of 25 s for
@@ -39,6 +40,7 @@ pub(super) struct NewBinding {
 /// Makes the bindings of one pipeline, and keeps what each passes on to the next.
 pub(super) struct Binder<'a> {
     settings: &'a Settings,
+    gate: &'a Gate,
     sink: Arc<dyn Sink>,
     metrics: &'a Arc<Metrics>,
     health: &'a Health,
@@ -53,12 +55,14 @@ pub(super) struct Binder<'a> {
 impl<'a> Binder<'a> {
     pub(super) fn new(
         settings: &'a Settings,
+        gate: &'a Gate,
         sink: Arc<dyn Sink>,
         metrics: &'a Arc<Metrics>,
         health: &'a Health,
     ) -> Self {
         Self {
             settings,
+            gate,
             sink,
             metrics,
             health,
@@ -199,6 +203,7 @@ impl<'a> Binder<'a> {
         preflight::check_bound(
             connection,
             self.settings,
+            self.gate,
             &bound,
             is_start.then_some(destination),
         )

@@ -31,12 +31,13 @@ use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
 
 /// The sections and keys that [`Pipeline::reload`] replaces.
-const RELOADABLE: [&str; 6] = [
+const RELOADABLE: [&str; 7] = [
     "message_authenticity",
     "message_metadata",
     "pre_sink_policy",
     "security_labels",
     "size_policy",
+    "transform",
     "delivery.dead_letter_sequences",
 ];
 
@@ -176,8 +177,8 @@ impl Pipeline {
         self.pings.send(ping).await.is_ok() && response.await.is_ok()
     }
 
-    /// Replaces the checks, with their keys and JSON Schemas, and `delivery.dead_letter_sequences`.
-    /// It reads files, so it blocks.
+    /// Replaces the checks and the transform, with their keys and JSON Schemas, and
+    /// `delivery.dead_letter_sequences`. It reads files, so it blocks.
     ///
     /// # Errors
     /// The new checks cannot be used. Nothing has changed.

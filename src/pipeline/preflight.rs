@@ -7,7 +7,7 @@ use tracing::{error, info, warn};
 use super::open_sink::sink_of;
 use crate::config::Settings;
 use crate::jetstream::preflight::{
-    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, inspect, judge_left_out,
+    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, assess_skips, inspect, judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
@@ -15,6 +15,7 @@ use crate::nats::{
 };
 use crate::runner::DeliverySettings;
 use crate::sinks::DestinationCheck;
+use crate::stages::Gate;
 use crate::stages::authenticity::Authenticity;
 
 /// Timeout of one request at the start. The server does not respond to a request that is not
@@ -96,6 +97,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         max_attempts: u64::from(delivery.max_attempts),
         crash_limit: delivery.crash_limit,
         dead_letters: letters,
+        skips: settings.gate.transform.needs_kept_source(),
         api: connection.api.prefix(),
         inbox: connection
             .inbox_prefix
@@ -161,11 +163,14 @@ pub(super) async fn check_before_binding(
 pub(super) async fn check_bound(
     connection: &Connection,
     settings: &Settings,
+    gate: &Gate,
     bound: &BoundConsumer,
     destination: Option<DestinationCheck>,
 ) -> Result<(), NatsError> {
     let mut plan = plan(settings);
     let letters = plan.dead_letters.take();
+    // A reload can have changed the rules, so the gate is asked below.
+    plan.skips = false;
     let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
     let is_start = destination.is_some();
     let DestinationCheck {
@@ -190,12 +195,15 @@ pub(super) async fn check_bound(
     facts.created_now = bound.created_now;
     let mut findings = inspect(&plan, &facts);
     findings.extend(of_destination);
+    // Uses the stream as it was at the bind: somebody has perhaps created it again since then.
+    let keeps = bound
+        .stream
+        .as_ref()
+        .map(|stream| stream.config.keeps_what_is_settled());
+    if gate.note_source(keeps == Some(true)) {
+        findings.extend(assess_skips(&plan.stream, keeps));
+    }
     if let Some(letters) = letters {
-        // Uses the stream as it was at the bind: somebody has perhaps created it again since then.
-        let keeps = bound
-            .stream
-            .as_ref()
-            .map(|stream| stream.config.keeps_what_is_settled());
         findings.extend(judge_left_out(&plan.stream, keeps, letters.left_out));
     }
     for finding in findings

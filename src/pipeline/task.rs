@@ -74,7 +74,7 @@ impl Task {
                 }
             };
             let ports = Ports {
-                gate,
+                gate: Arc::<Gate>::clone(&gate),
                 sink: Arc::clone(&sink),
                 clock: Arc::new(SystemClock),
                 spans,
@@ -85,7 +85,7 @@ impl Task {
             runner.follow_dead_letter_sequences(dead_letter_sequences);
             let binding_loop = BindingLoop {
                 runner,
-                binder: Binder::new(&settings, Arc::clone(&sink), &metrics, &health),
+                binder: Binder::new(&settings, &gate, Arc::clone(&sink), &metrics, &health),
                 settings: &settings,
                 metrics: &metrics,
                 health: &health,

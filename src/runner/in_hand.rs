@@ -54,6 +54,8 @@ struct Entry {
     is_free: bool,
     /// The record or the dead letter of the message is stored. Only the settlement is missing.
     stored: bool,
+    /// It counts as stored because there is nothing to store.
+    skipped: bool,
     /// The stream perhaps no longer has the message, so it is never given back.
     only_copy: bool,
     /// The message waits until this place of the sink can be written.
@@ -154,6 +156,7 @@ impl InHand {
                     parked: false,
                     is_free: false,
                     stored: false,
+                    skipped: false,
                     only_copy: false,
                     place: None,
                     copy: None,
@@ -205,6 +208,23 @@ impl InHand {
     /// Notes that the records or dead letters of these messages are stored. Returns their bytes.
     pub(super) fn note_stored(&self, identities: impl IntoIterator<Item = Identity>) -> usize {
         self.mark(identities, |entry| entry.stored = true)
+    }
+
+    /// Notes that these messages need nothing but their settlement.
+    pub(super) fn note_skipped(&self, identities: impl IntoIterator<Item = Identity>) {
+        let _bytes = self.mark(identities, |entry| {
+            entry.stored = true;
+            entry.skipped = true;
+        });
+    }
+
+    /// Counts the bytes that a transform has made of a message, beside those of the original.
+    pub(super) fn add_weight(&self, identity: &Identity, bytes: usize) {
+        let Contents { entries, usage, .. } = &mut *self.lock();
+        if let Some(entry) = entries.get_mut(identity) {
+            entry.weight += bytes;
+            usage.batches.bytes += bytes;
+        }
     }
 
     /// Changes the entries of these messages. Returns their bytes.
@@ -444,6 +464,7 @@ impl Entry {
     const fn span_end(&self) -> SpanEnd {
         match (self.stored, self.rejected) {
             (false, _) => SpanEnd::GivenBack,
+            (true, None) if self.skipped => SpanEnd::Skipped,
             (true, None) => SpanEnd::Stored,
             (true, Some(reason)) => SpanEnd::DeadLetter(reason),
         }

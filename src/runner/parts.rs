@@ -9,7 +9,7 @@ use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
 use super::in_hand::InHand;
 use super::intake::{Intake, Unread};
-use super::output::{Blame, Output, Rounds, Writer};
+use super::output::{Blame, Checker, Output, Rounds, Writer};
 use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
@@ -62,7 +62,9 @@ impl Parts {
         let blame = Blame::new(
             settings, &writer, &settler, &parking, &in_hand, &delays, metrics,
         );
-        let rounds = Rounds::new(gate, settings, writer, blame, &settler, &parking, metrics);
+        let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
+        let checker = Checker::new(gate, max_bytes, &in_hand, &settler, &parking, metrics);
+        let rounds = Rounds::new(checker, settings, writer, blame, &settler, &parking);
         let output = Output::new(rounds, settings, &in_hand, &delays, metrics);
 
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);

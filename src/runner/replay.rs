@@ -47,6 +47,8 @@ pub(crate) enum Added {
     Batched,
     /// The sink has it already.
     AlreadyStored,
+    /// The transform skips it.
+    Skipped,
     /// A check has rejected it.
     Rejected(Box<Rejected>),
 }
@@ -117,9 +119,10 @@ impl Replay {
         if let Some(record) = self.rounds.check(received).await {
             self.bytes += record.envelope().weight();
             self.batch.push(record);
+            return Ok(Added::Batched);
         }
         let rejected = self.dead_letters.take_rejected().next();
-        Ok(rejected.map_or(Added::Batched, Added::Rejected))
+        Ok(rejected.map_or(Added::Skipped, Added::Rejected))
     }
 
     /// Writes the batch. Each record that fails gets another try alone, since the cause may have

@@ -7,10 +7,12 @@
 use super::authenticity::{Authenticity, AuthenticitySettings};
 use super::metadata::{MetadataReader, MetadataSettings, MetadataValues};
 use super::policy::{Policy, PolicyRule, PolicySettings};
+use super::transform::{Transform, TransformReport, TransformSettings};
 use super::{Gate, GateError, GateSettings, SizeLimits};
 use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Judgement, Rejection, Verdict};
+use crate::message::Record;
 use crate::message::envelope::{Envelope, SharedMetadata};
 
 /// Limits that no message exceeds.
@@ -116,6 +118,7 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
         size: UNLIMITED,
         policy: Policy::NotRequired,
         metadata: settings.metadata.clone(),
+        transform: TransformSettings::default(),
     };
     let only_authenticity = GateSettings {
         authenticity: settings.authenticity.clone(),
@@ -142,11 +145,22 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
     }
 }
 
+/// Explains the transform alone; `None` if no rule matches. The record must have its metadata.
+pub(crate) fn explain_transform(
+    settings: &GateSettings,
+    record: &Record,
+) -> Result<Option<TransformReport>, GateError> {
+    let settings = for_subject(settings, &record.subject);
+    let transform = Transform::open(settings.transform, settings.size.max_payload_bytes)?;
+    Ok(transform.explain(record))
+}
+
 /// The settings for one subject. Rules for other subjects stay in their places but ask for nothing, so only the keys and schemas
 /// for this subject are read.
 #[must_use]
 pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
     let mut settings = settings.clone();
+    settings.transform.narrow_to(subject);
     let found = signature_rule(&settings.authenticity, subject);
     if let Authenticity::Required(AuthenticitySettings { rules, .. }) = &mut settings.authenticity {
         for (index, rule) in rules.iter_mut().enumerate() {
@@ -367,7 +381,7 @@ mod tests {
                 allow_unmatched: false,
                 rules: vec![PolicyRule::new(pattern("nobody")), labels, priority],
             }),
-            metadata: MetadataSettings::default(),
+            ..GateSettings::default()
         }
     }
 

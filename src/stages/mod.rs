@@ -1,4 +1,5 @@
-//! The checks before the sink in their fixed order: authenticity, size, policy. They do no I/O and do not read the clock.
+//! The stages before the sink in their fixed order: the checks of authenticity, size and policy,
+//! then the transform. They do no I/O and do not read the clock.
 //!
 //! Types fix the order: each check needs a value that only the check before it can make. So no configuration and no mistake
 //! elsewhere can skip or reorder a check. Metadata is read before the first check, since signatures cover it.
@@ -9,8 +10,10 @@ pub mod metadata;
 pub mod policy;
 mod settings;
 mod size;
+pub mod transform;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
@@ -18,16 +21,19 @@ pub use settings::{GateSettings, SizeLimits, UnmatchedSubjectAction};
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::metadata::{MetadataReader, Reading};
-use self::policy::{PolicyCheck, PolicyError};
-use crate::delivery::{self, Judgement, Rejection, Verdict};
-use crate::message::envelope::Envelope;
+use self::policy::{Permitted, PolicyCheck, PolicyError};
+use self::transform::{Transform, TransformError};
+use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
+use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::{JsonBody, Record};
 
-/// The checks that [`crate::delivery::Received::admit`] runs.
+/// The stages that [`crate::delivery::Received::screen`] runs.
 #[derive(Debug)]
 pub struct Gate {
     /// All are replaced at once, so that no message meets old and new ones.
     present: RwLock<Arc<Present>>,
+    /// Whether a skip can delete the only copy of a message. Changes under the lock of `present`.
+    source_may_delete: AtomicBool,
 }
 
 /// The checks as one configuration describes them.
@@ -37,6 +43,7 @@ struct Present {
     authenticity: AuthenticityCheck,
     size: SizeLimits,
     policy: PolicyCheck,
+    transform: Transform,
 }
 
 /// Why the checks cannot be opened.
@@ -48,6 +55,9 @@ pub enum GateError {
     /// The rules of the pre-sink policy cannot be used.
     #[error("the pre-sink policy cannot be used")]
     Policy(#[from] PolicyError),
+    /// The rules of the transform cannot be used.
+    #[error(transparent)]
+    Transform(#[from] TransformError),
 }
 
 impl Gate {
@@ -58,6 +68,7 @@ impl Gate {
     pub fn open(settings: GateSettings) -> Result<Self, GateError> {
         Ok(Self {
             present: RwLock::new(Arc::new(Present::open(settings)?)),
+            source_may_delete: AtomicBool::new(false),
         })
     }
 
@@ -73,11 +84,25 @@ impl Gate {
     /// Replaces all checks. Reads the keys and schemas again.
     ///
     /// # Errors
-    /// A key or a schema cannot be read or used. The old checks stay in use.
+    /// A key or a schema cannot be read or used, or a new `keep` would lose messages. The old checks
+    /// stay in use.
     pub fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
         let fresh = Arc::new(Present::open(settings)?);
-        *self.present.write() = fresh;
+        let mut present = self.present.write();
+        if fresh.transform.needs_kept_source && self.source_may_delete.load(Ordering::Relaxed) {
+            return Err(TransformError::SkipLoss.into());
+        }
+        *present = fresh;
         Ok(())
+    }
+
+    /// Notes whether the bound stream is known to keep settled messages, for later calls of
+    /// [`replace`](Self::replace). Returns whether the present rules rely on that.
+    pub(crate) fn note_source(&self, keeps_settled: bool) -> bool {
+        let present = self.present.write();
+        self.source_may_delete
+            .store(!keeps_settled, Ordering::Relaxed);
+        present.transform.needs_kept_source
     }
 
     /// The ids of the keys in use, each once, in the order of the rules.
@@ -96,24 +121,40 @@ impl Present {
         Ok(Self {
             authenticity: AuthenticityCheck::open(settings.authenticity, &settings.metadata)?,
             metadata: MetadataReader::new(settings.metadata),
-            size: settings.size,
             policy: PolicyCheck::open(settings.policy)?,
+            transform: Transform::open(settings.transform, settings.size.max_payload_bytes)?,
+            size: settings.size,
         })
     }
 
-    fn check(&self, envelope: &Envelope, body: &JsonBody<'_>) -> Judgement {
+    /// Runs the checks, and then `transform` if they pass.
+    fn check(
+        &self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        transform: impl FnOnce(&Permitted, &SharedMetadata) -> Result<Effect, Box<Rejection>>,
+    ) -> Judgement {
         let reading = self.metadata.read(envelope);
-        let verdict = match self.pass(envelope, body, &reading) {
-            Ok(policy::Permitted { warning: None }) => Verdict::Permitted,
-            Ok(policy::Permitted {
-                warning: Some(warning),
-            }) => Verdict::PermittedWithWarning(warning),
-            Err(rejection) => Verdict::Rejected(*rejection),
+        let passed = self.pass(envelope, body, &reading).and_then(|permitted| {
+            let effect = transform(&permitted, &reading.metadata)?;
+            Ok((permitted.warning, effect))
+        });
+        let (verdict, effect) = match passed {
+            Ok((None, effect)) => (Verdict::Permitted, effect),
+            Ok((Some(warning), effect)) => (Verdict::PermittedWithWarning(warning), effect),
+            Err(rejection) => (Verdict::Rejected(*rejection), Effect::Unchanged),
         };
         Judgement {
             verdict,
             metadata: reading.metadata,
+            effect,
         }
+    }
+
+    fn check_record(&self, record: &Record) -> Judgement {
+        self.check(record, &record.json_body(), |permitted, metadata| {
+            self.transform.apply(permitted, record, metadata)
+        })
     }
 
     fn pass(
@@ -121,7 +162,7 @@ impl Present {
         envelope: &Envelope,
         body: &JsonBody<'_>,
         reading: &Reading,
-    ) -> Result<policy::Permitted, Box<Rejection>> {
+    ) -> Result<Permitted, Box<Rejection>> {
         let authentic = self.authenticity.check(envelope, reading)?;
         let bounded = size::check(authentic, body, &self.size, self.metadata.headers())?;
         self.policy.check(&bounded, body)
@@ -130,17 +171,21 @@ impl Present {
 
 impl delivery::Gate for Gate {
     fn judge(&self, envelope: &Envelope) -> Judgement {
+        let present = self.present();
+        if !present.transform.is_off() {
+            return present.check_record(&Record::new(envelope.clone()));
+        }
         let body = JsonBody::new(&envelope.payload);
-        self.present().check(envelope, &body)
+        present.check(envelope, &body, |_, _| Ok(Effect::Unchanged))
     }
 
     fn check_record(&self, record: &Record) -> Judgement {
-        self.present().check(record, &record.json_body())
+        self.present().check_record(record)
     }
 
     fn is_heavy(&self) -> bool {
         let present = self.present();
-        present.authenticity.is_heavy() || present.policy.is_heavy()
+        present.authenticity.is_heavy() || present.policy.is_heavy() || present.transform.is_heavy
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::authenticity::Authenticity;
 use super::metadata::MetadataSettings;
 use super::policy::Policy;
+use super::transform::TransformSettings;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks};
 
@@ -115,6 +116,8 @@ pub struct GateSettings {
     pub policy: Policy,
     /// Where the metadata comes from.
     pub metadata: MetadataSettings,
+    /// What follows the checks.
+    pub transform: TransformSettings,
 }
 
 /// What happens to a message that no rule covers.

@@ -219,6 +219,7 @@ fn usual_stage(reason: ReasonCode) -> Stage {
         ),
         (ReasonCode::NormalizedRecordTooLarge, Stage::Size),
         (ReasonCode::SubjectNotCoveredByPolicy, Stage::Policy),
+        (ReasonCode::PathMismatch, Stage::Transform),
         (ReasonCode::SinkRefused, Stage::Sink),
     ];
     last_of_stage
@@ -272,6 +273,11 @@ mod tests {
                 ReasonCode::PriorityRequired,
                 ReasonCode::SubjectNotCoveredByPolicy,
                 Stage::Policy,
+            ),
+            (
+                ReasonCode::ExpressionFailed,
+                ReasonCode::PathMismatch,
+                Stage::Transform,
             ),
             (
                 ReasonCode::PayloadNotJson,

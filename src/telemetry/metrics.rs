@@ -49,6 +49,8 @@ metrics! {
     messages_committed: Counter = "jetsink_messages_committed_total",
     /// Bytes of body, headers and subject of the messages that the sink has stored.
     bytes_committed: Counter = "jetsink_committed_bytes_total",
+    /// Messages that a transform has skipped: acknowledged and not stored.
+    messages_skipped: Counter = "jetsink_messages_skipped_total",
     /// Messages that were rejected, by stage and reason code.
     messages_rejected: CounterBy<(Stage, ReasonCode)> = "jetsink_messages_rejected_total",
     /// Messages that passed although the policy would reject them (mode warn), by reason code.
@@ -145,7 +147,7 @@ metrics! {
     last_commit: Gauge = "jetsink_last_commit_timestamp_seconds",
     /// How long the oldest message of a batch has taken from its stream into the sink.
     message_age: DurationHistogram = "jetsink_message_age_seconds",
-    /// When the stream stored the newest message that the sink has stored, in seconds since 1970; 0 = none since the start.
+    /// When the stream stored the newest message that was stored in the sink or skipped, in seconds since 1970; 0 = none since the start.
     stored_up_to: Gauge = "jetsink_stored_up_to_timestamp_seconds",
     /// Batches, by what closed them.
     batches: CounterBy<BatchEnd> = "jetsink_batches_total",

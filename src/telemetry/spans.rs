@@ -34,6 +34,8 @@ pub enum SpanEnd {
     DeadLetter(ReasonCode),
     /// The server has it again.
     GivenBack,
+    /// A transform has skipped it.
+    Skipped,
 }
 
 /// A span that has ended.

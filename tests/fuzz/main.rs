@@ -13,6 +13,8 @@ mod gate;
 #[cfg(test)]
 mod headers;
 #[cfg(test)]
+mod json_editor;
+#[cfg(test)]
 mod mission_metadata;
 #[cfg(test)]
 mod payload_json;
@@ -30,10 +32,11 @@ type Target = fn(&[u8]);
 
 /// Each target by the name of its corpus.
 #[cfg(test)]
-const TARGETS: [(&str, Target); 7] = [
+const TARGETS: [(&str, Target); 8] = [
     ("canonical_json", canonical_json::check),
     ("dead_letter", dead_letter::check),
     ("headers", headers::check),
+    ("json_editor", json_editor::check),
     ("mission_metadata", mission_metadata::check),
     ("payload_json", payload_json::check),
     ("policy_config", policy_config::check),

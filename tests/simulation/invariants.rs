@@ -21,6 +21,8 @@ pub(crate) struct Expectations {
     pub(crate) bad: HashSet<Identity>,
     /// Messages that the sink refuses. They may be stored or dead-lettered.
     pub(crate) doomed: HashSet<Identity>,
+    /// Messages that the transform skips.
+    pub(crate) skipped: HashSet<Identity>,
     /// After this many deliveries a message may be dead-lettered as a suspected crash.
     pub(crate) crash_limit: u64,
     /// The durable's own limit of deliveries.
@@ -52,7 +54,7 @@ impl fmt::Display for Violation {
 
 /// Every invariant.
 pub(crate) fn check(entries: &[Entry], expectations: &Expectations) -> Vec<Violation> {
-    let mut violations = proof_before_settlement(entries);
+    let mut violations = proof_before_settlement(entries, expectations);
     violations.extend(nothing_lost(entries, expectations));
     violations.extend(nothing_rejected_is_stored(entries, expectations));
     violations.extend(in_hand_is_bounded(entries));
@@ -60,7 +62,7 @@ pub(crate) fn check(entries: &[Entry], expectations: &Expectations) -> Vec<Viola
     violations.extend(good_ones_pass(entries, expectations));
     violations.extend(never_idle_in_silence(entries, expectations));
     if expectations.stream_may_remove {
-        violations.extend(memory_is_kept(entries));
+        violations.extend(memory_is_kept(entries, expectations));
     }
     violations
 }
@@ -73,8 +75,8 @@ fn about(invariant: &'static str, identity: Identity, detail: String) -> Violati
     }
 }
 
-/// I1: no settlement without proof.
-fn proof_before_settlement(entries: &[Entry]) -> Vec<Violation> {
+/// I1: no settlement without proof, except the acknowledgement of a skipped message.
+fn proof_before_settlement(entries: &[Entry], expectations: &Expectations) -> Vec<Violation> {
     let (mut stored, mut dead) = (HashSet::new(), HashSet::new());
     let mut violations = Vec::new();
     for entry in entries {
@@ -83,7 +85,11 @@ fn proof_before_settlement(entries: &[Entry]) -> Vec<Violation> {
             Step::DeadLettered { identity, .. } => drop(dead.insert(*identity)),
             Step::Settled { identity, kind, .. } => {
                 let proved = match kind {
-                    SettlementKind::Ack => stored.contains(identity) || dead.contains(identity),
+                    SettlementKind::Ack => {
+                        stored.contains(identity)
+                            || dead.contains(identity)
+                            || expectations.skipped.contains(identity)
+                    }
                     SettlementKind::Term { .. } => dead.contains(identity),
                     SettlementKind::Nak { .. } => true,
                 };
@@ -101,7 +107,8 @@ fn proof_before_settlement(entries: &[Entry]) -> Vec<Violation> {
     violations
 }
 
-/// I2: every message is in the sink or in the dead-letter stream when the run is over. I1 checks the acknowledged ones.
+/// I2: when the run is over, every message is in the sink, in the dead-letter stream, or skipped
+/// and acknowledged. I1 checks the acknowledged ones.
 fn nothing_lost(entries: &[Entry], expectations: &Expectations) -> Vec<Violation> {
     if !expectations.complete {
         return Vec::new();
@@ -115,6 +122,11 @@ fn nothing_lost(entries: &[Entry], expectations: &Expectations) -> Vec<Violation
             | Step::DeadLettered { identity, .. } => {
                 open.remove(identity);
             }
+            Step::Settled {
+                identity,
+                kind: SettlementKind::Ack,
+                ..
+            } if expectations.skipped.contains(identity) => drop(open.remove(identity)),
             Step::Exhausted { identity, count }
                 if expectations.max_deliver.is_some_and(|most| *count >= most) =>
             {
@@ -128,19 +140,21 @@ fn nothing_lost(entries: &[Entry], expectations: &Expectations) -> Vec<Violation
         .collect()
 }
 
-/// I3: nothing rejected reaches a sink.
+/// I3: nothing rejected or skipped reaches a sink.
 fn nothing_rejected_is_stored(entries: &[Entry], expectations: &Expectations) -> Vec<Violation> {
     let stored = entries.iter().filter_map(|entry| match &entry.step {
         Step::Committed { identity } => Some(*identity),
         _ => None,
     });
     stored
-        .filter(|identity| expectations.bad.contains(identity))
+        .filter(|identity| {
+            expectations.bad.contains(identity) || expectations.skipped.contains(identity)
+        })
         .map(|identity| {
             about(
                 "I3",
                 identity,
-                format!("{identity} was rejected and is stored"),
+                format!("{identity} was rejected or skipped, and is stored"),
             )
         })
         .collect()
@@ -291,11 +305,12 @@ fn never_idle_in_silence(entries: &[Entry], expectations: &Expectations) -> Vec<
     violations
 }
 
-/// I8: a message leaves the memory of a daemon only when it is stored, dead-lettered, given back while the stream still has it,
-/// or counted as lost.
-fn memory_is_kept(entries: &[Entry]) -> Vec<Violation> {
+/// I8: a message leaves the memory of a daemon only when it is stored, skipped, dead-lettered, given
+/// back while the stream still has it, or counted as lost.
+fn memory_is_kept(entries: &[Entry], expectations: &Expectations) -> Vec<Violation> {
     let mut memory: HashMap<u32, BTreeSet<Identity>> = HashMap::new();
-    let (mut safe, mut removed) = (HashSet::new(), HashSet::new());
+    let mut safe = expectations.skipped.clone();
+    let mut removed = HashSet::new();
     let mut violations = Vec::new();
     for entry in entries {
         match &entry.step {
@@ -480,6 +495,27 @@ mod tests {
             settled(1, 1, SettlementKind::Ack),
         ];
         assert_eq!(broken(steps, &expectations()), Vec::<&str>::new());
+    }
+
+    #[test]
+    fn a_skipped_message_must_be_acknowledged_and_not_stored() {
+        let skipping = Expectations {
+            skipped: HashSet::from([identity(1)]),
+            ..expectations()
+        };
+        let after_delivery = |last: Option<Step>| {
+            let stored = Step::Stored {
+                identity: identity(1),
+            };
+            let steps = [stored, delivered(1, 1)].into_iter().chain(last);
+            broken(steps.collect(), &skipping)
+        };
+        let committed = Step::Committed {
+            identity: identity(1),
+        };
+        assert!(after_delivery(Some(settled(1, 1, SettlementKind::Ack))).is_empty());
+        assert_eq!(after_delivery(None), ["I2"]);
+        assert_eq!(after_delivery(Some(committed)), ["I3"]);
     }
 
     #[test]

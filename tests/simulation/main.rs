@@ -137,15 +137,19 @@ mod seeds {
         }
     }
 
-    #[test]
-    fn seeds_that_failed_once_pass() {
-        let seeds: Vec<u64> = include_str!("seeds.txt")
+    pub(crate) fn that_failed_once() -> Vec<u64> {
+        include_str!("seeds.txt")
             .lines()
             .filter_map(|line| line.split('#').next())
             .map(str::trim)
             .filter(|line| !line.is_empty())
             .map(|line| line.parse().expect("seeds.txt holds numbers"))
-            .collect();
+            .collect()
+    }
+
+    #[test]
+    fn seeds_that_failed_once_pass() {
+        let seeds = that_failed_once();
         assert!(!seeds.is_empty());
         run_all(&seeds, run);
     }

@@ -16,7 +16,7 @@ use jetsink::testing::{Conduct, Disturbance, Entry, FaultPlan, PlannedFault, Rec
 use tokio::time::{Instant, sleep_until};
 
 use crate::invariants::{Expectations, Violation, check, trace};
-use crate::world::{Setup, World};
+use crate::world::{GROWN_BYTES, Setup, Treatment, World};
 
 /// Everything that a seed decides.
 pub(crate) struct Case {
@@ -25,6 +25,8 @@ pub(crate) struct Case {
     plan: FaultPlan,
     /// For each message its time, its subject, and whether the checks reject it.
     messages: Vec<(Duration, String, bool)>,
+    /// For each message, what the transform does with it.
+    treatments: Vec<Treatment>,
     /// The faults of single records, by stream sequence.
     record_faults: BTreeMap<u64, RecordFault>,
     horizon: Duration,
@@ -80,11 +82,16 @@ impl Case {
         }
         let messages = messages(rng, horizon);
         let record_faults = record_faults(rng, &messages);
+        let treatments = treatments(seed, messages.len());
+        if treatments.contains(&Treatment::Grow) {
+            setup.delivery.batch_bytes = 3 * GROWN_BYTES;
+        }
         Self {
             seed,
             setup,
             plan,
             messages,
+            treatments,
             record_faults,
             horizon,
             nobody_dies,
@@ -224,6 +231,25 @@ fn messages(rng: &mut Rng, horizon: Duration) -> Vec<(Duration, String, bool)> {
     messages
 }
 
+/// Every third seed has a transform, except those of `seeds.txt`, which must give the runs that
+/// failed. It has a generator of its own, so that it changes nothing else of a case.
+fn treatments(seed: u64, count: usize) -> Vec<Treatment> {
+    if !seed.is_multiple_of(3) || crate::seeds::that_failed_once().contains(&seed) {
+        return vec![Treatment::Keep; count];
+    }
+    let rng = &mut Rng::seeded(!seed);
+    let skip_share = pick(rng, &[10, 50, 95]);
+    let other = pick(rng, &[Treatment::Keep, Treatment::Grow]);
+    let treatment = |_| {
+        if rng.below(100) < skip_share {
+            Treatment::Skip
+        } else {
+            other
+        }
+    };
+    (0..count).map(treatment).collect()
+}
+
 fn record_faults(
     rng: &mut Rng,
     messages: &[(Duration, String, bool)],
@@ -305,13 +331,15 @@ impl Run {
     /// Publishes, disturbs and supervises until the horizon.
     async fn play(&mut self, case: &Case) {
         let start = Instant::now();
-        let mut messages = case.messages.iter().peekable();
+        let mut messages = case.messages.iter().zip(&case.treatments).peekable();
         let mut faults = case.plan.faults.iter().peekable();
         let mut next_sample = start;
         loop {
             let now = Instant::now();
-            while let Some((_, subject, bad)) = messages.next_if(|(at, _, _)| start + *at <= now) {
-                let identity = self.world.publish(subject, *bad);
+            while let Some(((_, subject, bad), treatment)) =
+                messages.next_if(|((at, _, _), _)| start + *at <= now)
+            {
+                let identity = self.world.publish_for(subject, *bad, *treatment);
                 if *bad {
                     self.bad.insert(identity);
                 }
@@ -333,7 +361,7 @@ impl Run {
             }
             let next = messages
                 .peek()
-                .map(|(at, _, _)| start + *at)
+                .map(|((at, _, _), _)| start + *at)
                 .into_iter()
                 .chain(faults.peek().map(|fault| start + fault.at))
                 .chain([next_sample])
@@ -457,6 +485,7 @@ impl Run {
         let expectations = Expectations {
             bad: self.bad,
             doomed: self.doomed,
+            skipped: self.world.skipped.lock().clone(),
             crash_limit,
             max_deliver: setup.durable.max_deliver,
             stream_may_remove: setup.stream.removes_unsettled(),

@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jetsink::delivery::{ConsumerFacts, Gate, Guarantee, Judgement};
+use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
 use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
+use jetsink::message::record::Content;
 use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
 use jetsink::telemetry::{Health, Metrics, NotReady};
 use jetsink::testing::builders::HeaderGate;
 use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
 use jetsink::testing::{Journal, ScriptedSink, Step, Warehouse};
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -49,7 +51,21 @@ impl Default for Setup {
     }
 }
 
-/// The checks of a daemon: they reject messages that are marked bad, and crash the daemon on poisoned ones.
+/// What the transform of a daemon does with a message that is not bad.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Treatment {
+    Keep,
+    Skip,
+    /// Replaces the body by one of [`GROWN_BYTES`].
+    Grow,
+}
+
+pub(crate) const GROWN_BYTES: usize = 4096;
+const SKIP_HEADER: &str = "Test-Skip";
+const GROW_HEADER: &str = "Test-Grow";
+
+/// The stages of a daemon: they reject, skip or change messages that are marked so, and crash the
+/// daemon on poisoned ones.
 struct DeadlyGate {
     poison: HashSet<u64>,
     connection: ModelConnection,
@@ -65,7 +81,15 @@ impl Gate for DeadlyGate {
             self.sink.kill();
             self.died.store(true, Ordering::SeqCst);
         }
-        HeaderGate.judge(envelope)
+        let mut judgement = HeaderGate.judge(envelope);
+        if envelope.headers.get(SKIP_HEADER).is_some() {
+            judgement.effect = Effect::Skipped;
+        } else if envelope.headers.get(GROW_HEADER).is_some() {
+            let mut content = Content::default();
+            content.payload = Some(Bytes::from_static(&[b'1'; GROWN_BYTES]));
+            judgement.effect = Effect::Changed(Box::new(content));
+        }
+        judgement
     }
 }
 
@@ -166,6 +190,8 @@ pub(crate) struct World {
     pub(crate) daemons: Vec<Option<Daemon>>,
     /// Messages that crash each daemon that reads them.
     pub(crate) poison: HashSet<u64>,
+    /// Published messages that the transform skips.
+    pub(crate) skipped: Mutex<HashSet<Identity>>,
     /// When a daemon that is down is started again.
     pub(crate) restart_at: Vec<Option<Instant>>,
     pub(crate) crashes: usize,
@@ -194,6 +220,7 @@ impl World {
             warehouses,
             daemons: (0..setup.daemons).map(|_| None).collect(),
             poison: HashSet::new(),
+            skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
             crashes: 0,
             failures: Vec::new(),
@@ -208,6 +235,24 @@ impl World {
 
     pub(crate) fn publish(&self, subject: &str, bad: bool) -> Identity {
         self.publish_body(subject, bad, "{\"v\":1}")
+    }
+
+    pub(crate) fn publish_for(&self, subject: &str, bad: bool, treatment: Treatment) -> Identity {
+        let header = match treatment {
+            Treatment::Skip if !bad => SKIP_HEADER,
+            Treatment::Grow if !bad => GROW_HEADER,
+            Treatment::Keep | Treatment::Skip | Treatment::Grow => {
+                return self.publish(subject, bad);
+            }
+        };
+        let mut headers = Headers::new();
+        headers.append(header, "1");
+        let published = self.server.publish(subject, headers, "{\"v\":1}");
+        let identity = published.expect("the stream is there");
+        if treatment == Treatment::Skip {
+            self.skipped.lock().insert(identity);
+        }
+        identity
     }
 
     pub(crate) fn publish_body(

@@ -18,9 +18,15 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         "admin" => &["telemetry"],
         "message" => &["message::record"],
         "message::record" => &["disposition"],
+        "message::expression" => &["message::record"],
         "delivery" => &["disposition", "message::record"],
         "dead_letter" => &["delivery", "disposition"],
-        "stages" => &["delivery", "disposition", "message::record"],
+        "stages" => &[
+            "delivery",
+            "disposition",
+            "message::expression",
+            "message::record",
+        ],
         // A sink reports problems of its destination as findings. The nats sink publishes.
         "sinks" => &[
             "delivery",
@@ -41,6 +47,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         "config" => &[
             "dead_letter",
             "disposition",
+            "message::expression",
             "message::record",
             "nats",
             "runner",
@@ -248,7 +255,15 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
         .into_iter()
         .filter(|path| path.ends_with("settings.rs"));
     let mut types = BTreeSet::from(
-        ["SinkTable", "Backoff", "Order", "Template", "FieldPath"].map(str::to_owned),
+        [
+            "SinkTable",
+            "Backoff",
+            "Order",
+            "Template",
+            "FieldPath",
+            "Expression",
+        ]
+        .map(str::to_owned),
     );
     for file in files {
         for line in without_tests(&file).lines() {
@@ -256,6 +271,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
             let line = line.trim_start();
             let name = line
                 .strip_prefix("pub struct ")
+                .or_else(|| line.strip_prefix("pub(crate) struct "))
                 .or_else(|| line.strip_prefix("pub enum "));
             types.extend(
                 name.and_then(|name| name.split([' ', '(', '{', ';']).next())

@@ -5,6 +5,7 @@ mod document;
 mod fault;
 mod float;
 mod lookup;
+mod members;
 mod strict;
 mod write;
 
@@ -15,7 +16,9 @@ pub use document::{JsonError, MAX_INTEGER, Object};
 pub(crate) use fault::{describe, why_not_strict};
 pub use lookup::{field, item};
 pub(crate) use lookup::{fields, items, string};
+pub(crate) use members::{Member, Members};
 #[cfg(test)]
 pub(crate) use strict::validations;
 pub use strict::{MAX_DEPTH, strict};
+pub(crate) use write::quoted;
 pub use write::{write_canonical_string, write_hex, write_number, write_on_one_line, write_string};

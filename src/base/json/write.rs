@@ -19,6 +19,12 @@ pub fn write_canonical_string(text: &str, out: &mut Vec<u8>) {
     let _written = serde_json::to_writer(out, text);
 }
 
+/// A text as a JSON string.
+pub(crate) fn quoted(text: &str) -> String {
+    // Writing into memory cannot fail.
+    serde_json::to_string(text).unwrap_or_default()
+}
+
 /// Appends a JSON text as part of one line. Line breaks between its tokens become spaces. U+0085, U+2028 and U+2029, which some
 /// readers take for the end of a line and which can only stand in strings, become escapes. Nothing else changes.
 pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {

@@ -47,6 +47,8 @@ closed_set! {
         Template = "jetsink-template",
         /// The path of one value of a message. `config` checks it.
         FieldPath = "jetsink-field-path",
+        /// An expression of CEL in one or more lines. `config` checks it.
+        Expression = "jetsink-expression",
         /// A URL, maybe with credentials.
         Url = "jetsink-url",
         /// The path of a file that can contain a secret, such as a password or a key.
@@ -85,7 +87,8 @@ impl Form {
     /// # Errors
     /// The text does not have this form.
     pub fn check(self, text: &str) -> Result<(), Wrong> {
-        if !matches!(self, Self::JsonObject | Self::JsonTexts) && text.contains(char::is_control) {
+        let may_have_lines = matches!(self, Self::JsonObject | Self::JsonTexts | Self::Expression);
+        if !may_have_lines && text.contains(char::is_control) {
             return Err(Wrong::new(
                 "holds a control character",
                 "remove it; use one line only",
@@ -100,6 +103,7 @@ impl Form {
             | Self::JsonObject
             | Self::Template
             | Self::FieldPath
+            | Self::Expression
             | Self::Url
             | Self::FilePath => return Ok(()),
             Self::JsonTexts => (

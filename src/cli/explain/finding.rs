@@ -28,6 +28,7 @@ pub(in crate::cli) enum Outcome {
     Passes,
     Warns,
     Fails,
+    Skipped,
     NotReached,
     CannotJudge,
 }
@@ -38,6 +39,7 @@ impl Outcome {
             Self::Passes => "passes",
             Self::Warns => "passes with a warning",
             Self::Fails => "fails",
+            Self::Skipped => "skipped",
             Self::NotReached => "not judged",
             Self::CannotJudge => "cannot be judged here",
         }
@@ -61,6 +63,11 @@ impl FindingReport {
             detail: Some(chain(error)),
             ..Self::new(Outcome::CannotJudge, None)
         }
+    }
+
+    /// The `keep` of a transform is false.
+    pub(in crate::cli) fn skipped() -> Self {
+        Self::new(Outcome::Skipped, None)
     }
 
     /// The outcome, and where it has one the reason.

@@ -3,6 +3,7 @@
 mod asked;
 pub(super) mod finding;
 mod row;
+mod transform;
 
 use clap::{ArgGroup, Args};
 use serde::Serialize;
@@ -88,14 +89,19 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         }),
         ("policy", policy(&settings, &effective, &explanation)),
     ];
+    let mut checked = Record::new(Envelope {
+        metadata: explanation.metadata.clone(),
+        ..envelope.clone()
+    });
+    let transform = transform::apply(&settings.gate, &mut checked);
+    let is_skipped = transform
+        .as_ref()
+        .is_some_and(|block| block.finding.result == Outcome::Skipped);
     let mut row = Vec::new();
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
+        Ok(_) if is_skipped => FindingReport::skipped(),
         Ok(verdict) => {
-            let checked = Record::new(Envelope {
-                metadata: explanation.metadata.clone(),
-                ..envelope.clone()
-            });
             let sink = settings.sink.chosen();
             match sink
                 .refuses(&checked)
@@ -113,7 +119,14 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let then = then(&settings, verdict.result);
     Ok(match arguments.format {
         Format::Text => {
-            let text = text(&envelope, &metadata, &checks, &verdict, &then);
+            let text = text(
+                &envelope,
+                &metadata,
+                &checks,
+                transform.as_ref(),
+                &verdict,
+                &then,
+            );
             output::to_stdout(&(text + &row::text(&row)))
         }
         Format::Json => {
@@ -133,6 +146,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 "authenticity": authenticity,
                 "size": size,
                 "policy": policy,
+                "transform": transform,
                 "verdict": verdict,
                 "then": then,
                 "row": row,
@@ -145,6 +159,7 @@ fn text(
     envelope: &Envelope,
     metadata: &[Field],
     checks: &[(&str, Check)],
+    transform: Option<&transform::Block>,
     verdict: &FindingReport,
     then: &str,
 ) -> String {
@@ -197,11 +212,12 @@ fn text(
             }
         }
     }
+    text.extend(transform.map(transform::Block::text));
     let verdict = match verdict.result {
         Outcome::Passes => "permitted".to_owned(),
         Outcome::Warns => format!("permitted with a warning{}", verdict.because()),
         Outcome::Fails => format!("rejected{}", verdict.because()),
-        Outcome::NotReached | Outcome::CannotJudge => verdict.on_one_line(),
+        Outcome::Skipped | Outcome::NotReached | Outcome::CannotJudge => verdict.on_one_line(),
     };
     format!(
         "{text}\nverdict         {verdict}\nthen            {}\n",
@@ -307,6 +323,7 @@ fn then(settings: &Settings, result: Outcome) -> String {
                 settings.sink.chosen().destination()
             )
         }
+        (Outcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
         (Outcome::Fails, None) => {
             "it stays on the stream and readiness says so: dead_letter.subject is not set".into()
         }

@@ -21,11 +21,13 @@ pub(super) struct Case {
     pub(super) sign: Option<SignWith>,
     /// Whether the authenticity check may be skipped where no key is read.
     pub(super) assume_signed: bool,
-    /// `pass`; `warn` where a policy in mode `warn` reports the message; or a reason code.
+    /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.
     pub(super) expect: String,
     /// The stage of the rejection, if the case names one.
     pub(super) stage: Option<String>,
     pub(super) metadata: BTreeMap<String, Value>,
+    /// The body that the sink must get.
+    pub(super) stored_payload: Option<String>,
 }
 
 /// The metadata fields that a test case can name.
@@ -77,6 +79,7 @@ struct RawCase {
     assume_signed: bool,
     expect: Spanned<String>,
     stage: Option<String>,
+    stored_payload: Option<String>,
     #[serde(default)]
     metadata: BTreeMap<String, Value>,
 }
@@ -137,6 +140,11 @@ impl CaseFile<'_> {
         let (expect, stage) = (raw.expect.into_inner(), raw.stage);
         check_expected(&expect, stage.as_deref())
             .map_err(|what| self.wrong(expect_at, what.to_owned()))?;
+        if raw.stored_payload.is_some() && !matches!(expect.as_str(), "pass" | "warn") {
+            return Err(wrong(
+                "stored_payload needs expect = \"pass\" or \"warn\"".into(),
+            ));
+        }
         let has_payload = raw.payload.is_some() || raw.payload_base64.is_some();
         let document = Document {
             subject: raw.subject,
@@ -177,19 +185,29 @@ impl CaseFile<'_> {
             expect,
             stage,
             metadata: raw.metadata,
+            stored_payload: raw.stored_payload,
         })
     }
 }
 
 fn check_expected(expect: &str, stage: Option<&str>) -> Result<(), &'static str> {
-    let stages = [Stage::Authenticity, Stage::Size, Stage::Policy];
+    let stages = [
+        Stage::Authenticity,
+        Stage::Size,
+        Stage::Policy,
+        Stage::Transform,
+    ];
     if stage.is_some_and(|stage| !stages.iter().any(|own| own.as_str() == stage)) {
-        return Err("stage is none of authenticity, size, policy");
+        return Err("stage is none of authenticity, size, policy, transform");
     }
     match expect {
-        "pass" | "warn" if stage.is_some() => Err("a stage is named, yet no rejection is expected"),
-        "pass" | "warn" => Ok(()),
+        "pass" | "warn" | "skip" if stage.is_some() => {
+            Err("a stage is named, yet no rejection is expected")
+        }
+        "pass" | "warn" | "skip" => Ok(()),
         code if ReasonCode::ALL.iter().any(|own| own.as_str() == code) => Ok(()),
-        _ => Err("expect is neither pass, warn nor a reason code (docs/reference/reason-codes.md)"),
+        _ => Err(
+            "expect is neither pass, warn, skip nor a reason code (docs/reference/reason-codes.md)",
+        ),
     }
 }

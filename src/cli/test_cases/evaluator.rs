@@ -7,15 +7,18 @@ use serde_json::Value;
 
 use super::cases::Case;
 use crate::base::error::chain;
+use crate::base::json::{self, Members};
 use crate::cli::explain::finding::FindingReport;
 use crate::cli::output::on_one_line;
 use crate::cli::signing;
 use crate::config::Settings;
-use crate::delivery::{Gate as _, Judgement, Verdict};
+use crate::delivery::{Effect, Gate as _, Judgement, Verdict};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::stages::authenticity::Authenticity;
 use crate::stages::explain::for_subject;
 use crate::stages::{Gate, GateError, GateSettings};
+
+const STORED_PAYLOAD: &str = "stored_payload";
 
 /// The checks of a configuration, with or without keys.
 pub(super) struct Evaluator<'a> {
@@ -37,7 +40,7 @@ pub(super) struct CaseResult {
     pub(super) found: Option<FindingReport>,
     /// Why they could not run.
     pub(super) error: Option<String>,
-    /// Metadata that differs from the expected one.
+    /// Metadata, or a stored payload, that differs from the expected one.
     pub(super) differences: Vec<Difference>,
 }
 
@@ -74,13 +77,13 @@ impl<'a> Evaluator<'a> {
             Ok(judgement) => (Some(judgement), None),
             Err(error) => (None, Some(error)),
         };
-        let differences = found
-            .as_ref()
-            .map(|found| differences(&case.metadata, &envelope, found));
+        let differences = found.as_ref().map(|found| {
+            let mut differences = differences(&case.metadata, &envelope, found);
+            differences.extend(payload_difference(case, &envelope, found));
+            differences
+        });
         let differences = differences.unwrap_or_default();
-        let is_met = found
-            .as_ref()
-            .is_some_and(|found| is_expected(case, &found.verdict));
+        let is_met = found.as_ref().is_some_and(|found| is_expected(case, found));
         CaseResult {
             name: case.name.clone(),
             passed: is_met && differences.is_empty(),
@@ -89,7 +92,10 @@ impl<'a> Evaluator<'a> {
                 Some(stage) => format!("{} at stage {stage}", case.expect),
                 None => case.expect.clone(),
             },
-            found: found.map(|found| (&found.verdict).into()),
+            found: found.map(|found| match found.effect {
+                Effect::Skipped => FindingReport::skipped(),
+                Effect::Unchanged | Effect::Changed(_) => (&found.verdict).into(),
+            }),
             error,
             differences,
         }
@@ -97,7 +103,8 @@ impl<'a> Evaluator<'a> {
 
     /// The checks for one subject. Fails where they need a key.
     fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Gate, String> {
-        let settings = for_subject(&self.settings.gate, subject);
+        let mut settings = for_subject(&self.settings.gate, subject);
+        settings.transform.forget_hash_key();
         let settings = if signature_assumed {
             GateSettings {
                 authenticity: Authenticity::NotRequired,
@@ -125,8 +132,9 @@ fn needs_keys(authenticity: &Authenticity) -> bool {
     }
 }
 
-fn is_expected(case: &Case, verdict: &Verdict) -> bool {
-    let (found, stage) = match verdict {
+fn is_expected(case: &Case, judgement: &Judgement) -> bool {
+    let (found, stage) = match &judgement.verdict {
+        _ if judgement.effect == Effect::Skipped => ("skip", None),
         Verdict::Permitted => ("pass", None),
         Verdict::PermittedWithWarning(_) => ("warn", None),
         Verdict::Rejected(rejection) => (rejection.reason.as_str(), Some(rejection.stage.as_str())),
@@ -182,9 +190,57 @@ fn differences(
         .collect()
 }
 
+/// How the body that the sink gets differs from `stored_payload`.
+fn payload_difference(
+    case: &Case,
+    envelope: &Envelope,
+    judgement: &Judgement,
+) -> Option<Difference> {
+    let expected = case.stored_payload.as_ref()?;
+    let found = match (&judgement.verdict, &judgement.effect) {
+        (Verdict::Rejected(_), _) | (_, Effect::Skipped) => return None,
+        (_, Effect::Changed(content)) => content.payload.as_ref().unwrap_or(&envelope.payload),
+        (_, Effect::Unchanged) => &envelope.payload,
+    };
+    let is_equal = match (json::strict(expected.as_bytes()), json::strict(found)) {
+        (Some(expected), Some(found)) => normalized(expected) == normalized(found),
+        (None, _) | (_, None) => expected.as_bytes() == found,
+    };
+    (!is_equal).then(|| Difference {
+        field: STORED_PAYLOAD.to_owned(),
+        expected: expected.as_str().into(),
+        found: String::from_utf8_lossy(found).into(),
+    })
+}
+
+/// Strict JSON without white space and with sorted keys. Numbers keep their spelling, since a
+/// parser would round them.
+fn normalized(text: &str) -> String {
+    let members = Members::of(text).map(|member| match member.name() {
+        Some(name) => format!("{}:{}", json::quoted(&name), normalized(member.value)),
+        None => normalized(member.value),
+    });
+    let mut members: Vec<_> = members.collect();
+    if text.starts_with('{') {
+        members.sort();
+        format!("{{{}}}", members.join(","))
+    } else if text.starts_with('[') {
+        format!("[{}]", members.join(","))
+    } else {
+        json::string(text).map_or_else(|| text.to_owned(), |content| json::quoted(&content))
+    }
+}
+
 impl Difference {
     /// In words.
     pub(super) fn text(&self) -> String {
+        if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =
+            (self.field.as_str(), &self.expected, &self.found)
+        {
+            return on_one_line(&format!(
+                "{STORED_PAYLOAD}: expected {expected}, found {found}"
+            ));
+        }
         on_one_line(&format!(
             "metadata.{}: expected {}, found {}",
             self.field, self.expected, self.found

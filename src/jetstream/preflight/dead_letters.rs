@@ -295,11 +295,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         ));
         return;
     };
-    let keeps = match &facts.stream {
-        Seen::Found(stream) => Some(Some(stream.config.keeps_what_is_settled())),
-        Seen::Unseen(_) => Some(None),
-        Seen::Missing | Seen::NotAsked => None,
-    };
+    let keeps = only_copy::keeps_settled(facts);
     findings.extend(
         keeps
             .into_iter()

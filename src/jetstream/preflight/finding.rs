@@ -153,6 +153,8 @@ closed_set! {
         DeadLetterStreamRefused = "dead_letter_stream_refused",
         /// Dead letters leave out what the source stream does not keep.
         DeadLetterOnlyCopy = "dead_letter_only_copy",
+        /// A transform skips messages that the source stream does not keep.
+        SkipOnlyCopy = "skip_only_copy",
         /// The dead-letter stream can discard dead letters.
         DeadLetterDiscarded = "dead_letter_discarded",
         /// The dead-letter stream is a work queue.

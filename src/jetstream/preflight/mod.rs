@@ -36,6 +36,7 @@ pub use facts::{
 };
 pub use finding::{Code, Finding, Level};
 pub use only_copy::assess as judge_left_out;
+pub(crate) use only_copy::assess_skips;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub use plan::{LeftOut, LetterPlan, Past, Plan};
 pub use retention::removed_schedule;
@@ -76,6 +77,11 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     versions::assess(facts, &mut findings);
     dead_letters::advisories(plan, facts, &mut findings);
     dead_letters::assess(plan, facts, &mut findings);
+    if plan.skips
+        && let Some(keeps) = only_copy::keeps_settled(facts)
+    {
+        findings.extend(assess_skips(&plan.stream, keeps));
+    }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     findings
 }

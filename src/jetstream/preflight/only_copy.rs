@@ -1,21 +1,23 @@
-//! Parts of a message that dead letters leave out and that no stream keeps.
+//! What no stream keeps: parts of a message that dead letters leave out, and skipped messages.
 
+use super::facts::{Facts, Seen};
 use super::finding::{Code, Finding};
 use super::plan::LeftOut;
+
+/// Whether the stream keeps settled messages, if jetsink may see that; `None` without a stream.
+pub(super) fn keeps_settled(facts: &Facts) -> Option<Option<bool>> {
+    match &facts.stream {
+        Seen::Found(stream) => Some(Some(stream.config.keeps_what_is_settled())),
+        Seen::Unseen(_) => Some(None),
+        Seen::Missing | Seen::NotAsked => None,
+    }
+}
 
 /// Finds what would be lost with a rejected message. `keeps`: whether the stream keeps settled messages, if that is known.
 #[must_use]
 pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Finding> {
-    let (seen, permit) = match keeps {
-        Some(true) => return Vec::new(),
-        Some(false) => (
-            format!("stream {stream} deletes settled messages"),
-            String::new(),
-        ),
-        None => (
-            format!("jetsink cannot see whether stream {stream} keeps settled messages"),
-            format!("permit STREAM.INFO.{stream} of the JetStream API, "),
-        ),
+    let Some((seen, permit)) = deletion(stream, keeps) else {
+        return Vec::new();
     };
     let mut findings = Vec::new();
     let every = "with every rejected message";
@@ -47,4 +49,29 @@ pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Findi
         findings.push(Finding::warning(Code::DeadLetterOnlyCopy, seen, remedy));
     }
     findings
+}
+
+/// The refusal of a transform that skips, if a skipped message could be gone.
+pub(crate) fn assess_skips(stream: &str, keeps: Option<bool>) -> Option<Finding> {
+    let (seen, permit) = deletion(stream, keeps)?;
+    Some(Finding::refusal(
+        Code::SkipOnlyCopy,
+        format!("{seen}, and a rule of transform has keep: a skipped message would be gone"),
+        format!("{permit}remove keep, or set transform.allow_skip_loss = true if that is intended"),
+    ))
+}
+
+/// Why settled messages may be gone, and the start of a remedy; `None` if the stream keeps them.
+fn deletion(stream: &str, keeps: Option<bool>) -> Option<(String, String)> {
+    match keeps {
+        Some(true) => None,
+        Some(false) => Some((
+            format!("stream {stream} deletes settled messages"),
+            String::new(),
+        )),
+        None => Some((
+            format!("jetsink cannot see whether stream {stream} keeps settled messages"),
+            format!("permit STREAM.INFO.{stream} of the JetStream API, "),
+        )),
+    }
 }

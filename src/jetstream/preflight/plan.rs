@@ -58,6 +58,8 @@ pub struct Plan {
     pub crash_limit: u64,
     /// Dead letters; `None` where they are not configured.
     pub dead_letters: Option<LetterPlan>,
+    /// A transform can skip messages, and `transform.allow_skip_loss` is off.
+    pub skips: bool,
     /// The prefix of the JetStream API: `$JS.API`, or that of a domain or another account.
     pub api: String,
     /// Prefix of reply subjects.

@@ -1,7 +1,6 @@
 //! Field paths: how a configuration names one value of a message (docs/reference/field-paths.md).
 //!
-//! They are the path subset of the Common Expression Language (CEL). So expressions can be added later, and every path keeps
-//! its meaning.
+//! They are the path subset of the Common Expression Language (CEL), so each is an expression too.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -29,6 +28,25 @@ pub(crate) enum PathValue<'a> {
     Text(Cow<'a, str>),
     /// A value within a JSON document, as it is written.
     Json(Cow<'a, str>),
+}
+
+/// What the [`PathValue::Text`] of a path stands for in an expression.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TextType {
+    String,
+    /// A number or an object.
+    Json,
+    Time,
+}
+
+/// What a path stands for in an expression if the message has no such value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Absent {
+    /// An error, since the path can be misspelt.
+    Missing,
+    /// For names that jetsink checks at its start, and that `has()` cannot ask for.
+    Null,
+    EmptyList,
 }
 
 /// Why a text is not a field path. Messages quote only names of fields.
@@ -126,8 +144,9 @@ enum Document {
     Payload,
 }
 
+/// One step into a JSON document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
+pub(crate) enum Step {
     Field(String),
     Item(usize),
 }
@@ -163,9 +182,46 @@ impl FieldPath {
     }
 
     /// Whether this is a value within the JSON of the body.
-    #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
     pub(crate) const fn is_within_payload(&self) -> bool {
         matches!(self.fact, Fact::Within(Document::Payload, _))
+    }
+
+    /// Whether this is the body, or a value within it.
+    pub(crate) const fn reads_body(&self) -> bool {
+        self.is_within_payload() || matches!(self.fact, Fact::Body)
+    }
+
+    pub(crate) fn text_type(&self) -> TextType {
+        if self.is_timestamp() {
+            TextType::Time
+        } else if matches!(
+            self.fact,
+            Fact::StreamSequence | Fact::MqttQos | Fact::Headers
+        ) {
+            TextType::Json
+        } else {
+            TextType::String
+        }
+    }
+
+    pub(crate) fn when_absent(&self) -> Absent {
+        match &self.fact {
+            Fact::MessageId | Fact::Priority | Fact::Classification => Absent::Null,
+            Fact::Within(Document::Labels, steps) if steps.is_empty() => Absent::EmptyList,
+            Fact::Within(_, steps) if steps.is_empty() => Absent::Null,
+            Fact::Subject
+            | Fact::Token(_)
+            | Fact::Stream
+            | Fact::StreamSequence
+            | Fact::Timestamp
+            | Fact::IdempotencyKey
+            | Fact::Headers
+            | Fact::Header(_)
+            | Fact::MqttTopic
+            | Fact::MqttQos
+            | Fact::Body
+            | Fact::Within(..) => Absent::Missing,
+        }
     }
 
     /// Appends the value as text: a JSON string without its quotes, any other JSON as it is written, a time as RFC 3339.
@@ -346,7 +402,7 @@ fn identifier(text: &str) -> Option<(&str, &str)> {
 }
 
 /// The step with which the text begins: `.name`, `["name"]`, `['name']` or `[0]`. `None` if it begins with something else.
-fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
+pub(crate) fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
     if let Some(rest) = text.strip_prefix('.') {
         let (name, rest) = identifier(rest).ok_or(PathError::Syntax)?;
         // CEL reserves these words. In brackets they are names.

@@ -49,7 +49,7 @@ impl RecordEncoder {
         record: &Record,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.write_line_with(record, &record.json_body(), out)
+        self.write(record, &record.json_body(), record.is_transformed(), out)
     }
 
     /// As [`write_record`](Self::write_record), for an envelope. Its body is parsed anew.
@@ -68,9 +68,19 @@ impl RecordEncoder {
         body: &JsonBody<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
+        self.write(envelope, body, false, out)
+    }
+
+    fn write(
+        &mut self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        is_transformed: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         let start = out.len();
         let written = match self.content {
-            RecordContent::Full => self.write_full(envelope, body, out),
+            RecordContent::Full => self.write_full(envelope, body, is_transformed, out),
             RecordContent::Payload => self.write_payload(envelope, body, out),
         };
         if written.is_err() {
@@ -115,6 +125,7 @@ impl RecordEncoder {
         &mut self,
         envelope: &Envelope,
         body: &JsonBody<'_>,
+        is_transformed: bool,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         out.extend_from_slice(b"{\"subject\":");
@@ -137,6 +148,9 @@ impl RecordEncoder {
         write_metadata(&envelope.metadata, out);
         self.write_origin(envelope, out);
         Self::write_mqtt(envelope, out);
+        if is_transformed {
+            out.extend_from_slice(b",\"transformed\":true");
+        }
         if envelope.body != Body::Present {
             out.extend_from_slice(b",\"payload_omitted\":");
             write_omitted(envelope, out);

@@ -5,24 +5,28 @@
 //! templates.
 
 mod body;
+mod content;
 mod field_path;
 mod line;
 pub(crate) mod payload;
 mod template;
 pub(crate) mod time_text;
+mod unmatched;
 
 use std::fmt;
 use std::ops::Deref;
 
+pub use content::Content;
 pub use field_path::{FieldPath, PathError};
 pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
-#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
-pub(crate) use field_path::PathValue;
-pub(crate) use field_path::child_path;
+pub(crate) use field_path::{
+    Absent, PathValue, Step as PathStep, TextType, child_path, step as parse_step,
+};
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
+pub(crate) use unmatched::{UnmatchedPaths, WatchedPath};
 
 use self::body::ParseCache;
 use crate::message::envelope::{Envelope, SharedMetadata};
@@ -30,12 +34,13 @@ use crate::message::envelope::{Envelope, SharedMetadata};
 /// A message on its way to the sink: its envelope, and a body that is parsed once, on demand.
 ///
 /// Stages, field paths and sinks share that parse. A record dereferences to its [`Envelope`], but
-/// never mutably, so the body cannot change behind the parse. Another body needs another record.
+/// never mutably, so the body cannot change behind the parse.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Record {
     envelope: Envelope,
     cache: ParseCache,
+    is_transformed: bool,
 }
 
 impl Record {
@@ -45,6 +50,7 @@ impl Record {
         Self {
             envelope,
             cache: ParseCache::default(),
+            is_transformed: false,
         }
     }
 
@@ -59,6 +65,21 @@ impl Record {
     #[must_use]
     pub fn json(&self) -> Option<&str> {
         self.json_body().text()
+    }
+
+    /// Whether a transform has changed the body or the headers.
+    #[must_use]
+    pub const fn is_transformed(&self) -> bool {
+        self.is_transformed
+    }
+
+    /// Takes the new content, and leaves the parts that it replaces in `content`.
+    pub(crate) fn transform(&mut self, content: &mut Content) {
+        if content.payload.is_some() {
+            self.cache = ParseCache::default();
+        }
+        content.swap(&mut self.envelope);
+        self.is_transformed = true;
     }
 
     pub(crate) fn json_body(&self) -> JsonBody<'_> {

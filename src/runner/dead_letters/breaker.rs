@@ -92,7 +92,7 @@ impl Breaker {
         let passed_the_gate = match stage {
             Stage::Delivery => return false,
             Stage::Sink => true,
-            Stage::Authenticity | Stage::Size | Stage::Policy => false,
+            Stage::Authenticity | Stage::Size | Stage::Policy | Stage::Transform => false,
         };
         let mut verdicts = self.lock();
         if let Some(trial) = verdicts.trial.as_mut() {

@@ -5,20 +5,25 @@
 //! chunks, several at once. The order of the messages stays. A panic in a check ends the loop, as a
 //! panic in the round does. All messages in memory are then delivered again, and the crash limit
 //! finds the one that is to blame.
+//!
+//! A transform can make messages far larger than they came. When its output reaches the size of a
+//! batch, the remaining messages are postponed until that output is written.
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::delivery::{Admitted, Gate, Rejected};
+use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::message::envelope::Identity;
 use crate::runner::attempts::History;
 use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::in_hand::InHand;
 use crate::runner::settlement::Settler;
 use crate::runner::work::{Tried, Work};
 use crate::telemetry::Metrics;
@@ -26,34 +31,60 @@ use crate::telemetry::Metrics;
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
 const CHUNK: usize = 64;
 
-/// The messages that passed the checks, so jetsink can write them to the sink.
+/// What the checks have made of a batch, without the rejected messages.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
+    /// The messages that jetsink can write to the sink.
     pub(super) records: Vec<Admitted>,
     pub(super) histories: HashMap<Identity, History>,
+    pub(super) skipped: Vec<Skipped>,
+    /// The messages that follow `records`, in their order.
+    pub(super) postponed: Vec<Work>,
 }
 
-/// The result of the checks for a new message; or a message that passed them before and is written
-/// again.
+/// How many threads of the pool a slow gate gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Threads {
+    All,
+    /// For postponed messages. Several threads would spend the output on messages far behind the
+    /// first, which cannot be written yet.
+    One,
+}
+
+/// The result of the checks for a new message; or a message that they have not run for.
 #[derive(Debug)]
 enum Checked {
-    New(Result<Admitted, Box<Rejected>>),
+    New(Screened),
+    /// It passed them before, and is written again.
     Again(Tried),
+    Postponed(Work),
+}
+
+/// A gate, and how many bytes its transform may still make.
+struct LimitedGate {
+    gate: Arc<dyn Gate>,
+    added_bytes: AtomicUsize,
+    max_bytes: usize,
 }
 
 /// Runs the checks of a pipeline.
-pub(super) struct Checker {
+pub(in crate::runner) struct Checker {
     gate: Arc<dyn Gate>,
     /// Limits how many chunks a slow gate checks at once: one for each core.
     gate_threads: Semaphore,
+    /// The size of a batch.
+    max_bytes: usize,
+    in_hand: Arc<InHand>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
     metrics: Arc<Metrics>,
 }
 
 impl Checker {
-    pub(super) fn new(
+    pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
+        max_bytes: usize,
+        in_hand: &Arc<InHand>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
         metrics: &Arc<Metrics>,
@@ -62,6 +93,8 @@ impl Checker {
         Self {
             gate: Arc::clone(gate),
             gate_threads: Semaphore::new(cores),
+            max_bytes,
+            in_hand: Arc::clone(in_hand),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
             metrics: Arc::clone(metrics),
@@ -69,20 +102,25 @@ impl Checker {
     }
 
     /// Checks the new messages. Rejected ones are parked.
-    pub(super) async fn admit(&self, work: Vec<Work>) -> Admission {
+    pub(super) async fn admit(&self, work: Vec<Work>, threads: Threads) -> Admission {
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
-            histories: HashMap::new(),
+            ..Admission::default()
         };
         let began = Instant::now();
+        let gate = LimitedGate::new(&self.gate, self.max_bytes);
         let has_new = work.iter().any(|message| matches!(message, Work::New(_)));
         if self.gate.is_heavy() && has_new {
-            for checked in check_on_the_pool(&self.gate, &self.gate_threads, work).await {
+            let chunk = match threads {
+                Threads::All => CHUNK,
+                Threads::One => work.len(),
+            };
+            for checked in check_on_the_pool(gate, &self.gate_threads, work, chunk).await {
                 self.sort(&mut admission, checked);
             }
         } else {
             for message in work {
-                self.sort(&mut admission, check(message, &*self.gate));
+                self.sort(&mut admission, gate.check(message));
             }
         }
         if has_new {
@@ -93,69 +131,116 @@ impl Checker {
 
     fn sort(&self, admission: &mut Admission, checked: Checked) {
         match checked {
-            Checked::Again(tried) => {
-                self.metrics
-                    .retries
-                    .add(usize::from(tried.history.failures > 0));
-                admission
-                    .histories
-                    .insert(tried.record.identity(), tried.history);
-                admission.records.push(tried.record);
-            }
-            Checked::New(Ok(record)) => {
-                if let Some(warning) = record.warning() {
-                    self.metrics.policy_warnings.increment(warning.reason);
-                    self.parking.log(Event::Warned, record.envelope(), warning);
-                }
-                let history = self.settler.take_history(&record.identity());
-                if let Some(history) = history {
-                    admission.histories.insert(record.identity(), history);
-                }
+            Checked::Postponed(message) => admission.postponed.push(message),
+            Checked::Again(tried) => self.queue(admission, tried),
+            Checked::New(Screened::Admitted(record)) => self.accept(admission, record),
+            Checked::New(Screened::Skipped(skipped)) => {
                 self.parking.note_passed();
-                admission.records.push(record);
+                admission.skipped.push(skipped);
             }
-            Checked::New(Err(rejected)) => {
+            Checked::New(Screened::Rejected(rejected)) => {
                 self.parking
                     .log(Event::Rejected, rejected.envelope(), rejected.rejection());
                 self.parking.reject(rejected);
             }
         }
     }
+
+    /// Takes a record that has a history, or that must not overtake a postponed message.
+    fn queue(&self, admission: &mut Admission, tried: Tried) {
+        if !admission.postponed.is_empty() {
+            return admission.postponed.push(Work::Again(tried));
+        }
+        self.metrics
+            .retries
+            .add(usize::from(tried.history.failures > 0));
+        admission
+            .histories
+            .insert(tried.record.identity(), tried.history);
+        admission.records.push(tried.record);
+    }
+
+    fn accept(&self, admission: &mut Admission, record: Admitted) {
+        if let Some(warning) = record.warning() {
+            self.metrics.policy_warnings.increment(warning.reason);
+            self.parking.log(Event::Warned, record.envelope(), warning);
+        }
+        let added_bytes = record.added_bytes();
+        if added_bytes > 0 {
+            self.in_hand.add_weight(&record.identity(), added_bytes);
+        }
+        let history = self.settler.take_history(&record.identity());
+        self.parking.note_passed();
+        if !admission.postponed.is_empty() {
+            let tried = Tried {
+                record,
+                history: history.unwrap_or_default(),
+                due: Instant::now(),
+            };
+            return self.queue(admission, tried);
+        }
+        if let Some(history) = history {
+            admission.histories.insert(record.identity(), history);
+        }
+        admission.records.push(record);
+    }
 }
 
-fn check(message: Work, gate: &dyn Gate) -> Checked {
-    match message {
-        Work::New(received) => {
-            // In tests a message with this body crashes the process.
-            #[cfg(feature = "testing")]
-            if received.envelope().payload.as_ref() == b"BOOM" {
-                crate::base::failpoint::hit("gate.boom");
-            }
-            Checked::New(received.admit(gate))
+impl LimitedGate {
+    fn new(gate: &Arc<dyn Gate>, max_bytes: usize) -> Self {
+        Self {
+            gate: Arc::clone(gate),
+            added_bytes: AtomicUsize::new(0),
+            max_bytes: max_bytes.max(1),
         }
-        Work::Again(tried) => Checked::Again(tried),
+    }
+
+    fn check(&self, message: Work) -> Checked {
+        match message {
+            Work::Again(tried) => Checked::Again(tried),
+            Work::New(_) if self.added_bytes.load(Ordering::Relaxed) >= self.max_bytes => {
+                Checked::Postponed(message)
+            }
+            Work::New(received) => {
+                // In tests a message with this body crashes the process.
+                #[cfg(feature = "testing")]
+                if received.envelope().payload.as_ref() == b"BOOM" {
+                    crate::base::failpoint::hit("gate.boom");
+                }
+                let screened = received.screen(&*self.gate);
+                if let Screened::Admitted(record) = &screened
+                    && record.record().is_transformed()
+                {
+                    self.added_bytes
+                        .fetch_add(record.added_bytes(), Ordering::Relaxed);
+                }
+                Checked::New(screened)
+            }
+        }
     }
 }
 
 async fn check_on_the_pool(
-    gate: &Arc<dyn Gate>,
+    gate: LimitedGate,
     gate_threads: &Semaphore,
     work: Vec<Work>,
+    chunk_size: usize,
 ) -> Vec<Checked> {
-    let mut chunks = Vec::with_capacity(work.len().div_ceil(CHUNK));
+    let gate = Arc::new(gate);
+    let mut chunks = Vec::with_capacity(work.len().div_ceil(chunk_size));
     let mut work = work.into_iter();
     loop {
-        let chunk: Vec<_> = work.by_ref().take(CHUNK).collect();
+        let chunk: Vec<_> = work.by_ref().take(chunk_size).collect();
         if chunk.is_empty() {
             break;
         }
-        chunks.push(check_chunk(gate, gate_threads, chunk));
+        chunks.push(check_chunk(&gate, gate_threads, chunk));
     }
     join_all(chunks).await.into_iter().flatten().collect()
 }
 
 async fn check_chunk(
-    gate: &Arc<dyn Gate>,
+    gate: &Arc<LimitedGate>,
     gate_threads: &Semaphore,
     chunk: Vec<Work>,
 ) -> Vec<Checked> {
@@ -165,7 +250,7 @@ async fn check_chunk(
     let checked = spawn_blocking(move || {
         chunk
             .into_iter()
-            .map(|message| check(message, &*gate))
+            .map(|message| gate.check(message))
             .collect()
     })
     .await;
@@ -229,15 +314,18 @@ mod tests {
     async fn chunks_are_checked_elsewhere_and_the_order_stays() {
         let gate = Arc::new(HeavyGate::default());
         let checked = check_on_the_pool(
-            &(Arc::clone(&gate) as Arc<dyn Gate>),
+            LimitedGate::new(&(Arc::clone(&gate) as Arc<dyn Gate>), usize::MAX),
             &Semaphore::new(2),
             work(),
+            CHUNK,
         )
         .await;
         let sequences = checked.iter().map(|message| match message {
-            Checked::New(Ok(admitted)) => (admitted.identity().sequence, true),
-            Checked::New(Err(rejected)) => (rejected.identity().sequence, false),
-            Checked::Again(tried) => panic!("the test gave only new messages: {tried:?}"),
+            Checked::New(Screened::Admitted(admitted)) => (admitted.identity().sequence, true),
+            Checked::New(Screened::Rejected(rejected)) => (rejected.identity().sequence, false),
+            Checked::New(Screened::Skipped(_)) | Checked::Again(_) | Checked::Postponed(_) => {
+                panic!("the gate admits or rejects each message: {message:?}")
+            }
         });
         let expected = (1..=1000).map(|sequence| (sequence, sequence % 3 != 0));
         assert!(sequences.eq(expected));
@@ -257,7 +345,8 @@ mod tests {
                 panics_at: Some(500),
                 ..HeavyGate::default()
             });
-            check_on_the_pool(&gate, &Semaphore::new(2), work())
+            let gate = LimitedGate::new(&gate, usize::MAX);
+            check_on_the_pool(gate, &Semaphore::new(2), work(), CHUNK)
                 .await
                 .len()
         });

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub(super) use self::admit::Checker;
 pub(super) use self::blame::Blame;
 use self::experiment::Experiment;
 use self::handover::Handover;
@@ -328,6 +329,13 @@ impl Output {
             let settler = Arc::clone(&self.rounds.settler);
             self.tasks.spawn(async move {
                 settler.acknowledge(outcome.unacknowledged).await;
+                Finished::Settled
+            });
+        }
+        if !outcome.skipped.is_empty() {
+            let settler = Arc::clone(&self.rounds.settler);
+            self.tasks.spawn(async move {
+                settler.acknowledge_skipped(outcome.skipped).await;
                 Finished::Settled
             });
         }

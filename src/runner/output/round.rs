@@ -8,12 +8,12 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 
-use super::admit::{Admission, Checker};
+use super::admit::{Admission, Checker, Threads};
 use super::blame::{Assessment, Blame, Write};
 use super::lanes::Ready;
 use super::refusals::{Failed, Refusals};
 use super::writer::{SLICE, Writer};
-use crate::delivery::{Admitted, Committed, Gate, Received, Turn, WriteOutcome};
+use crate::delivery::{Admitted, Committed, Received, Skipped, Turn, WriteOutcome};
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::runner::attempts::History;
@@ -21,7 +21,6 @@ use crate::runner::dead_letters::Parking;
 use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::{Tried, Work};
-use crate::telemetry::Metrics;
 
 /// Why a round runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +46,8 @@ pub(super) struct RoundOutcome {
     /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
     /// next round does not wait for it.
     pub(super) unacknowledged: Vec<Committed>,
+    /// Messages that the transform has skipped. No round waits for their acknowledgement.
+    pub(super) skipped: Vec<Skipped>,
     /// Why the sink cannot be reached, if it cannot.
     pub(super) hold: Option<String>,
     /// Whether the sink committed anything.
@@ -82,6 +83,8 @@ struct Round<'a> {
     histories: HashMap<Identity, History>,
     /// The records of the next writes.
     groups: VecDeque<Vec<Admitted>>,
+    /// The messages behind `groups`. The transform gets them when those are written.
+    postponed: Vec<Work>,
     committed: Vec<Committed>,
     given_back: Vec<Work>,
     /// The sink has shown that it still works, so its refusals are about the messages.
@@ -91,20 +94,19 @@ struct Round<'a> {
 
 impl Rounds {
     pub(in crate::runner) fn new(
-        gate: &Arc<dyn Gate>,
+        checker: Checker,
         settings: &DeliverySettings,
         writer: Arc<Writer>,
         blame: Blame,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        metrics: &Arc<Metrics>,
     ) -> Self {
         let redelivery = match settings.temporary_failure_action {
             TemporaryFailureAction::LeaveUnacked => Redelivery::Silently,
             TemporaryFailureAction::HoldBatch | TemporaryFailureAction::Nak => Redelivery::WhenDue,
         };
         Self {
-            checker: Checker::new(gate, settler, parking, metrics),
+            checker,
             writer,
             refusals: Refusals::new(settings.breaker.is_some()),
             blame,
@@ -125,29 +127,30 @@ impl Rounds {
             ..
         } = batch;
         let work = self.settler.keep_owned(work).await;
-        let Admission { records, histories } = self.checker.admit(work).await;
-        let outcome = RoundOutcome {
-            purpose,
-            ..RoundOutcome::default()
-        };
-        if records.is_empty() {
-            turn.wait().await;
-            return outcome;
-        }
+        let admission = self.checker.admit(work, Threads::All).await;
         let mut round = Round {
             rounds: self,
             began: Instant::now(),
-            groups: groups(records, &histories, purpose),
-            histories,
+            groups: VecDeque::new(),
+            postponed: Vec::new(),
+            histories: HashMap::new(),
             committed: Vec::new(),
             given_back: Vec::new(),
             messages_are_wrong: purpose == Purpose::Replay,
-            outcome,
+            outcome: RoundOutcome {
+                purpose,
+                ..RoundOutcome::default()
+            },
         };
+        round.queue(admission);
         let mut first = Some((turn, first_try.ahead));
-        while let Some(group) = round.groups.pop_front() {
+        while let Some(group) = round.next_group().await {
             let (turn, ahead) = first.take().unwrap_or((Turn::now(), 0));
             round.store(group, turn, ahead).await;
+        }
+        if let Some((turn, _)) = first {
+            turn.wait().await;
+            return round.outcome;
         }
         // With `delivery.strict` no later record may overtake one that failed. So the next batch
         // waits until this round ends.
@@ -155,9 +158,10 @@ impl Rounds {
         round.settle().await
     }
 
-    /// Runs only the checks of a round. `None`: the message is rejected and parked.
+    /// Runs only the checks of a round. `None`: the message is skipped, or rejected and parked.
     pub(in crate::runner) async fn check(&self, received: Received) -> Option<Admitted> {
-        let mut admission = self.checker.admit(vec![Work::New(received)]).await;
+        let work = vec![Work::New(received)];
+        let mut admission = self.checker.admit(work, Threads::One).await;
         admission.records.pop()
     }
 
@@ -223,6 +227,25 @@ fn groups(
 }
 
 impl Round<'_> {
+    fn queue(&mut self, mut admission: Admission) {
+        self.outcome.skipped.append(&mut admission.skipped);
+        self.postponed = admission.postponed;
+        self.histories = admission.histories;
+        if !admission.records.is_empty() {
+            self.groups = groups(admission.records, &self.histories, self.outcome.purpose);
+        }
+    }
+
+    /// The records of the next write.
+    async fn next_group(&mut self) -> Option<Vec<Admitted>> {
+        while self.groups.is_empty() && !self.postponed.is_empty() {
+            let postponed = std::mem::take(&mut self.postponed);
+            let admission = self.rounds.checker.admit(postponed, Threads::One).await;
+            self.queue(admission);
+        }
+        self.groups.pop_front()
+    }
+
     /// Writes one group, and decides about each of its records.
     async fn store(&mut self, group: Vec<Admitted>, turn: Turn, ahead: u32) {
         let rounds = self.rounds;
@@ -271,11 +294,13 @@ impl Round<'_> {
                 self.groups.push_front(group);
             }
         }
-        self.outcome.is_cut_short = has_deferred && rounds.is_out_of_time();
-        if self.must_end(has_failed, has_deferred) {
+        let continues = has_deferred || !self.postponed.is_empty();
+        self.outcome.is_cut_short = continues && rounds.is_out_of_time();
+        if self.must_end(has_failed, continues) {
             let rest = std::mem::take(&mut self.groups);
             self.return_untried(rest.into_iter().flatten());
-        } else if has_deferred && !self.leaves_acks_to_caller() {
+            self.outcome.retries.append(&mut self.postponed);
+        } else if continues && !self.leaves_acks_to_caller() {
             rounds
                 .settler
                 .acknowledge(std::mem::take(&mut self.committed))
@@ -289,9 +314,9 @@ impl Round<'_> {
     }
 
     /// Whether the remaining records go back to the loop.
-    fn must_end(&self, has_failed: bool, has_deferred: bool) -> bool {
+    fn must_end(&self, has_failed: bool, continues: bool) -> bool {
         let outcome = &self.outcome;
-        let seems_down = outcome.failed && (has_deferred || self.began.elapsed() > SLICE);
+        let seems_down = outcome.failed && (continues || self.began.elapsed() > SLICE);
         let is_decided = match outcome.purpose {
             Purpose::Store | Purpose::Retry | Purpose::Replay => seems_down,
             Purpose::Trial => outcome.committed,

@@ -24,7 +24,8 @@ use super::settings::DeliverySettings;
 use super::work::Work;
 use crate::base::clock::{Clock, Timestamp};
 use crate::delivery::{
-    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence,
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, SkipProof,
+    Skipped,
 };
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
@@ -119,6 +120,30 @@ impl Settler {
                 .iter()
                 .find(|proof| proof.identity() == copy.identity())?;
             proof.share(copy).ok().map(Committed::acknowledge)
+        });
+        self.sender.send(acks.collect()).await;
+    }
+
+    /// Acknowledges the skipped messages, and all copies of them that arrived meanwhile.
+    pub(super) async fn acknowledge_skipped(&self, skipped: Vec<Skipped>) {
+        self.metrics.messages_skipped.add(skipped.len());
+        let proofs: Vec<SkipProof> = skipped.iter().map(Skipped::proof).collect();
+        let identities = || proofs.iter().map(SkipProof::identity);
+        // Otherwise a pipeline that skips nearly everything would seem to fall behind.
+        if let Some(Timestamp(newest)) = identities().map(|identity| identity.stored_at).max() {
+            self.metrics
+                .stored_up_to
+                .set(newest / NANOSECONDS_PER_SECOND);
+        }
+        self.in_hand.note_skipped(identities());
+        let acks = skipped.into_iter().map(Skipped::acknowledge);
+        self.sender.send(acks.collect()).await;
+        let copies = self.in_hand.leave(identities());
+        let acks = copies.into_iter().filter_map(|copy| {
+            let proof = proofs
+                .iter()
+                .find(|proof| proof.identity() == copy.identity())?;
+            proof.share(copy).map(Skipped::acknowledge)
         });
         self.sender.send(acks.collect()).await;
     }

@@ -351,9 +351,11 @@ const BY_GATE: fn() -> Vec<Case> = || {
 };
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
-/// Seen in `nats/unreadable_messages.rs`, `delivery/pull_limits.rs`, `max_deliver.rs` and
-/// `blame/waiting.rs`.
+/// Seen in `nats/unreadable_messages.rs`, `delivery/pull_limits.rs`, `max_deliver.rs`,
+/// `blame/waiting.rs` and `guides/transform.rs`.
 const ELSEWHERE: &[&str] = &[
+    "expression_failed",
+    "path_mismatch",
     "abandoned",
     "undeliverable_message",
     "message_too_large",

@@ -7,3 +7,4 @@ mod interest;
 mod markers;
 mod pinned;
 mod pull_limits;
+mod skipped;

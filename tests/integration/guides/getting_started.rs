@@ -6,19 +6,11 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::blocks;
 use crate::guides::nats_command::folder_of_nats;
 use crate::harness::{Server, ServerPlan, free_port, skipped};
 
 const LONG: Duration = Duration::from_secs(240);
-
-/// The code blocks of one language.
-fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
-    let begin = format!("\n```{language}\n");
-    page.split(&*begin)
-        .skip(1)
-        .map(|rest| rest.split("\n```").next().unwrap())
-        .collect()
-}
 
 /// A text that the output of each of these commands must contain in the end.
 const EXPECTED: [(&str, &str); 5] = [

@@ -2,3 +2,13 @@
 
 mod getting_started;
 pub(crate) mod nats_command;
+mod transform;
+
+/// The code blocks of one language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let begin = format!("\n```{language}\n");
+    page.split(&*begin)
+        .skip(1)
+        .map(|rest| rest.split("\n```").next().unwrap())
+        .collect()
+}

@@ -9,6 +9,7 @@ mod several_daemons;
 mod sink_trouble;
 mod stopping;
 mod too_many_rejections;
+mod transform;
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -85,6 +86,7 @@ async fn settle_and_check(
     let expectations = Expectations {
         bad,
         doomed,
+        skipped: world.skipped.lock().clone(),
         crash_limit: world.setup.delivery.crash_limit,
         max_deliver: world.setup.durable.max_deliver,
         stream_may_remove: world.setup.stream.removes_unsettled(),

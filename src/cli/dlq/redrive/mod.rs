@@ -10,6 +10,7 @@ mod destinations;
 mod message;
 mod pipeline;
 mod publish;
+mod skips;
 mod verdicts;
 
 use std::time::Duration;

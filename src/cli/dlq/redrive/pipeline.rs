@@ -3,8 +3,8 @@
 //!
 //! Each message keeps its identity (stream, sequence and time of its original). So a sink with a
 //! memory writes it once, also after a crash. A dead letter is deleted only when the sink has
-//! committed its message. A letter that is rejected again stays. So does a letter of another
-//! durable, whose own sink still lacks the message.
+//! committed its message. A letter that is rejected again or skipped stays. So does a letter of
+//! another durable, whose own sink still lacks the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Confirmed, Destination, Pass, Taken};
+use super::{Confirmed, Destination, Pass, Taken, skips};
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
@@ -22,7 +22,7 @@ use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::session::Session;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::{Rejection, Sink};
+use crate::delivery::{Rejection, Screened, Sink};
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::nats::replayed;
 use crate::pipeline::{OpenSinkError, open_sink};
@@ -141,6 +141,7 @@ impl ThroughPipeline {
                 };
                 pass.delete(&[confirmed]).await?;
             }
+            Added::Skipped => return Err(skips::kept()),
             Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
         }
         Ok(destination)
@@ -235,9 +236,11 @@ pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
 
 /// For a dry run: whether the checks and the sink would accept the message.
 fn predict(envelope: Envelope, gate: &Gate, settings: &Settings) -> Result<(), Failure> {
-    let admitted = replayed(envelope)
-        .admit(gate)
-        .map_err(|rejected| rejected_again(rejected.rejection()))?;
+    let admitted = match replayed(envelope).screen(gate) {
+        Screened::Admitted(admitted) => admitted,
+        Screened::Skipped(_) => return Err(skips::kept()),
+        Screened::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
+    };
     let refusal = settings.sink.chosen().refuses(admitted.envelope());
     refusal.map_or(Ok(()), |refusal| {
         Err(Failure::Kept(refused(refusal.reason, &refusal.detail)))

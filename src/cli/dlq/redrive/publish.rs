@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::audience::Audience;
 use super::destinations::{Addressed, Captured, Destinations};
 use super::message::{COUNT, Plan, Source, rebuild};
+use super::skips::Skips;
 use super::verdicts::Verdicts;
 use super::{Confirmed, Destination, Pass, Taken};
 use crate::base::clock::{Clock as _, SystemClock};
@@ -42,6 +43,7 @@ pub(super) struct Publisher {
     originals: Originals,
     destinations: Destinations,
     audience: Audience,
+    skips: Option<Skips>,
     /// Published and not yet confirmed.
     sent: Vec<(Ticket, Taken, Addressed)>,
     bytes: usize,
@@ -72,6 +74,9 @@ impl Publisher {
                 "--to-stream: there is no stream {stream}"
             )));
         }
+        let goes_elsewhere = plan.to.is_some() || plan.to_stream.is_some();
+        let settings = session.settings.as_ref().filter(|_| !goes_elsewhere);
+        let skips = settings.map(Skips::open).transpose()?.flatten();
         let subjects = session.state.subjects.iter();
         Ok(Self {
             plan: Plan {
@@ -84,6 +89,7 @@ impl Publisher {
             originals: Originals::new(&session.connection),
             destinations,
             audience: Audience::new(session),
+            skips,
             sent: Vec::new(),
             bytes: 0,
             refusals: 0,
@@ -123,6 +129,9 @@ impl Publisher {
             ""
         };
         let original = original.map_err(|why| Failure::Kept(format!("{why}{body_only}")))?;
+        if let Some(skips) = &self.skips {
+            skips.check(&recovered.summary, &original)?;
+        }
         let addressed = self
             .message(pass, &letter, &recovered.summary, original)
             .await?;

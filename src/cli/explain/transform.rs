@@ -1,0 +1,108 @@
+//! The block `transform` of `explain`: the rule, each step with its result, and what the sink gets.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::finding::FindingReport;
+use crate::cli::output::on_one_line;
+use crate::delivery::{Effect, Verdict};
+use crate::message::Record;
+use crate::stages::GateSettings;
+use crate::stages::explain::explain_transform;
+use crate::stages::transform::StepReport;
+
+/// What the transform alone does with the message.
+#[derive(Serialize)]
+pub(super) struct Block {
+    /// The key of the rule in the configuration; `None` if no rule matches.
+    rule: Option<String>,
+    subject: Option<String>,
+    steps: Vec<StepReport>,
+    #[serde(flatten)]
+    pub(super) finding: FindingReport,
+    /// `None` if the transform changes nothing.
+    record: Option<Changed>,
+}
+
+/// The message as the sink gets it.
+#[derive(Serialize)]
+struct Changed {
+    headers: BTreeMap<String, Vec<String>>,
+    payload: String,
+}
+
+/// Applies the transform to `record`. `None` if the configuration has no transform.
+pub(super) fn apply(settings: &GateSettings, record: &mut Record) -> Option<Block> {
+    if settings.transform.is_off() {
+        return None;
+    }
+    let mut block = Block {
+        rule: None,
+        subject: None,
+        steps: Vec::new(),
+        finding: (&Verdict::Permitted).into(),
+        record: None,
+    };
+    match explain_transform(settings, record) {
+        Ok(Some(report)) => {
+            block.rule = Some(report.rule);
+            block.subject = Some(report.subject);
+            block.steps = report.steps;
+            match report.outcome {
+                Ok(Effect::Unchanged) => {}
+                Ok(Effect::Changed(mut content)) => {
+                    record.transform(&mut content);
+                    block.record = Some(Changed::of(record));
+                }
+                Ok(Effect::Skipped) => block.finding = FindingReport::skipped(),
+                Err(rejection) => block.finding = (&Verdict::Rejected(*rejection)).into(),
+            }
+        }
+        Ok(None) => {}
+        Err(error) => block.finding = FindingReport::cannot_judge(&error),
+    }
+    Some(block)
+}
+
+impl Changed {
+    fn of(record: &Record) -> Self {
+        let mut headers = BTreeMap::<_, Vec<_>>::new();
+        for (name, value) in record.headers.iter() {
+            let values = headers.entry(name.to_owned()).or_default();
+            values.push(String::from_utf8_lossy(value).into_owned());
+        }
+        Self {
+            headers,
+            payload: String::from_utf8_lossy(&record.payload).into_owned(),
+        }
+    }
+}
+
+impl Block {
+    pub(super) fn text(&self) -> String {
+        let mut lines = vec![format!("transform       {}", self.finding.on_one_line())];
+        if let (Some(rule), Some(subject)) = (&self.rule, &self.subject) {
+            lines.push(format!("  {rule} \"{subject}\""));
+        } else if self.finding.detail.is_none() {
+            lines.push("  asked         nothing: no rule matches the subject".to_owned());
+        }
+        for StepReport {
+            step,
+            asked,
+            result,
+        } in &self.steps
+        {
+            lines.push(format!("    {step:<12}{asked}  →  {result}"));
+        }
+        if let Some(Changed { headers, payload }) = &self.record {
+            for (name, values) in headers {
+                let line = |value| format!("  new header    {name}: {value}");
+                lines.extend(values.iter().map(line));
+            }
+            lines.push(format!("  new payload   {payload}"));
+        }
+        let lines: Vec<_> = lines.iter().map(|line| on_one_line(line)).collect();
+        format!("\n{}\n", lines.join("\n"))
+    }
+}

@@ -1,0 +1,57 @@
+//! A delivery that the configuration does not want stored.
+
+use super::received::Received;
+use super::settlement::{Handle, Settlement, SettlementKind};
+use crate::message::envelope::Identity;
+
+/// A delivery that passed the checks, and for which the `keep` of a transform is false.
+#[derive(Debug)]
+#[must_use = "a delivery that is dropped comes back after the ack wait"]
+#[non_exhaustive]
+pub struct Skipped {
+    handle: Handle,
+}
+
+impl Skipped {
+    /// Only [`Received::screen`] calls this, right after the gate has decided.
+    pub(super) const fn new(handle: Handle) -> Self {
+        Self { handle }
+    }
+
+    /// The identity of the message.
+    #[must_use]
+    pub const fn identity(&self) -> Identity {
+        self.handle.identity
+    }
+
+    /// Acknowledges the message: there is nothing to store.
+    pub fn acknowledge(self) -> Settlement {
+        self.handle.settle(SettlementKind::Ack)
+    }
+
+    /// A proof that the message is skipped, for later deliveries of it.
+    pub(crate) const fn proof(&self) -> SkipProof {
+        SkipProof {
+            identity: self.handle.identity,
+        }
+    }
+}
+
+/// Proves that the gate has skipped one message. Only a [`Skipped`] delivery of it makes this.
+#[derive(Debug)]
+pub(crate) struct SkipProof {
+    identity: Identity,
+}
+
+impl SkipProof {
+    /// Skips another delivery of the same message. Drops a delivery of any other.
+    pub(crate) fn share(&self, other: Received) -> Option<Skipped> {
+        (other.identity() == self.identity).then(|| Skipped {
+            handle: other.into_handle(),
+        })
+    }
+
+    pub(crate) const fn identity(&self) -> Identity {
+        self.identity
+    }
+}

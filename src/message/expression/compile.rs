@@ -1,0 +1,298 @@
+//! Parses an expression, refuses what jetsink does not run, and rewrites the syntax tree: field
+//! paths become variables, patterns are compiled, and work that the message decides is metered.
+
+use cel::IdedExpr;
+use cel::common::ast::{
+    CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators,
+};
+use cel::parser::{ParseErrors, Parser};
+
+use super::error::{ExpressionError, Mistake, Position};
+use super::functions::{self, CHARGE, ITERATE, MATCHES, Pattern};
+use super::program::{METER, Program, Variable, variable_name};
+use crate::message::record::{FieldPath, child_path};
+
+pub(super) const MAX_BYTES: usize = 4096;
+/// Parser and interpreter are recursive.
+pub(super) const MAX_DEPTH: u16 = 32;
+
+/// The names that `type(x)` can be compared with.
+const TYPES: [&str; 9] = [
+    "bool",
+    "bytes",
+    "double",
+    "int",
+    "list",
+    "map",
+    "null_type",
+    "string",
+    "uint",
+];
+
+pub(super) fn compile(text: &str) -> Result<Program, ExpressionError> {
+    if text.len() > MAX_BYTES {
+        return Err(ExpressionError {
+            position: Position::START,
+            mistake: Mistake::TooLong,
+        });
+    }
+    let (mut tree, source) = Parser::new()
+        .max_recursion_depth(MAX_DEPTH)
+        .parse_with_source_info(text)
+        .map_err(|errors| syntax_error(&errors))?;
+    let mut compiler = Compiler {
+        source: &source,
+        variables: Vec::new(),
+        loop_variable: None,
+        steps: 0,
+        is_heavy: false,
+    };
+    compiler.rewrite(&mut tree)?;
+    Ok(Program {
+        tree,
+        variables: compiler.variables,
+        is_heavy: compiler.is_heavy,
+    })
+}
+
+fn syntax_error(errors: &ParseErrors) -> ExpressionError {
+    let first = errors.errors.first();
+    let (line, column) = first.map_or((1, 1), |error| error.pos);
+    // The parser has no type for this error. Only the wording of the remedy depends on it.
+    let is_too_deep = format!("{errors:?}").to_lowercase().contains("recursion");
+    ExpressionError {
+        position: Position {
+            line: line.unsigned_abs().max(1),
+            column: column.unsigned_abs().max(1),
+        },
+        mistake: if is_too_deep {
+            Mistake::TooDeep
+        } else {
+            Mistake::Syntax
+        },
+    }
+}
+
+struct Compiler<'a> {
+    source: &'a SourceInfo,
+    variables: Vec<Variable>,
+    /// Set within the body of a loop.
+    loop_variable: Option<String>,
+    /// The steps of the nodes so far, without those that depend on the message.
+    steps: usize,
+    is_heavy: bool,
+}
+
+impl Compiler<'_> {
+    fn rewrite(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
+        self.steps += 1;
+        if let Some(variable) = self.as_variable(node)? {
+            node.expr = self.declare(variable);
+            return Ok(());
+        }
+        let id = node.id;
+        match &mut node.expr {
+            Expr::Ident(name) if self.loop_variable.as_ref() == Some(name) => {
+                meter(node, CHARGE, 0);
+            }
+            Expr::Ident(_) => {}
+            Expr::Literal(LiteralValue::String(text)) => {
+                self.steps += super::meter::steps_of_bytes(text.inner().len());
+            }
+            Expr::Literal(LiteralValue::Bytes(bytes)) => {
+                self.steps += super::meter::steps_of_bytes(bytes.inner().len());
+            }
+            Expr::Literal(_) => {}
+            Expr::Select(select) => self.rewrite(&mut select.operand)?,
+            Expr::Call(call) => self.rewrite_call(id, call)?,
+            Expr::Comprehension(comprehension) => self.rewrite_loop(id, comprehension)?,
+            Expr::List(list) => {
+                for element in &mut list.elements {
+                    self.rewrite(element)?;
+                }
+            }
+            Expr::Map(map) => {
+                for entry in &mut map.entries {
+                    let EntryExpr::MapEntry(entry) = &mut entry.expr else {
+                        return Err(self.error(id, Mistake::Syntax));
+                    };
+                    self.rewrite(&mut entry.key)?;
+                    self.rewrite(&mut entry.value)?;
+                }
+            }
+            Expr::Struct(_) | Expr::Unspecified => return Err(self.error(id, Mistake::Syntax)),
+        }
+        Ok(())
+    }
+
+    /// The variable that replaces the node, if the node is a field path or asks for one.
+    fn as_variable(&self, node: &IdedExpr) -> Result<Option<Variable>, ExpressionError> {
+        let parse = |(start, text): (u64, String)| {
+            FieldPath::parse(&text).map_err(|error| self.error(start, Mistake::Path(error)))
+        };
+        if let Some(path) = self.asked_for(node) {
+            return Ok(Some(Variable::Presence(parse(path)?)));
+        }
+        let path = self.path_text(node).map(parse).transpose()?;
+        Ok(path.map(Variable::Value))
+    }
+
+    /// The path that `has(payload.a)`, `"a" in payload` or `"A" in headers` asks for.
+    fn asked_for(&self, node: &IdedExpr) -> Option<(u64, String)> {
+        if let Expr::Select(select) = &node.expr
+            && select.test
+        {
+            let (start, parent) = self.path_text(&select.operand)?;
+            return Some((start, child_path(&parent, &select.field)));
+        }
+        let [key, container] = operands(node, operators::IN)?;
+        let (start, parent) = self.path_text(container)?;
+        let key = string_literal(key)?;
+        // Any other path can lead to a list, in which `in` searches the items.
+        matches!(parent.as_str(), "payload" | "headers").then(|| (start, child_path(&parent, key)))
+    }
+
+    /// The node as the text of a field path, with the id of its first name.
+    fn path_text(&self, node: &IdedExpr) -> Option<(u64, String)> {
+        if let Expr::Ident(name) = &node.expr {
+            // Names with `@` are the accumulators of loops.
+            let is_declared = name.starts_with('@')
+                || self.loop_variable.as_ref() == Some(name)
+                || TYPES.contains(&name.as_str());
+            return (!is_declared).then(|| (node.id, name.clone()));
+        }
+        if let Expr::Select(select) = &node.expr
+            && !select.test
+        {
+            let (start, parent) = self.path_text(&select.operand)?;
+            return Some((start, child_path(&parent, &select.field)));
+        }
+        let [container, index] = operands(node, operators::INDEX)?;
+        let (start, parent) = self.path_text(container)?;
+        if let Expr::Literal(LiteralValue::Int(index)) = &index.expr {
+            return Some((start, format!("{parent}[{}]", index.inner())));
+        }
+        Some((start, child_path(&parent, string_literal(index)?)))
+    }
+
+    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), ExpressionError> {
+        match (call.func_name.as_str(), call.args.as_slice()) {
+            (operators::IN, [_, container]) | (operators::INDEX, [container, _]) => {
+                self.refuse_body(container)?;
+            }
+            _ => functions::check(call).map_err(|mistake| self.error(id, mistake))?,
+        }
+        if call.func_name == "matches" {
+            return self.rewrite_matches(id, call);
+        }
+        for operand in call.target.as_deref_mut().into_iter().chain(&mut call.args) {
+            self.rewrite(operand)?;
+        }
+        if call.func_name == "split"
+            && let Some(text) = &mut call.target
+        {
+            // Each byte can become an item.
+            meter(text, CHARGE, 1);
+        }
+        Ok(())
+    }
+
+    /// `cel` would compile the pattern at each call.
+    fn rewrite_matches(&mut self, id: u64, call: &mut CallExpr) -> Result<(), ExpressionError> {
+        if let Some(text) = call.target.take() {
+            call.args.insert(0, *text);
+        }
+        let [text, pattern] = call.args.as_mut_slice() else {
+            return Err(self.error(id, Mistake::Syntax));
+        };
+        self.rewrite(text)?;
+        let compiled = string_literal(pattern)
+            .ok_or(Mistake::ComputedPattern)
+            .and_then(Pattern::compile)
+            .map_err(|mistake| self.error(pattern.id, mistake))?;
+        pattern.expr = self.declare(Variable::Pattern(compiled));
+        call.func_name = MATCHES.to_owned();
+        self.is_heavy = true;
+        Ok(())
+    }
+
+    fn rewrite_loop(
+        &mut self,
+        id: u64,
+        comprehension: &mut ComprehensionExpr,
+    ) -> Result<(), ExpressionError> {
+        if self.loop_variable.is_some() {
+            return Err(self.error(id, Mistake::NestedLoop));
+        }
+        self.refuse_body(&comprehension.iter_range)?;
+        self.rewrite(&mut comprehension.iter_range)?;
+        let before = self.steps;
+        self.loop_variable = Some(comprehension.iter_var.clone());
+        // Only the step has text of the user. The macro wrote the other parts.
+        self.rewrite(&mut comprehension.loop_step)?;
+        self.loop_variable = None;
+        meter(&mut comprehension.iter_range, ITERATE, self.steps - before);
+        self.is_heavy = true;
+        Ok(())
+    }
+
+    fn refuse_body(&self, container: &IdedExpr) -> Result<(), ExpressionError> {
+        match self.path_text(container) {
+            Some((start, path)) if path == "payload" => {
+                Err(self.error(start, Mistake::BodyAsContainer))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The name by which the tree refers to the variable.
+    fn declare(&mut self, variable: Variable) -> Expr {
+        let known = self.variables.iter().position(|other| *other == variable);
+        let index = known.unwrap_or_else(|| {
+            self.variables.push(variable);
+            self.variables.len() - 1
+        });
+        Expr::Ident(variable_name(index))
+    }
+
+    fn error(&self, id: u64, mistake: Mistake) -> ExpressionError {
+        let (start, _) = self.source.offset_for(id).unwrap_or_default();
+        let offset = usize::try_from(start).unwrap_or_default();
+        ExpressionError {
+            position: Position::of(&self.source.source, offset),
+            mistake,
+        }
+    }
+}
+
+/// Replaces the node by `function(node, meter, steps_per_item)`.
+fn meter(node: &mut IdedExpr, function: &str, steps_per_item: usize) {
+    let id = node.id;
+    let steps = i64::try_from(steps_per_item).unwrap_or(i64::MAX);
+    let arguments = [
+        std::mem::take(&mut node.expr),
+        Expr::Ident(METER.to_owned()),
+        Expr::Literal(LiteralValue::Int(steps.into())),
+    ];
+    node.expr = Expr::Call(CallExpr {
+        func_name: function.to_owned(),
+        target: None,
+        args: arguments.map(|expr| IdedExpr { id, expr }).into(),
+    });
+}
+
+/// The two operands, if the node is this operator.
+fn operands<'a>(node: &'a IdedExpr, operator: &str) -> Option<&'a [IdedExpr; 2]> {
+    let Expr::Call(call) = &node.expr else {
+        return None;
+    };
+    let operands = call.args.as_slice().try_into().ok();
+    operands.filter(|_| call.func_name == operator)
+}
+
+fn string_literal(node: &IdedExpr) -> Option<&str> {
+    let Expr::Literal(LiteralValue::String(text)) = &node.expr else {
+        return None;
+    };
+    Some(text.inner())
+}

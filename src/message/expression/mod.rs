@@ -1,0 +1,154 @@
+//! Expressions in the Common Expression Language (CEL), over field paths
+//! (docs/reference/expressions.md). Only this module uses the crate `cel`.
+//!
+//! `cel` has no limit on cost, notices unknown names only when it runs, and quotes values in its
+//! errors. So [`compile`] checks and rewrites the syntax tree, [`meter`] counts the work, and
+//! [`Failure`] names only the kind of an error. A bare field path never reaches `cel`.
+
+mod compile;
+mod error;
+mod functions;
+mod meter;
+mod program;
+mod values;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub(crate) use self::error::{ExpressionError, Failure};
+use self::program::Program;
+use crate::message::record::{FieldPath, JsonBody, PathValue, Record};
+
+/// An expression that has been checked.
+#[derive(Clone)]
+pub(crate) struct Expression {
+    text: String,
+    form: Form,
+}
+
+#[derive(Clone)]
+enum Form {
+    Path(FieldPath),
+    Program(Arc<Program>),
+}
+
+impl Expression {
+    /// Checks and compiles an expression.
+    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+        let form = match FieldPath::parse(text.trim()) {
+            Ok(path) => Form::Path(path),
+            Err(_) => Form::Program(Arc::new(compile::compile(text)?)),
+        };
+        Ok(Self {
+            text: text.to_owned(),
+            form,
+        })
+    }
+
+    /// Whether the result depends on the body of the message.
+    pub(crate) fn reads_body(&self) -> bool {
+        match &self.form {
+            Form::Path(path) => path.reads_body(),
+            Form::Program(program) => program.paths().any(FieldPath::reads_body),
+        }
+    }
+
+    /// Whether it has a loop or a regular expression, which can take far longer than a scan of
+    /// the body.
+    pub(crate) fn is_heavy(&self) -> bool {
+        match &self.form {
+            Form::Path(_) => false,
+            Form::Program(program) => program.is_heavy,
+        }
+    }
+
+    /// The result as JSON. A bare path keeps the spelling of its value, and gives `None` if the
+    /// message lacks it.
+    pub(crate) fn json<'a>(&self, record: &'a Record) -> Result<Option<Cow<'a, str>>, Failure> {
+        match &self.form {
+            Form::Path(path) => Ok(find(path, record, &record.json_body())?
+                .map(|value| values::path_to_json(value, path.text_type()))),
+            Form::Program(program) => program
+                .run(record, values::to_json)
+                .map(|json| Some(json.into())),
+        }
+    }
+
+    /// The result of a condition. A missing value is a failure, also for a bare path.
+    pub(crate) fn holds(&self, record: &Record) -> Result<bool, Failure> {
+        match &self.form {
+            Form::Path(path) => match find(path, record, &record.json_body())? {
+                Some(PathValue::Json(json)) => json.parse().map_err(|_| Failure::NotBoolean),
+                Some(PathValue::Text(_)) => Err(Failure::NotBoolean),
+                None => Err(Failure::Missing(path.to_string())),
+            },
+            Form::Program(program) => program.run(record, values::to_bool),
+        }
+    }
+}
+
+/// The value at a path. A body that is not JSON is a failure, so that it is not mistaken for one
+/// that lacks a field.
+fn find<'a>(
+    path: &FieldPath,
+    record: &'a Record,
+    body: &JsonBody<'a>,
+) -> Result<Option<PathValue<'a>>, Failure> {
+    match path.find(record, body) {
+        None if path.is_within_payload() && !body.is_json() => Err(Failure::NotJson),
+        found => Ok(found),
+    }
+}
+
+impl PartialEq for Expression {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Expression {}
+
+impl fmt::Debug for Expression {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(formatter)
+    }
+}
+
+impl fmt::Display for Expression {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl Serialize for Expression {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Expression {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+impl JsonSchema for Expression {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Expression".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "format": "jetsink-expression" })
+    }
+}

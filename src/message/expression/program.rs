@@ -1,0 +1,136 @@
+//! Runs a compiled expression on one message.
+
+use cel::common::types::CelBool;
+use cel::common::value::{CowVal, Val};
+use cel::context::VariableResolver;
+use cel::{ExecutionError, IdedExpr, Value};
+
+use super::error::Failure;
+use super::functions::{Pattern, root_context};
+use super::meter::{MAX_STEPS, Meter, steps_of};
+use super::{find, values};
+use crate::message::record::{FieldPath, JsonBody, Record};
+
+/// The variable that has the [`Meter`]. No identifier of CEL begins with `@`.
+pub(super) const METER: &str = "@meter";
+
+pub(super) fn variable_name(index: usize) -> String {
+    format!("@{index}")
+}
+
+fn variable_index(name: &str) -> Option<usize> {
+    name.strip_prefix('@')?.parse().ok()
+}
+
+/// A syntax tree that refers to the message only through its variables.
+pub(super) struct Program {
+    pub(super) tree: IdedExpr,
+    pub(super) variables: Vec<Variable>,
+    pub(super) is_heavy: bool,
+}
+
+#[derive(PartialEq)]
+pub(super) enum Variable {
+    /// The value at a path.
+    Value(FieldPath),
+    /// Whether the message has a value at a path.
+    Presence(FieldPath),
+    Pattern(Pattern),
+}
+
+impl Program {
+    pub(super) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        self.variables.iter().filter_map(|variable| match variable {
+            Variable::Value(path) | Variable::Presence(path) => Some(path),
+            Variable::Pattern(_) => None,
+        })
+    }
+
+    /// Evaluates the tree, and gives its result to `read`.
+    pub(super) fn run<T>(
+        &self,
+        record: &Record,
+        read: impl FnOnce(&dyn Val) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let body = record.json_body();
+        let meter = Meter::default();
+        let bound = self.variables.iter();
+        let scope = Scope {
+            bound: bound
+                .map(|variable| variable.bind(record, &body, &meter))
+                .collect(),
+            meter,
+        };
+        let mut context = root_context().new_inner_scope();
+        context.set_variable_resolver(&scope);
+        let result = Value::resolve_val(&self.tree, &context);
+        // `||` and `&&` can hide the error of an operand.
+        scope.meter.charge(0)?;
+        match result {
+            Ok(value) => read(value.as_ref()),
+            Err(error) => Err(scope.failure(&error)),
+        }
+    }
+}
+
+impl Variable {
+    fn bind<'a>(
+        &self,
+        record: &'a Record,
+        body: &JsonBody<'a>,
+        meter: &Meter,
+    ) -> Result<Bound<'_>, Failure> {
+        let value = match self {
+            Self::Value(path) => {
+                let value = match find(path, record, body)? {
+                    Some(value) => values::from_path(&value, path.text_type(), meter)?,
+                    None => values::from_absent(path)?,
+                };
+                CowVal::Owned(value)
+            }
+            Self::Presence(path) => {
+                CowVal::owned(CelBool::from(find(path, record, body)?.is_some()))
+            }
+            Self::Pattern(pattern) => CowVal::Borrowed(pattern),
+        };
+        let steps = steps_of(value.as_ref());
+        Ok(Bound { value, steps })
+    }
+}
+
+/// The variables for one message. One that failed matters only if the evaluation reaches it.
+struct Scope<'program> {
+    bound: Vec<Result<Bound<'program>, Failure>>,
+    meter: Meter,
+}
+
+struct Bound<'program> {
+    value: CowVal<'program, 'program>,
+    /// What each use costs.
+    steps: usize,
+}
+
+impl Scope<'_> {
+    fn failure(&self, error: &ExecutionError) -> Failure {
+        if let ExecutionError::UndeclaredReference(name) = error
+            && let Some(Err(failure)) = variable_index(name).and_then(|index| self.bound.get(index))
+        {
+            return failure.clone();
+        }
+        error.into()
+    }
+}
+
+impl VariableResolver for Scope<'_> {
+    fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
+        if self.meter.used() > MAX_STEPS {
+            return None;
+        }
+        if name == METER {
+            return Some(CowVal::Borrowed(&self.meter));
+        }
+        let bound = self.bound.get(variable_index(name)?)?.as_ref().ok()?;
+        self.meter.charge(bound.steps).ok()?;
+        Some(CowVal::Borrowed(bound.value.as_ref()))
+    }
+}

@@ -1,0 +1,41 @@
+//! The parts of a message that a transform can replace.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::message::envelope::{Envelope, Headers};
+
+/// Other headers, another body, or both. A change is nothing else, so the subject and the identity
+/// of a message always stay.
+#[derive(Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Content {
+    /// `None`: they stay.
+    pub headers: Option<Headers>,
+    /// `None`: it stays.
+    pub payload: Option<Bytes>,
+}
+
+impl Content {
+    /// Exchanges these parts with those of the envelope. A second call undoes it.
+    pub(crate) const fn swap(&mut self, envelope: &mut Envelope) {
+        if let Some(headers) = &mut self.headers {
+            std::mem::swap(headers, &mut envelope.headers);
+        }
+        if let Some(payload) = &mut self.payload {
+            std::mem::swap(payload, &mut envelope.payload);
+        }
+    }
+}
+
+/// Shows no value.
+impl fmt::Debug for Content {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Content")
+            .field("headers", &self.headers)
+            .field("payload_bytes", &self.payload.as_ref().map(Bytes::len))
+            .finish()
+    }
+}

@@ -1,0 +1,262 @@
+//! Edits JSON as text, so that whatever a path does not name keeps its order and spelling.
+//!
+//! The input is [strict](crate::base::json::strict) JSON without white space around it. Each edit
+//! is one pass, which copies the text and splices the changes in.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+
+use crate::base::json::{self, Member, Members};
+
+/// One step of a path into a document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Field(String),
+    Item(usize),
+    /// `[*]`
+    EveryItem,
+}
+
+/// Why a document cannot be edited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum EditError {
+    /// The value that the path means could be anywhere in what was found.
+    #[error("the body has {found} where the path needs {needed}")]
+    Mismatch {
+        found: &'static str,
+        needed: &'static str,
+    },
+    #[error("the result is too large")]
+    TooLarge,
+}
+
+/// The document after an edit.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Edited {
+    /// `None` if nothing has changed.
+    pub(super) json: Option<String>,
+    /// How many values the path has named.
+    pub(super) matches: usize,
+}
+
+/// Replaces each value at the path by the JSON that `replacement` gives for it. `null` stays.
+pub(super) fn replace(
+    json: &str,
+    path: &[Step],
+    max_bytes: usize,
+    replacement: impl Fn(&str) -> String,
+) -> Result<Edited, EditError> {
+    let mut splicer = Splicer::new(json, max_bytes);
+    let mut matches = 0;
+    visit(json, 0, path, &mut |value, start| {
+        matches += 1;
+        if value == "null" {
+            return Ok(());
+        }
+        splicer.splice(start..start + value.len(), &replacement(value))
+    })?;
+    splicer.finish(matches)
+}
+
+/// Removes each member at the path.
+pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
+    let mut splicer = Splicer::new(json, usize::MAX);
+    let mut matches = 0;
+    if let Some((last, parents)) = path.split_last() {
+        visit(json, 0, parents, &mut |parent, start| {
+            if !last.leads_into(parent)? {
+                return Ok(());
+            }
+            let Some((span, members)) = removed_span(parent, last) else {
+                return Ok(());
+            };
+            matches += members;
+            splicer.splice(start + span.start..start + span.end, "")
+        })?;
+    }
+    splicer.finish(matches)
+}
+
+/// Sets the field that these names lead to. A new field comes last in its object. An object on
+/// the way that is missing or `null` is created.
+pub(super) fn set(
+    json: &str,
+    names: &[String],
+    value: &str,
+    max_bytes: usize,
+) -> Result<String, EditError> {
+    let (span, text) = assignment(json, 0, names, value)?;
+    let mut splicer = Splicer::new(json, max_bytes);
+    splicer.splice(span, &text)?;
+    Ok(splicer.finish(1)?.json.unwrap_or_default())
+}
+
+/// Calls `found` with each value at the path and its position, in the order of the text.
+fn visit(
+    json: &str,
+    start: usize,
+    path: &[Step],
+    found: &mut dyn FnMut(&str, usize) -> Result<(), EditError>,
+) -> Result<(), EditError> {
+    let Some((step, rest)) = path.split_first() else {
+        return found(json, start);
+    };
+    if !step.leads_into(json)? {
+        return Ok(());
+    }
+    for (index, member) in Members::of(json).enumerate() {
+        if step.names(index, &member) {
+            visit(member.value, start + member.value_start(), rest, found)?;
+            if *step != Step::EveryItem {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The text of the members that the step names, with one comma if others stay; and their number.
+fn removed_span(parent: &str, step: &Step) -> Option<(Range<usize>, usize)> {
+    if *step == Step::EveryItem {
+        let items = Members::of(parent).count();
+        return (items > 0).then(|| (1..parent.len() - 1, items));
+    }
+    let mut members = Members::of(parent).enumerate();
+    let mut previous_end = None;
+    while let Some((index, member)) = members.next() {
+        if step.names(index, &member) {
+            let span = match (members.next(), previous_end) {
+                (Some((_, next)), _) => member.span.start..next.span.start,
+                (None, Some(previous_end)) => previous_end..member.span.end,
+                (None, None) => member.span,
+            };
+            return Some((span, 1));
+        }
+        previous_end = Some(member.span.end);
+    }
+    None
+}
+
+/// The text that [`set`] replaces, and its replacement. `json` begins at `start`.
+fn assignment(
+    json: &str,
+    start: usize,
+    names: &[String],
+    value: &str,
+) -> Result<(Range<usize>, String), EditError> {
+    let whole = start..start + json.len();
+    let Some((name, rest)) = names.split_first() else {
+        return Ok((whole, value.to_owned()));
+    };
+    if json == "null" {
+        return Ok((whole, nested(names, value)));
+    }
+    if !json.starts_with('{') {
+        return Err(mismatch(json, "an object"));
+    }
+    let mut last_end = None;
+    for member in Members::of(json) {
+        if member.name().as_deref() == Some(name) {
+            return assignment(member.value, start + member.value_start(), rest, value);
+        }
+        last_end = Some(member.span.end);
+    }
+    let comma = if last_end.is_some() { "," } else { "" };
+    let end = start + last_end.unwrap_or(1);
+    let field = format!("{comma}{}:{}", json::quoted(name), nested(rest, value));
+    Ok((end..end, field))
+}
+
+/// The value within one new object for each name.
+fn nested(names: &[String], value: &str) -> String {
+    names.iter().rev().fold(value.to_owned(), |inner, name| {
+        format!("{{{}:{inner}}}", json::quoted(name))
+    })
+}
+
+fn mismatch(json: &str, needed: &'static str) -> EditError {
+    let found = match json.as_bytes().first() {
+        Some(b'{') => "an object",
+        Some(b'[') => "an array",
+        Some(b'"') => "a string",
+        Some(b't' | b'f') => "a boolean",
+        Some(_) | None => "a number",
+    };
+    EditError::Mismatch { found, needed }
+}
+
+impl Step {
+    /// Whether the value has members of the kind that this step names.
+    ///
+    /// # Errors
+    /// The value is of another kind and can hide data, as JSON within a string does.
+    fn leads_into(&self, json: &str) -> Result<bool, EditError> {
+        let (bracket, needed) = match self {
+            Self::Field(_) => ('{', "an object"),
+            Self::Item(_) | Self::EveryItem => ('[', "an array"),
+        };
+        match json {
+            _ if json.starts_with(bracket) => Ok(true),
+            "null" | "true" | "false" | "\"\"" => Ok(false),
+            _ if json.starts_with(['{', '[']) && Members::of(json).next().is_none() => Ok(false),
+            _ => Err(mismatch(json, needed)),
+        }
+    }
+
+    fn names(&self, index: usize, member: &Member<'_>) -> bool {
+        match self {
+            Self::Field(name) => member.name().as_deref() == Some(name),
+            Self::Item(wanted) => index == *wanted,
+            Self::EveryItem => true,
+        }
+    }
+}
+
+/// Copies a text, and replaces parts of it from left to right.
+struct Splicer<'json> {
+    source: &'json str,
+    /// `None` until the first change.
+    output: Option<String>,
+    /// The source is copied or replaced up to here.
+    position: usize,
+    max_bytes: usize,
+}
+
+impl<'json> Splicer<'json> {
+    const fn new(source: &'json str, max_bytes: usize) -> Self {
+        Self {
+            source,
+            output: None,
+            position: 0,
+            max_bytes,
+        }
+    }
+
+    fn splice(&mut self, span: Range<usize>, text: &str) -> Result<(), EditError> {
+        let kept = self.source.get(self.position..span.start);
+        let kept = kept.unwrap_or_default();
+        let output = self
+            .output
+            .get_or_insert_with(|| String::with_capacity(self.source.len() + text.len()));
+        if output.len() + kept.len() + text.len() > self.max_bytes {
+            return Err(EditError::TooLarge);
+        }
+        output.push_str(kept);
+        output.push_str(text);
+        self.position = span.end;
+        Ok(())
+    }
+
+    fn finish(mut self, matches: usize) -> Result<Edited, EditError> {
+        if self.output.is_some() {
+            let end = self.source.len();
+            self.splice(end..end, "")?;
+        }
+        Ok(Edited {
+            json: self.output,
+            matches,
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! Replaces a value by its HMAC. A plain hash of an address could be reversed by guessing.
+
+use std::fmt;
+
+use hmac::{Hmac, Mac as _};
+use sha2::Sha256;
+
+use crate::base::json;
+use crate::base::secret::{SecretError, SecretSource};
+
+const MIN_KEY_BYTES: usize = 32;
+
+/// Why the key of `hash` cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HashKeyError {
+    /// It cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] SecretError),
+    /// It is short enough to be guessed.
+    #[error("it has fewer than {MIN_KEY_BYTES} bytes; openssl rand -hex 32 makes one")]
+    TooShort,
+}
+
+/// HMAC-SHA256 with its key.
+pub(super) struct HashKey(Hmac<Sha256>);
+
+impl HashKey {
+    /// The key is the text of the secret, not decoded, so that other tools get the same hashes.
+    pub(super) fn read(source: &SecretSource) -> Result<Self, HashKeyError> {
+        let secret = source.read()?;
+        let key = secret.expose().as_bytes();
+        let keyed = Hmac::new_from_slice(key).ok();
+        keyed
+            .filter(|_| key.len() >= MIN_KEY_BYTES)
+            .map(Self)
+            .ok_or(HashKeyError::TooShort)
+    }
+
+    /// The hash in lower-case hexadecimal.
+    pub(super) fn of_bytes(&self, value: &[u8]) -> String {
+        let hash = self.0.clone().chain_update(value).finalize().into_bytes();
+        format!("{hash:x}")
+    }
+
+    /// The hash as a JSON string. A string counts with its content, so `"17"` and `17` are equal.
+    pub(super) fn of_json(&self, value: &str) -> String {
+        let content = json::string(value);
+        let hash = self.of_bytes(content.as_deref().unwrap_or(value).as_bytes());
+        format!("\"{hash}\"")
+    }
+}
+
+impl fmt::Debug for HashKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("HashKey").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,125 @@
+//! The stage after the checks: skips messages, and changes the body and headers that a sink gets
+//! (docs/guides/transform.md). The first rule that matches the subject applies.
+//!
+//! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
+
+mod edit;
+mod hash;
+mod rule;
+mod settings;
+mod target;
+mod trace;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+pub use self::hash::HashKeyError;
+pub use self::settings::TransformSettings;
+pub(crate) use self::settings::TransformTable;
+pub(crate) use self::trace::{StepReport, TransformReport};
+
+use self::hash::HashKey;
+use self::rule::{Rule, Shared};
+use self::trace::Trace;
+use super::policy::Permitted;
+use crate::delivery::{Effect, Rejection};
+use crate::message::envelope::SharedMetadata;
+use crate::message::record::Record;
+
+/// Why the rules of the transform cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransformError {
+    /// The key of `hash`.
+    #[error("the hash key of transform cannot be used")]
+    HashKey(#[from] HashKeyError),
+    /// A reload has brought a `keep` that the source stream does not allow.
+    #[error(
+        "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be gone; set transform.allow_skip_loss = true if that is intended"
+    )]
+    SkipLoss,
+}
+
+/// The rules, with the files that they name.
+#[derive(Debug)]
+pub(super) struct Transform {
+    rules: Vec<Rule>,
+    shared: Shared,
+    /// See [`TransformSettings::needs_kept_source`].
+    pub(super) needs_kept_source: bool,
+    /// Whether a rule can take far longer than a few scans of the body.
+    pub(super) is_heavy: bool,
+}
+
+impl Transform {
+    /// `max_payload_bytes` limits each body that a rule makes.
+    pub(super) fn open(
+        settings: TransformSettings,
+        max_payload_bytes: usize,
+    ) -> Result<Self, TransformError> {
+        let needs_kept_source = settings.needs_kept_source();
+        let hash_key = settings.needed_key().map(HashKey::read).transpose()?;
+        let rules = settings.rules.into_iter().enumerate();
+        let rules: Vec<_> = rules.map(|(index, rule)| Rule::new(index, rule)).collect();
+        Ok(Self {
+            is_heavy: rules.iter().any(Rule::is_heavy),
+            needs_kept_source,
+            rules,
+            shared: Shared {
+                hash_key,
+                max_payload_bytes,
+                signature_headers: settings.signature_headers,
+            },
+        })
+    }
+
+    pub(super) const fn is_off(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Applies the rule for the subject. `metadata` is what the checks have read.
+    pub(super) fn apply(
+        &self,
+        _passed: &Permitted,
+        record: &Record,
+        metadata: &SharedMetadata,
+    ) -> Result<Effect, Box<Rejection>> {
+        match self.rule_for(record) {
+            Some(rule) => rule.apply(
+                with_metadata(record, metadata),
+                &self.shared,
+                &mut Trace::off(),
+            ),
+            None => Ok(Effect::Unchanged),
+        }
+    }
+
+    /// As [`apply`](Self::apply), with the result of each step, whatever the checks say.
+    pub(super) fn explain(&self, record: &Record) -> Option<TransformReport> {
+        let rule = self.rule_for(record)?;
+        let mut trace = Trace::on();
+        let outcome = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace);
+        Some(TransformReport {
+            rule: rule.key.clone(),
+            subject: rule.subject().to_string(),
+            steps: trace.into_steps(),
+            outcome,
+        })
+    }
+
+    fn rule_for(&self, record: &Record) -> Option<&Rule> {
+        let mut rules = self.rules.iter();
+        rules.find(|rule| rule.subject().matches(&record.subject))
+    }
+}
+
+/// The record as field paths must see it. Few messages have metadata, so few are copied.
+fn with_metadata<'a>(record: &'a Record, metadata: &SharedMetadata) -> Cow<'a, Record> {
+    let mut record = Cow::Borrowed(record);
+    if record.metadata != *metadata {
+        record.to_mut().set_metadata(metadata.clone());
+    }
+    record
+}

@@ -1,0 +1,353 @@
+//! Applies the steps of one rule to one message, always in the same order.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use bytes::Bytes;
+use tracing::warn;
+
+use super::edit::{self, EditError, Edited, Step};
+use super::hash::HashKey;
+use super::settings::{Method, RuleSettings};
+use super::target::Target;
+use super::trace::Trace;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::base::subject::SubjectPattern;
+use crate::base::text::counted;
+use crate::delivery::{Effect, Rejection};
+use crate::message::envelope::{Envelope, Headers};
+use crate::message::expression::{Expression, Failure};
+use crate::message::record::{Content, Record, UnmatchedPaths, WatchedPath};
+
+const MASK: &str = "***";
+
+/// What all rules of a transform use.
+#[derive(Debug)]
+pub(super) struct Shared {
+    /// Without it `hash` masks. The daemon has it if a rule needs it.
+    pub(super) hash_key: Option<HashKey>,
+    pub(super) max_payload_bytes: usize,
+    pub(super) signature_headers: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Rule {
+    /// Such as `transform.rules[0]`.
+    pub(super) key: String,
+    settings: RuleSettings,
+    /// Watches the values of `set`, and then the redactions.
+    pub(super) unmatched: UnmatchedPaths,
+}
+
+impl Rule {
+    pub(super) fn new(index: usize, settings: RuleSettings) -> Self {
+        let key = format!("transform.rules[{index}]");
+        let values = settings.set.iter().map(|assignment| WatchedPath {
+            path: assignment.value.to_string(),
+            consequence: format!("{key}.set.{} is null in every record", assignment.key),
+        });
+        let redactions = settings.redactions.iter().map(|redaction| WatchedPath {
+            path: redaction.path.clone(),
+            consequence: format!("{key}.{} hides nothing", redaction.method.key()),
+        });
+        Self {
+            unmatched: UnmatchedPaths::new(values.chain(redactions)),
+            key,
+            settings,
+        }
+    }
+
+    pub(super) const fn subject(&self) -> &SubjectPattern {
+        &self.settings.subject
+    }
+
+    pub(super) fn is_heavy(&self) -> bool {
+        self.settings.expressions().any(Expression::is_heavy)
+    }
+
+    pub(super) fn apply(
+        &self,
+        record: Cow<'_, Record>,
+        shared: &Shared,
+        trace: &mut Trace,
+    ) -> Result<Effect, Box<Rejection>> {
+        let mut run = Run {
+            rule: self,
+            shared,
+            trace,
+        };
+        let mut draft = Draft {
+            record,
+            has_new_body: false,
+        };
+        if !run.keep(&draft.record)? {
+            return Ok(Effect::Skipped);
+        }
+        run.payload(&mut draft)?;
+
+        let record = &*draft.record;
+        let edited = run.set(record)?;
+        let edited = run.redact_body(record, edited)?;
+        let payload = edited
+            .map(into_bytes)
+            .or_else(|| draft.has_new_body.then(|| record.payload.clone()));
+        let headers = run.redact_headers(&record.headers, payload.is_some());
+        if !record.payload.is_empty() || !self.settings.redacts_body() {
+            for warning in self.unmatched.count(record) {
+                warn!("{warning}");
+            }
+        }
+        if payload.is_none() && headers.is_none() {
+            return Ok(Effect::Unchanged);
+        }
+        Ok(Effect::Changed(Box::new(Content { headers, payload })))
+    }
+}
+
+/// The message as the expressions of the next step see it.
+struct Draft<'a> {
+    record: Cow<'a, Record>,
+    has_new_body: bool,
+}
+
+impl Draft<'_> {
+    fn replace_body(&mut self, payload: Bytes) {
+        self.record = Cow::Owned(Record::new(Envelope {
+            payload,
+            ..self.record.envelope().clone()
+        }));
+        self.has_new_body = true;
+    }
+}
+
+/// One rule at work on one message.
+struct Run<'a> {
+    rule: &'a Rule,
+    shared: &'a Shared,
+    trace: &'a mut Trace,
+}
+
+impl Run<'_> {
+    fn keep(&mut self, record: &Record) -> Result<bool, Box<Rejection>> {
+        let Some(condition) = &self.rule.settings.keep else {
+            return Ok(true);
+        };
+        let is_kept = condition
+            .holds(record)
+            .map_err(|failure| self.failed("keep", &failure, record))?;
+        self.trace.note("keep", condition, is_kept);
+        Ok(is_kept)
+    }
+
+    fn payload(&mut self, draft: &mut Draft<'_>) -> Result<(), Box<Rejection>> {
+        let Some(expression) = &self.rule.settings.payload else {
+            return Ok(());
+        };
+        let record = &*draft.record;
+        // `null` in place of a missing value would lose the whole body.
+        let json = expression
+            .json(record)
+            .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
+            .map_err(|failure| self.failed("payload", &failure, record))?;
+        if json.len() > self.shared.max_payload_bytes {
+            return Err(self.not_edited("payload", EditError::TooLarge));
+        }
+        self.trace.note("payload", expression, &json);
+        let body = into_bytes(json.into_owned());
+        draft.replace_body(body);
+        Ok(())
+    }
+
+    /// Gives the edited body. Each expression sees the body as it was before `set`.
+    fn set(&mut self, record: &Record) -> Result<Option<String>, Box<Rejection>> {
+        let mut edited: Option<String> = None;
+        for (index, assignment) in self.rule.settings.set.iter().enumerate() {
+            let step = format_args!("set.{}", assignment.key);
+            let value = assignment.value.json(record);
+            let value = value.map_err(|failure| self.failed(step, &failure, record))?;
+            if value.is_some() {
+                self.rule.unmatched.note_match(index);
+            }
+            let json = self.body(step, record, edited.as_deref())?;
+            let text = value.as_deref().unwrap_or("null");
+            let json = edit::set(json, &assignment.names, text, self.shared.max_payload_bytes);
+            edited = Some(json.map_err(|error| self.not_edited(step, error))?);
+            self.trace.note(
+                "set",
+                format_args!("{} = {}", assignment.key, assignment.value),
+                value.as_deref().unwrap_or("null: it matches nothing"),
+            );
+        }
+        Ok(edited)
+    }
+
+    fn redact_body(
+        &mut self,
+        record: &Record,
+        mut edited: Option<String>,
+    ) -> Result<Option<String>, Box<Rejection>> {
+        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
+            let Target::Body(path) = &redaction.target else {
+                continue;
+            };
+            // An empty body, such as a delete in a key-value bucket, has nothing to hide.
+            if record.payload.is_empty() {
+                self.note_matches(index, 0);
+                continue;
+            }
+            let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
+            let json = self.body(step, record, edited.as_deref())?;
+            let Edited { json, matches } = self
+                .redact(json, path, redaction.method)
+                .map_err(|error| self.not_edited(step, error))?;
+            edited = json.or(edited);
+            self.note_matches(index, matches);
+        }
+        Ok(edited)
+    }
+
+    fn redact(&self, json: &str, path: &[Step], method: Method) -> Result<Edited, EditError> {
+        let max_bytes = self.shared.max_payload_bytes;
+        match (method, &self.shared.hash_key) {
+            (Method::Remove, _) => edit::remove(json, path),
+            (Method::Hash, Some(key)) => {
+                edit::replace(json, path, max_bytes, |value| key.of_json(value))
+            }
+            (Method::Mask, _) | (Method::Hash, None) => {
+                edit::replace(json, path, max_bytes, |_| format!("\"{MASK}\""))
+            }
+        }
+    }
+
+    /// Gives the headers if they change. A signature does not fit a new body, and could confirm a
+    /// guess at a hidden value, so it goes too.
+    fn redact_headers(&mut self, original: &Headers, has_new_body: bool) -> Option<Headers> {
+        let mut headers = Cow::Borrowed(original);
+        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
+            let Target::Header(name) = &redaction.target else {
+                continue;
+            };
+            let matches = replace_header(&mut headers, name, |value| {
+                match (redaction.method, &self.shared.hash_key) {
+                    (Method::Remove, _) => None,
+                    (Method::Hash, Some(key)) => Some(key.of_bytes(value).into()),
+                    (Method::Mask, _) | (Method::Hash, None) => Some(MASK.into()),
+                }
+            });
+            self.note_matches(index, matches);
+        }
+        if has_new_body {
+            for name in &self.shared.signature_headers {
+                replace_header(&mut headers, name, |_| None);
+            }
+        }
+        match headers {
+            Cow::Owned(changed) => Some(changed),
+            Cow::Borrowed(_) => None,
+        }
+    }
+
+    /// Notes how many values the redaction with this index has named.
+    fn note_matches(&mut self, index: usize, matches: usize) {
+        let Rule {
+            settings,
+            unmatched,
+            ..
+        } = self.rule;
+        if matches > 0 {
+            unmatched.note_match(settings.set.len() + index);
+        }
+        if let Some(redaction) = settings.redactions.get(index) {
+            self.trace
+                .note(redaction.method.key(), &redaction.path, Matches(matches));
+        }
+    }
+
+    /// The JSON that the next edit changes.
+    fn body<'json>(
+        &self,
+        step: impl Display,
+        record: &'json Record,
+        edited: Option<&'json str>,
+    ) -> Result<&'json str, Box<Rejection>> {
+        edited
+            .or_else(|| record.json())
+            .ok_or_else(|| self.failed(step, &Failure::NotJson, record))
+    }
+
+    fn failed(&self, step: impl Display, failure: &Failure, record: &Record) -> Box<Rejection> {
+        if *failure == Failure::NotJson {
+            let why = record.json_body().why_not_json();
+            return self.rejection(
+                step,
+                ReasonCode::PayloadNotJson,
+                format!("{failure}: {why}"),
+            );
+        }
+        self.rejection(step, ReasonCode::ExpressionFailed, failure)
+    }
+
+    fn not_edited(&self, step: impl Display, error: EditError) -> Box<Rejection> {
+        match error {
+            EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),
+            EditError::TooLarge => {
+                let limit = self.shared.max_payload_bytes;
+                let why = format!("the new body exceeds size_policy.max_payload_bytes ({limit})");
+                self.rejection(step, ReasonCode::PayloadTooLarge, why)
+            }
+        }
+    }
+
+    fn rejection(
+        &self,
+        step: impl Display,
+        reason: ReasonCode,
+        why: impl Display,
+    ) -> Box<Rejection> {
+        Box::new(Rejection {
+            stage: Stage::Transform,
+            reason,
+            error_type: ErrorType::Transform,
+            detail: format!("{}.{step}: {why}", self.rule.key),
+            quote: None,
+        })
+    }
+}
+
+/// Replaces or removes each value of a header, whatever its case. Returns how many there were.
+fn replace_header(
+    headers: &mut Cow<'_, Headers>,
+    name: &str,
+    replacement: impl Fn(&[u8]) -> Option<Bytes>,
+) -> usize {
+    let matches = headers.all_ignoring_case(name).count();
+    if matches > 0 {
+        let mut changed = Headers::new();
+        for (other, value) in headers.iter() {
+            if !other.eq_ignore_ascii_case(name) {
+                changed.append(other, value.clone());
+            } else if let Some(value) = replacement(value) {
+                changed.append(other, value);
+            }
+        }
+        *headers = Cow::Owned(changed);
+    }
+    matches
+}
+
+/// Gives spare capacity back, since the byte budgets count only the length.
+fn into_bytes(json: String) -> Bytes {
+    json.into_bytes().into_boxed_slice().into()
+}
+
+/// How many values a path has named, in words.
+struct Matches(usize);
+
+impl Display for Matches {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0 {
+            0 => formatter.write_str("it matches nothing"),
+            matches => formatter.write_str(&counted(matches, "value")),
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! The settings of the transform (`[transform]`).
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::edit::Step;
+use super::target::{Target, field_names};
+use crate::base::secret::SecretSource;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Wrong};
+use crate::message::expression::Expression;
+use crate::stages::authenticity::AuthenticityHeaders;
+
+secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 bytes": "hash_key_file", "hash_key_env", "hash_key_credential" }
+
+/// Rules that skip messages or change them before the sink.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct TransformTable {
+    /// Allow `keep` even if the source stream deletes settled messages (work queue, interest), so
+    /// that a skipped message is gone.
+    allow_skip_loss: bool,
+    #[serde(flatten)]
+    hash_key: HashKeySetting,
+    /// The first rule that matches the subject applies; without one the message stays as it is. The
+    /// steps of a rule run in this order: `keep`, `payload`, `set`, `hash`, `mask`, `remove`.
+    #[schemars(extend("default" = []))]
+    rules: Vec<RuleTable>,
+}
+
+/// What happens to the messages of some subjects.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(default)]
+struct RuleTable {
+    /// The subject pattern of the rule; `>` is every subject.
+    subject: SubjectPattern,
+    /// A condition. Where it is false, the message is skipped: acknowledged and counted, but not
+    /// stored. Example: `"payload.total > 100"`.
+    keep: Option<Expression>,
+    /// The new body, which the later steps see. Example: `"payload.order"`.
+    payload: Option<Expression>,
+    /// Fields to add to the body or to replace, each with its expression. A key is the name of a
+    /// field, or a path that begins with `payload`. Example: `{ region = "tokens[1]" }`.
+    #[schemars(extend("default" = {}))]
+    set: BTreeMap<String, Expression>,
+    /// Paths of values and headers to replace by their HMAC-SHA256. `[*]` is every item of an
+    /// array.
+    hash: Vec<String>,
+    /// Paths of values and headers to replace by `***`.
+    mask: Vec<String>,
+    /// Paths of values and headers to remove.
+    remove: Vec<String>,
+}
+
+impl Default for RuleTable {
+    fn default() -> Self {
+        Self {
+            subject: SubjectPattern::everything(),
+            keep: None,
+            payload: None,
+            set: BTreeMap::new(),
+            hash: Vec::new(),
+            mask: Vec::new(),
+            remove: Vec::new(),
+        }
+    }
+}
+
+/// The checked rules of `[transform]`. The default has none; others come from the configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransformSettings {
+    pub(super) rules: Vec<RuleSettings>,
+    /// The headers that a changed body loses.
+    pub(super) signature_headers: Vec<String>,
+    hash_key: Option<SecretSource>,
+    allow_skip_loss: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RuleSettings {
+    pub(super) subject: SubjectPattern,
+    pub(super) keep: Option<Expression>,
+    pub(super) payload: Option<Expression>,
+    /// In the order of the file.
+    pub(super) set: Vec<Assignment>,
+    /// No two of them overlap, so their order does not matter.
+    pub(super) redactions: Vec<Redaction>,
+}
+
+/// One entry of `set`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Assignment {
+    pub(super) key: String,
+    pub(super) names: Vec<String>,
+    pub(super) value: Expression,
+}
+
+/// One path of `hash`, `mask` or `remove`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Redaction {
+    pub(super) method: Method,
+    /// As it is written.
+    pub(super) path: String,
+    pub(super) target: Target,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Hash,
+    Mask,
+    Remove,
+}
+
+impl Method {
+    pub(super) const fn key(self) -> &'static str {
+        match self {
+            Self::Hash => "hash",
+            Self::Mask => "mask",
+            Self::Remove => "remove",
+        }
+    }
+}
+
+impl TransformTable {
+    /// Checks the values, and gives the settings.
+    pub(crate) fn read(
+        &self,
+        signature: &AuthenticityHeaders,
+        checks: &mut Checks<'_>,
+    ) -> TransformSettings {
+        if self.rules.is_empty() {
+            return TransformSettings::default();
+        }
+        self.refuse_unreachable(checks);
+        let rules = self.rules.iter().enumerate();
+        let settings = TransformSettings {
+            rules: rules
+                .map(|(index, rule)| rule.read(&format!("rules[{index}]"), checks))
+                .collect(),
+            signature_headers: [
+                &signature.algorithm,
+                &signature.key_id,
+                &signature.signature,
+            ]
+            .map(String::clone)
+            .into(),
+            hash_key: self.hash_key.source(),
+            allow_skip_loss: self.allow_skip_loss,
+        };
+        if settings.hashes() && settings.hash_key.is_none() {
+            checks.refuse_together(
+                &["hash_key_file", "hash_key_env", "hash_key_credential"],
+                "is missing, and a rule has hash",
+                "name a file with a secret text of at least 32 bytes; openssl rand -hex 32 makes one",
+            );
+        }
+        settings
+    }
+
+    /// The other sections only warn of this. Here it would store what a rule is meant to hide.
+    fn refuse_unreachable(&self, checks: &mut Checks<'_>) {
+        for (index, rule) in self.rules.iter().enumerate() {
+            let mut earlier = self.rules.iter().take(index);
+            if let Some(wider) = earlier.position(|other| other.subject.covers(&rule.subject)) {
+                checks.refuse_together(
+                    &[
+                        &format!("rules[{index}].subject"),
+                        &format!("rules[{wider}].subject"),
+                    ],
+                    format!(
+                        "this rule is never reached: rules[{wider}] covers its subjects, and only the first rule that matches applies"
+                    ),
+                    "put all steps for a subject into one rule, and narrow subjects first",
+                );
+            }
+        }
+    }
+}
+
+impl RuleTable {
+    fn read(&self, rule: &str, checks: &mut Checks<'_>) -> RuleSettings {
+        RuleSettings {
+            subject: self.subject.clone(),
+            keep: self.keep.clone(),
+            payload: self.payload.clone(),
+            set: self.assignments(rule, checks),
+            redactions: self.redactions(rule, checks),
+        }
+    }
+
+    fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Assignment> {
+        let path_of = |key: &str| format!("{rule}.set.{key}");
+        let mut entries: Vec<_> = self.set.iter().collect();
+        entries.sort_by_cached_key(|(key, _)| {
+            let path = path_of(key);
+            checks.written().iter().position(|written| *written == path)
+        });
+        let mut assignments = Vec::new();
+        for (key, value) in entries {
+            match Assignment::new(key, value, &assignments) {
+                Ok(assignment) => assignments.push(assignment),
+                Err(Wrong { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
+            }
+        }
+        assignments
+    }
+
+    fn redactions(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Redaction> {
+        let mut redactions = Vec::new();
+        for (method, paths) in [
+            (Method::Hash, &self.hash),
+            (Method::Mask, &self.mask),
+            (Method::Remove, &self.remove),
+        ] {
+            for (index, path) in paths.iter().enumerate() {
+                match Redaction::new(method, path, &redactions) {
+                    Ok(redaction) => redactions.push(redaction),
+                    Err(Wrong { what, remedy }) => {
+                        checks.refuse(&format!("{rule}.{}[{index}]", method.key()), what, remedy);
+                    }
+                }
+            }
+        }
+        redactions
+    }
+}
+
+impl Assignment {
+    fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, Wrong> {
+        let names = field_names(key)?;
+        let overlaps =
+            |other: &&Self| other.names.starts_with(&names) || names.starts_with(&other.names);
+        if let Some(other) = earlier.iter().find(overlaps) {
+            let what = format!("overlaps {}", other.key);
+            return Err(Wrong::new(what, "set each field once"));
+        }
+        Ok(Self {
+            key: key.to_owned(),
+            names,
+            value: value.clone(),
+        })
+    }
+}
+
+impl Redaction {
+    fn new(method: Method, path: &str, earlier: &[Self]) -> Result<Self, Wrong> {
+        let target = Target::parse(path)?;
+        if let Some(other) = earlier.iter().find(|other| other.target.overlaps(&target)) {
+            let what = format!("overlaps {} in {}", other.path, other.method.key());
+            return Err(Wrong::new(what, "name each value once"));
+        }
+        if let (Method::Remove, Target::Body(steps)) = (method, &target)
+            && let Some(Step::Item(_)) = steps.last()
+        {
+            return Err(Wrong::new(
+                "would move the later items, so that other paths name other values",
+                "mask the item, or use filter in set",
+            ));
+        }
+        Ok(Self {
+            method,
+            path: path.to_owned(),
+            target,
+        })
+    }
+}
+
+impl RuleSettings {
+    pub(super) fn expressions(&self) -> impl Iterator<Item = &Expression> {
+        let values = self.set.iter().map(|assignment| &assignment.value);
+        self.keep.iter().chain(&self.payload).chain(values)
+    }
+
+    /// Whether `hash`, `mask` or `remove` names a value of the body.
+    pub(super) fn redacts_body(&self) -> bool {
+        let mut redactions = self.redactions.iter();
+        redactions.any(|redaction| matches!(redaction.target, Target::Body(_)))
+    }
+
+    fn uses_body(&self) -> bool {
+        self.payload.is_some()
+            || !self.set.is_empty()
+            || self.redacts_body()
+            || self.expressions().any(Expression::reads_body)
+    }
+}
+
+impl TransformSettings {
+    pub(crate) const fn is_off(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    pub(crate) fn can_skip(&self) -> bool {
+        self.rules.iter().any(|rule| rule.keep.is_some())
+    }
+
+    /// Whether a rule can skip, and `allow_skip_loss` is off.
+    pub(crate) fn needs_kept_source(&self) -> bool {
+        !self.allow_skip_loss && self.can_skip()
+    }
+
+    /// The index of the first rule that reads or changes the body.
+    pub(crate) fn first_rule_using_body(&self) -> Option<usize> {
+        self.rules.iter().position(RuleSettings::uses_body)
+    }
+
+    /// Whether a rule hides a value of the body.
+    pub(crate) fn redacts_body(&self) -> bool {
+        self.rules.iter().any(RuleSettings::redacts_body)
+    }
+
+    /// The headers that rules hide, in lower case.
+    pub(crate) fn redacted_headers(&self) -> impl Iterator<Item = &str> {
+        self.redactions()
+            .filter_map(|redaction| match &redaction.target {
+                Target::Header(name) => Some(name.as_str()),
+                Target::Body(_) => None,
+            })
+    }
+
+    /// Only the rule for this subject keeps its steps, so that no other needs its files.
+    pub(crate) fn narrow_to(&mut self, subject: &str) {
+        let mut rules = self.rules.iter();
+        let chosen = rules.position(|rule| rule.subject.matches(subject));
+        for (index, rule) in self.rules.iter_mut().enumerate() {
+            if Some(index) != chosen {
+                rule.redactions.clear();
+            }
+        }
+    }
+
+    /// Lets `hash` act as `mask`, for commands that read no key.
+    pub(crate) fn forget_hash_key(&mut self) {
+        self.hash_key = None;
+    }
+
+    /// The key of `hash`, if a rule needs it.
+    pub(super) fn needed_key(&self) -> Option<&SecretSource> {
+        self.hash_key.as_ref().filter(|_| self.hashes())
+    }
+
+    fn hashes(&self) -> bool {
+        self.redactions()
+            .any(|redaction| redaction.method == Method::Hash)
+    }
+
+    fn redactions(&self) -> impl Iterator<Item = &Redaction> {
+        self.rules.iter().flat_map(|rule| &rule.redactions)
+    }
+}

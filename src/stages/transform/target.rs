@@ -1,0 +1,98 @@
+//! What a rule changes: the paths of `hash`, `mask` and `remove`, and the fields of `set`.
+
+use super::edit::Step;
+use crate::base::value::Wrong;
+use crate::message::record::{PathStep, parse_step};
+
+/// Headers that say which message this is, or whose values the record has in other fields too.
+const RESERVED_HEADERS: [&str; 4] = ["nats-", "nmqtt-", "jetsink-", "message-id"];
+
+/// The values that `hash`, `mask` or `remove` changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    /// Values within the body. There is at least one step.
+    Body(Vec<Step>),
+    /// All values of the headers with this name, in any case.
+    Header(String),
+}
+
+impl Target {
+    pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
+        if let Some(steps) = steps_after("payload", text) {
+            return Ok(Self::Body(steps));
+        }
+        let steps = steps_after("headers", text).unwrap_or_default();
+        let [Step::Field(name)] = steps.as_slice() else {
+            return Err(Wrong::new(
+                "is not the path of a value in the body, or of a header",
+                "write it like payload.customer.email, payload.cards[*].number or headers[\"Authorization\"]",
+            ));
+        };
+        let folded = name.to_ascii_lowercase();
+        if RESERVED_HEADERS
+            .iter()
+            .any(|reserved| folded.starts_with(reserved))
+        {
+            return Err(Wrong::new(
+                "names a header of NATS or jetsink, from which a record takes its id and metadata",
+                "remove it; a sink that stores only the payload or chosen columns leaves these out",
+            ));
+        }
+        if name.contains('*') {
+            return Err(Wrong::new(
+                "has a *, which is no wildcard in the name of a header",
+                "list each header",
+            ));
+        }
+        Ok(Self::Header(folded))
+    }
+
+    /// Whether both can name the same value, or one a value within the other's.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let can_meet = |pair: (&Step, &Step)| match pair {
+            (Step::EveryItem, Step::Item(_)) | (Step::Item(_), Step::EveryItem) => true,
+            (one, other) => one == other,
+        };
+        match (self, other) {
+            (Self::Body(one), Self::Body(other)) => one.iter().zip(other).all(can_meet),
+            (Self::Header(_), _) | (_, Self::Header(_)) => self == other,
+        }
+    }
+}
+
+/// The names that lead to the field of a key of `set`: `region`, or `payload.customer.region`.
+pub(super) fn field_names(key: &str) -> Result<Vec<String>, Wrong> {
+    if !key.is_empty() && !key.contains(['.', '[']) {
+        return Ok(vec![key.to_owned()]);
+    }
+    let name = |step| match step {
+        Step::Field(name) => Some(name),
+        Step::Item(_) | Step::EveryItem => None,
+    };
+    steps_after("payload", key)
+        .and_then(|steps| steps.into_iter().map(name).collect())
+        .ok_or_else(|| {
+            Wrong::new(
+                "is neither the name of a field nor a path through objects of the body",
+                "write it like region, or like \"payload.customer.region\" with its quotes",
+            )
+        })
+}
+
+/// The steps of a path that begins with `root` and has at least one.
+fn steps_after(root: &str, text: &str) -> Option<Vec<Step>> {
+    let mut rest = text.strip_prefix(root)?;
+    let mut steps = Vec::new();
+    while !rest.is_empty() {
+        let (step, after) = match rest.strip_prefix("[*]") {
+            Some(after) => (Step::EveryItem, after),
+            None => match parse_step(rest).ok()?? {
+                (PathStep::Field(name), after) => (Step::Field(name), after),
+                (PathStep::Item(index), after) => (Step::Item(index), after),
+            },
+        };
+        steps.push(step);
+        rest = after;
+    }
+    (!steps.is_empty()).then_some(steps)
+}

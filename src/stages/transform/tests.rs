@@ -1,0 +1,318 @@
+use std::path::Path;
+
+use super::*;
+use crate::base::reason::{ReasonCode, Stage};
+use crate::config::{self, Environment, Loaded};
+use crate::delivery::{Admitted, Gate as _, Screened};
+use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::stages::{Gate, GateError};
+use crate::testing::builders::{self, EnvelopeBuilder, envelope};
+
+const BASE: &str = r#"
+    nats.servers = ["nats://127.0.0.1:4222"]
+    consumer.stream = "S"
+    consumer.durable = "d"
+    sink.type = "stdout"
+"#;
+
+fn load(toml: &str) -> Result<Loaded, String> {
+    let text = format!("{BASE}{toml}");
+    config::parse(&text, Path::new("t.toml"), &Environment::with([]))
+        .map_err(|error| error.to_string())
+}
+
+fn open(toml: &str) -> Result<Gate, GateError> {
+    Gate::open(load(toml).unwrap().settings.gate)
+}
+
+/// A gate with one rule for all subjects.
+fn gate(steps: &str) -> Gate {
+    open(&format!("[[transform.rules]]\n{steps}")).unwrap()
+}
+
+fn admitted(gate: &Gate, message: EnvelopeBuilder) -> Admitted {
+    message.received().admit(gate).unwrap()
+}
+
+/// The stored body, `skipped`, or the reason and detail of the rejection.
+fn outcome(gate: &Gate, message: EnvelopeBuilder) -> String {
+    match message.received().screen(gate) {
+        Screened::Admitted(record) => {
+            String::from_utf8(record.envelope().payload.to_vec()).unwrap()
+        }
+        Screened::Skipped(_) => "skipped".to_owned(),
+        Screened::Rejected(rejected) => {
+            let Rejection { reason, detail, .. } = rejected.rejection();
+            format!("{reason}: {detail}")
+        }
+    }
+}
+
+fn body(json: &'static str) -> EnvelopeBuilder {
+    envelope(1).subject("orders.eu").payload(json)
+}
+
+fn header_lines(record: &Admitted) -> Vec<String> {
+    let lines = record.envelope().headers.iter();
+    lines
+        .map(|(name, value)| format!("{name}: {}", value.escape_ascii()))
+        .collect()
+}
+
+#[test]
+fn the_steps_run_in_their_order_and_set_sees_the_body_before_it() {
+    let gate = gate(
+        r#"
+        remove = ["payload.customer.name"]
+        mask = ["payload.cards[*].number"]
+        set = { region = "tokens[1]", "payload.customer.tier" = "1 + 1", buyer = "payload.customer.name", id = "payload.n", n = "payload.id" }
+        payload = "payload.order"
+        keep = 'payload.status != "draft"'
+        "#,
+    );
+    let order = r#"{"status":"paid","order":{"id":1.10,"n":2,"customer":{"name":"Ann"},"cards":[{"number":4111}]}}"#;
+    assert_eq!(
+        outcome(&gate, body(order)),
+        r#"{"id":2,"n":1.10,"customer":{"tier":2},"cards":[{"number":"***"}],"region":"eu","buyer":"Ann"}"#
+    );
+    assert_eq!(outcome(&gate, body(r#"{"status":"draft"}"#)), "skipped");
+}
+
+#[test]
+fn the_first_rule_for_the_subject_applies() {
+    let rules = r#"transform.rules = [
+        { subject = "orders.eu" },
+        { subject = "orders.*", keep = "false" },
+    ]"#;
+    let gate = open(rules).unwrap();
+    for (subject, expected) in [("orders.eu", "x"), ("orders.us", "skipped"), ("other", "x")] {
+        assert_eq!(outcome(&gate, body("x").subject(subject)), expected);
+    }
+}
+
+#[test]
+fn a_body_that_cannot_be_changed_is_rejected_and_nothing_is_quoted() {
+    let mask = "mask = ['payload.card.number']";
+    for (steps, payload, expected) in [
+        (
+            mask,
+            r#"{"card":{"number":"CANARY"},"card":1}"#,
+            "payload_not_json: transform.rules[0].mask (payload.card.number): the body is not JSON: an object has a key twice",
+        ),
+        (
+            mask,
+            r#"{"card":[{"number":"CANARY"}]}"#,
+            "path_mismatch: transform.rules[0].mask (payload.card.number): the body has an array where the path needs an object",
+        ),
+        (
+            "set = { a = '1' }",
+            r#""CANARY""#,
+            "path_mismatch: transform.rules[0].set.a: the body has a string",
+        ),
+        (
+            "keep = 'payload.totl > 1'",
+            r#"{"total":"CANARY"}"#,
+            "expression_failed: transform.rules[0].keep: the message has no payload.totl",
+        ),
+        (
+            "set = { a = 'int(payload.a)' }",
+            r#"{"a":"CANARY"}"#,
+            "expression_failed: transform.rules[0].set.a: a function cannot",
+        ),
+        (
+            "payload = 'payload.order'",
+            r#"{"CANARY":1}"#,
+            "expression_failed: transform.rules[0].payload: the message has no payload.order",
+        ),
+        (
+            "mask = ['payload[*]']\n[size_policy]\nmax_payload_bytes = '20 B'",
+            "[1,2,3,4,5,6]",
+            "payload_too_large: transform.rules[0].mask (payload[*]): the new body exceeds",
+        ),
+    ] {
+        let found = outcome(&gate(steps), body(payload));
+        assert!(found.starts_with(expected), "{found}");
+        assert!(!found.contains("CANARY"), "{found}");
+    }
+    assert_eq!(outcome(&gate(mask), body("")), "");
+}
+
+#[test]
+fn the_checks_come_first_and_expressions_see_their_metadata() {
+    let gate = gate("keep = 'priority == \"high\"'\n[size_policy]\nmax_payload_bytes = '2 B'");
+    let urgent = body("{}").header("Nats-Sinks-Priority", "high");
+    assert_eq!(outcome(&gate, urgent), "{}");
+    assert_eq!(outcome(&gate, body("{}")), "skipped");
+    assert!(outcome(&gate, body("[11]")).starts_with("payload_too_large: the payload has"));
+}
+
+#[test]
+fn a_hash_is_the_hmac_of_the_text() {
+    let folder = tempfile::tempdir().unwrap();
+    let key = folder.path().join("key");
+    let rules = format!(
+        "transform.hash_key_file = {key:?}\n\
+         transform.rules = [{{ hash = ['payload[*]', 'headers[\"user\"]'] }}]"
+    );
+    std::fs::write(&key, "short\n").unwrap();
+    assert!(matches!(
+        open(&rules),
+        Err(GateError::Transform(TransformError::HashKey(
+            HashKeyError::TooShort
+        )))
+    ));
+    std::fs::write(&key, "0123456789abcdef0123456789abcdef\n").unwrap();
+    // printf 17 | openssl dgst -sha256 -hmac 0123456789abcdef0123456789abcdef
+    let hash = "a19d33df8b2662de1670ebae94bc03cd0d8fcf7770eb09a57aedf8e3635ab4e5";
+    let message = body(r#"[17,"1\u0037",null]"#).header("User", "17");
+    let record = admitted(&open(&rules).unwrap(), message);
+    assert_eq!(
+        record.envelope().payload,
+        format!(r#"["{hash}","{hash}",null]"#)
+    );
+    assert_eq!(header_lines(&record), [format!("User: {hash}")]);
+}
+
+#[test]
+fn the_sink_gets_the_change_and_a_dead_letter_the_original() {
+    let gate = gate("mask = ['headers[\"X-User\"]']\nremove = ['payload.a', 'headers.Cookie']");
+    let message = || {
+        body(r#"{"a":1,"b":2}"#)
+            .header("x-user", "ann")
+            .header("COOKIE", "c")
+            .header("X-User", "bob")
+            .header("Nats-Sinks-Authenticity-Signature", "s")
+    };
+    let record = admitted(&gate, message());
+    assert_eq!(header_lines(&record), ["x-user: ***", "X-User: ***"]);
+    assert_eq!(record.record().json(), Some(r#"{"b":2}"#));
+    assert_eq!(record.added_bytes(), 18 + 7);
+    let mut line = Vec::new();
+    RecordEncoder::new(RecordContent::Full, PayloadMode::default())
+        .write_record(record.record(), &mut line)
+        .unwrap();
+    assert!(line.ends_with(b",\"transformed\":true,\"payload\":{\"b\":2}}\n"));
+
+    let rejected = record.reject(builders::too_large());
+    let original = message().build();
+    assert_eq!(rejected.envelope().payload, original.payload);
+    assert_eq!(rejected.envelope().headers, original.headers);
+}
+
+#[test]
+fn a_message_that_no_step_changes_keeps_its_signature() {
+    let message = body(r#"{"b":2}"#).header("Nats-Sinks-Authenticity-Signature", "s");
+    let record = admitted(&gate("remove = ['payload.a']"), message);
+    assert!(!record.record().is_transformed());
+    assert_eq!(header_lines(&record).len(), 1);
+}
+
+#[test]
+fn a_caller_that_cannot_skip_gets_a_rejection() {
+    let rejected = body("{}").received().admit(&gate("keep = 'false'"));
+    let rejection = rejected.unwrap_err().rejection().clone();
+    assert_eq!(rejection.stage, Stage::Transform);
+    assert_eq!(rejection.reason, ReasonCode::ExpressionFailed);
+}
+
+#[test]
+fn loops_and_patterns_are_heavy() {
+    assert!(!gate("keep = 'payload.a > 1'\nmask = ['payload.b[*]']").is_heavy());
+    assert!(gate("keep = 'payload.a.all(x, x > 1)'").is_heavy());
+    assert!(gate("set = { a = 'subject.matches(\"a\")' }").is_heavy());
+}
+
+#[test]
+fn a_reload_brings_no_skip_that_would_delete_the_only_copy() {
+    let settings = |toml: &str| load(toml).unwrap().settings.gate;
+    let skipping = "transform.rules = [{ keep = 'false' }]";
+    let gate = open("").unwrap();
+    assert!(!gate.note_source(false));
+    assert!(matches!(
+        gate.replace(settings(skipping)),
+        Err(GateError::Transform(TransformError::SkipLoss))
+    ));
+    assert_eq!(outcome(&gate, body("x")), "x");
+    let allowed = format!("{skipping}\ntransform.allow_skip_loss = true");
+    gate.replace(settings(&allowed)).unwrap();
+    assert!(!gate.note_source(true));
+    gate.replace(settings(skipping)).unwrap();
+    assert!(gate.note_source(false));
+}
+
+#[test]
+fn a_path_that_never_matches_is_reported_once_with_the_nearest_field() {
+    let rule = "transform.rules = [{ set = { a = 'payload.nme', b = '1' }, mask = ['payload.name', 'payload.cards[*].numbr'] }]";
+    let transform = Transform::open(load(rule).unwrap().settings.gate.transform, 1000).unwrap();
+    let rule = &transform.rules[0];
+    let record = |sequence| {
+        let message = envelope(sequence).payload(r#"{"name":1,"cards":[{"number":1}]}"#);
+        Record::new(message.build())
+    };
+    for sequence in 1..1000 {
+        let record = Cow::Owned(record(sequence));
+        rule.apply(record, &transform.shared, &mut Trace::off())
+            .unwrap();
+    }
+    assert_eq!(
+        rule.unmatched.count(&record(1000)),
+        [
+            "transform.rules[0].set.a is null in every record: payload.nme matched none of the first 1000 messages; did you mean payload.name?",
+            "transform.rules[0].mask hides nothing: payload.cards[*].numbr matched none of the first 1000 messages; did you mean payload.cards[*].number?",
+        ]
+    );
+    assert!(rule.unmatched.is_done());
+}
+
+#[test]
+fn mistakes_in_a_rule_are_refused_with_their_key() {
+    for (steps, expected) in [
+        (
+            "keep = 'payload.a > 1 && subjct == 1'",
+            "t.toml:7: transform.rules[0].keep: at column 18: no field",
+        ),
+        ("keep = true", "keep: takes an expression as text"),
+        ("set = { a = 'archive' }", "needs quotes"),
+        ("set = { 'a.b' = '1' }", "set.a.b: is neither"),
+        ("set = { a = '1', 'payload.a.b' = '1' }", "overlaps a"),
+        ("mask = ['email']", "mask[0]: is not the path"),
+        ("mask = ['payload']", "mask[0]: is not the path"),
+        ("remove = ['payload.a[0]']", "would move the later items"),
+        ("remove = ['headers[\"Nats-Msg-Id\"]']", "header of NATS"),
+        ("remove = ['headers[\"X-*\"]']", "no wildcard"),
+        (
+            "mask = ['payload.a[*]']\nremove = ['payload.a[1].b']",
+            "remove[0]: overlaps payload.a[*] in mask",
+        ),
+        ("hash = ['payload.a']", "hash_key_file: is missing"),
+        (
+            "keep = 'true'\n[[transform.rules]]\nmask = ['payload.a']",
+            "never reached",
+        ),
+    ] {
+        let error = load(&format!("[[transform.rules]]\n{steps}")).unwrap_err();
+        assert!(error.contains(expected), "{steps}: {error}");
+    }
+    let headers_only = "consumer.headers_only = 'expected'\ntransform.rules = ";
+    let error = load(&format!("{headers_only}[{{ mask = ['payload.a'] }}]")).unwrap_err();
+    assert!(error.contains("leaves bodies out"), "{error}");
+    load(&format!(
+        "{headers_only}[{{ keep = 'tokens[0] == \"a\"' }}]"
+    ))
+    .unwrap();
+}
+
+#[test]
+fn dead_letters_that_show_hidden_values_get_a_warning() {
+    let warnings = |more: &str| {
+        let rule = "transform.rules = [{ mask = ['payload.a', 'headers.User'] }]";
+        let toml = format!("{rule}\n[dead_letter]\nsubject = 'dlq'\n{more}");
+        load(&toml).unwrap().settings.warnings.len()
+    };
+    assert_eq!(warnings(""), 2);
+    assert_eq!(warnings("include_payload = false"), 1);
+    assert_eq!(
+        warnings("include_payload = false\nredact_headers = ['user']"),
+        0
+    );
+}

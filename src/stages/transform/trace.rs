@@ -1,0 +1,60 @@
+//! What each step of a rule has done, for `jetsink explain`. It shows values, so it is never logged.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::delivery::{Effect, Rejection};
+
+/// What the rule for its subject does with a message.
+#[derive(Debug)]
+pub(crate) struct TransformReport {
+    /// The key of the rule in the configuration.
+    pub(crate) rule: String,
+    pub(crate) subject: String,
+    /// The steps that have ended, in their order.
+    pub(crate) steps: Vec<StepReport>,
+    pub(crate) outcome: Result<Effect, Box<Rejection>>,
+}
+
+/// One step and its result.
+#[derive(Debug, Serialize)]
+pub(crate) struct StepReport {
+    /// The key within the rule, such as `keep`.
+    pub(crate) step: &'static str,
+    /// What the configuration says.
+    pub(crate) asked: String,
+    pub(crate) result: String,
+}
+
+/// Collects the steps, or formats nothing.
+pub(super) struct Trace(Option<Vec<StepReport>>);
+
+impl Trace {
+    pub(super) const fn on() -> Self {
+        Self(Some(Vec::new()))
+    }
+
+    pub(super) const fn off() -> Self {
+        Self(None)
+    }
+
+    pub(super) fn note(
+        &mut self,
+        step: &'static str,
+        asked: impl fmt::Display,
+        result: impl fmt::Display,
+    ) {
+        if let Some(steps) = &mut self.0 {
+            steps.push(StepReport {
+                step,
+                asked: asked.to_string(),
+                result: result.to_string(),
+            });
+        }
+    }
+
+    pub(super) fn into_steps(self) -> Vec<StepReport> {
+        self.0.unwrap_or_default()
+    }
+}
