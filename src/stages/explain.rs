@@ -12,7 +12,7 @@ use super::{Gate, GateError, GateSettings, SizeLimits};
 use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Judgement, Rejection, Verdict};
-use crate::message::Record;
+use crate::message::record::Record;
 use crate::message::envelope::{Envelope, SharedMetadata};
 
 /// Limits that no message exceeds.

@@ -13,6 +13,7 @@ const SECTION_ORDER: &[&str] = &[
     "message_authenticity",
     "size_policy",
     "pre_sink_policy",
+    "transform",
     "admin",
     "logging",
 ];

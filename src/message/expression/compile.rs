@@ -1,6 +1,9 @@
 //! Parses an expression, refuses what jetsink does not run, and rewrites the syntax tree: field
 //! paths become variables, patterns are compiled, and work that the message decides is metered.
 
+use std::panic::resume_unwind;
+use std::thread;
+
 use cel::IdedExpr;
 use cel::common::ast::{
     CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators,
@@ -13,8 +16,10 @@ use super::program::{METER, Program, Variable, variable_name};
 use crate::message::record::{FieldPath, child_path};
 
 pub(super) const MAX_BYTES: usize = 4096;
-/// Parser and interpreter are recursive.
-pub(super) const MAX_DEPTH: u16 = 32;
+/// The interpreter is recursive. Without optimisation, this many levels fit the stack of a worker.
+pub(super) const MAX_DEPTH: u16 = 24;
+/// Without optimisation, the parser takes about 200 KiB for each level.
+const PARSER_STACK_BYTES: usize = 16 << 20;
 
 /// The names that `type(x)` can be compared with.
 const TYPES: [&str; 9] = [
@@ -36,15 +41,13 @@ pub(super) fn compile(text: &str) -> Result<Program, ExpressionError> {
             mistake: Mistake::TooLong,
         });
     }
-    let (mut tree, source) = Parser::new()
-        .max_recursion_depth(MAX_DEPTH)
-        .parse_with_source_info(text)
-        .map_err(|errors| syntax_error(&errors))?;
+    let (mut tree, source) = parse(text)?;
     let mut compiler = Compiler {
         source: &source,
         variables: Vec::new(),
         loop_variable: None,
         steps: 0,
+        depth: 0,
         is_heavy: false,
     };
     compiler.rewrite(&mut tree)?;
@@ -52,6 +55,23 @@ pub(super) fn compile(text: &str) -> Result<Program, ExpressionError> {
         tree,
         variables: compiler.variables,
         is_heavy: compiler.is_heavy,
+    })
+}
+
+/// Parses on a thread with enough stack, or on this one if no other can be started.
+fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), ExpressionError> {
+    let parse = || {
+        Parser::new()
+            .max_recursion_depth(MAX_DEPTH)
+            .parse_with_source_info(text)
+            .map_err(|errors| syntax_error(&errors))
+    };
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+        match builder.spawn_scoped(scope, parse) {
+            Ok(parser) => parser.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => parse(),
+        }
     })
 }
 
@@ -80,11 +100,31 @@ struct Compiler<'a> {
     loop_variable: Option<String>,
     /// The steps of the nodes so far, without those that depend on the message.
     steps: usize,
+    /// The nodes around the present one. The parser does not count those of `&&` and of macros.
+    depth: u16,
     is_heavy: bool,
 }
 
 impl Compiler<'_> {
     fn rewrite(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
+        if self.depth >= MAX_DEPTH {
+            return Err(self.error(node.id, Mistake::TooDeep));
+        }
+        self.depth += 1;
+        self.rewrite_node(node)?;
+        self.depth -= 1;
+        Ok(())
+    }
+
+    /// For a node that [`meter`] will put one level deeper.
+    fn rewrite_metered(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
+        self.depth += 1;
+        self.rewrite(node)?;
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn rewrite_node(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
         self.steps += 1;
         if let Some(variable) = self.as_variable(node)? {
             node.expr = self.declare(variable);
@@ -185,14 +225,17 @@ impl Compiler<'_> {
         if call.func_name == "matches" {
             return self.rewrite_matches(id, call);
         }
-        for operand in call.target.as_deref_mut().into_iter().chain(&mut call.args) {
-            self.rewrite(operand)?;
+        match call.target.as_deref_mut() {
+            Some(text) if call.func_name == "split" => {
+                self.rewrite_metered(text)?;
+                // Each byte can become an item.
+                meter(text, CHARGE, 1);
+            }
+            Some(target) => self.rewrite(target)?,
+            None => {}
         }
-        if call.func_name == "split"
-            && let Some(text) = &mut call.target
-        {
-            // Each byte can become an item.
-            meter(text, CHARGE, 1);
+        for argument in &mut call.args {
+            self.rewrite(argument)?;
         }
         Ok(())
     }
@@ -225,7 +268,7 @@ impl Compiler<'_> {
             return Err(self.error(id, Mistake::NestedLoop));
         }
         self.refuse_body(&comprehension.iter_range)?;
-        self.rewrite(&mut comprehension.iter_range)?;
+        self.rewrite_metered(&mut comprehension.iter_range)?;
         let before = self.steps;
         self.loop_variable = Some(comprehension.iter_var.clone());
         // Only the step has text of the user. The macro wrote the other parts.

@@ -175,21 +175,24 @@ fn length_and_depth_are_bounded() {
         format!("{}1", "1+".repeat(2000)),
         format!("subject{}", ".trim()".repeat(500)),
         format!("{}1", "true?1:".repeat(500)),
+        format!("[1]{}", ".map(x, x)".repeat(20)),
     ] {
         let refusal = refusal(&deep);
-        assert!(refusal.contains("more than 32 levels"), "{refusal}");
+        assert!(refusal.contains("more than 24 levels"), "{refusal}");
     }
     let wide = vec!["payload.id == 1"; 200].join(" || ");
     assert_eq!(evaluate_on(&wide, ORDER).unwrap(), "false");
-    let deepest = format!("{}1{}", "[".repeat(30), "]".repeat(30));
+    let deepest = format!("{}1{}", "[".repeat(23), "]".repeat(23));
     assert_eq!(evaluate_on(&deepest, ORDER).unwrap(), deepest);
+    let calls = format!("subject{}", ".trim()".repeat(23));
+    assert_eq!(evaluate_on(&calls, ORDER).unwrap(), r#""orders.eu""#);
 }
 
 #[test]
 fn the_cost_is_bounded_whatever_the_message_has() {
     let numbers: Vec<_> = (0..10_000).collect();
     let body = serde_json::json!({ "a": numbers, "text": "x".repeat(600_000) }).to_string();
-    let doubling = format!("[payload.text]{}", ".map(x, x + x + x + x)".repeat(12));
+    let doubling = format!("[payload.text]{}", ".map(x, x + x + x + x)".repeat(8));
     for text in [
         "payload.a.all(x, x in payload.a)",
         "payload.a.map(x, payload.text)",

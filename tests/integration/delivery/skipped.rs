@@ -1,8 +1,9 @@
-//! Messages that a transform skips: on a work queue, after a reload, and in a redrive.
+//! Messages that a transform skips: on a work queue, after a reload, in a redrive, and among others
+//! that it makes larger.
 
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, Settings, dlq, sequences};
+use crate::harness::{Daemon, Rig, RigPlan, SOON, Settings, dlq, records, sequences};
 
 fn with_keep(mut settings: Settings, condition: &str) -> Settings {
     let rules = format!("transform.rules = [{{ keep = '{condition}' }}]");
@@ -68,4 +69,28 @@ async fn a_redrive_runs_the_repaired_rule_and_keeps_the_letter_of_a_skipped_mess
     }
     assert_eq!(sequences(&rig.sink()), [wanted]);
     assert_eq!(rig.dead_letters().await, [1]);
+}
+
+#[tokio::test]
+async fn a_slow_transform_with_large_output_keeps_the_order_under_cumulative_acks() {
+    let plan = RigPlan::patient().durable("ack_policy", "all");
+    let rig = plan.start().await;
+    let bodies = (1..=900).map(|number| format!(r#"{{"n":{number},"a":[1,2,3,4]}}"#).into_bytes());
+    rig.client.publish_many("src.a", bodies.collect()).await;
+    let mut settings = rig.settings();
+    settings
+        .merge(&Settings::parse(&format!(
+            "[[transform.rules]]\nkeep = 'payload.n % 3 != 0'\npayload = 'payload.a.map(x, \"{}\")'",
+            "x".repeat(1000)
+        )))
+        .set("consumer.ack_policy", "all")
+        .set("delivery.batch_size", 300)
+        .set("delivery.batch_bytes", "128 KiB");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.drained(SOON).await;
+    daemon.stop().await;
+    let stored = records(&rig.sink());
+    let stored = stored.iter().map(|record| record.sequence());
+    assert!(stored.eq((1..=900).filter(|sequence| sequence % 3 != 0)));
 }
