@@ -12,8 +12,8 @@ use super::{Gate, GateError, GateSettings, SizeLimits};
 use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Gate as _, Judgement, Rejection, Verdict};
-use crate::message::record::Record;
 use crate::message::envelope::{Envelope, SharedMetadata};
+use crate::message::record::Record;
 
 /// Limits that no message exceeds.
 const UNLIMITED: SizeLimits = SizeLimits {
