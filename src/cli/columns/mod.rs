@@ -4,6 +4,7 @@ mod proposal;
 mod shape;
 #[cfg(test)]
 mod tests;
+mod transform;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use clap::Args;
 
 use self::proposal::Sample;
+use self::transform::SampleTransform;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
 use crate::base::error::chain;
 use crate::base::text::counted;
@@ -45,18 +47,23 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         let text = format!("the {name} sink has no table; choose a database as sink.type");
         return Err(fail(EXIT_CONFIG, &text));
     }
+    let transform =
+        SampleTransform::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
     let sample = block_on(async {
         let connection = connect(&mut settings, "columns", Arc::new(())).await?;
-        let sample = read(&connection, &settings, arguments.messages).await;
+        let sample = read(&connection, &settings, &transform, arguments.messages).await;
         connection.close(CLOSE_TIMEOUT).await;
         sample
     })?;
     let sample = sample.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))?;
     let stream = &settings.consumer.stream;
     if sample.messages() == 0 {
-        let text = format!(
-            "stream {stream} has no message with a body for this durable; publish some first"
-        );
+        let remedy = if transform.is_off() {
+            "; publish some first"
+        } else {
+            " that passes the transform; jetsink explain shows what it does with a message"
+        };
+        let text = format!("stream {stream} has no message with a body for this durable{remedy}");
         return Err(fail(EXIT_UNAVAILABLE, &text));
     }
     Ok(output::to_stdout(&format!(
@@ -70,6 +77,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 async fn read(
     connection: &Connection,
     settings: &Settings,
+    transform: &SampleTransform,
     messages: u64,
 ) -> Result<Sample, NatsError> {
     let stream = &settings.consumer.stream;
@@ -99,8 +107,11 @@ async fn read(
                     Ok(_) | Err(ApiError::MessageNotFound) => break,
                     Err(error) => return Err(error.into()),
                 };
-                sample.add(&message.body, message.stored_at);
                 next = message.sequence + 1;
+                let stored_at = message.stored_at;
+                if let Some(body) = transform.body(message) {
+                    sample.add(&body, stored_at);
+                }
                 wanted -= 1;
             }
             end = start;

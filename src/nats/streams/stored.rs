@@ -120,11 +120,7 @@ impl StreamMessage {
     }
 
     /// The same message as a delivery with this count.
-    pub(in crate::nats) fn into_envelope(
-        self,
-        source: &Arc<SourceNames>,
-        delivery_count: u64,
-    ) -> Envelope {
+    pub(crate) fn into_envelope(self, source: &Arc<SourceNames>, delivery_count: u64) -> Envelope {
         Envelope {
             subject: self.subject,
             headers: self.headers,
