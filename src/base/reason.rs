@@ -111,6 +111,8 @@ closed_set! {
         SchemaViolation = "schema_violation",
         /// No policy rule matches the subject, and unmatched subjects are rejected.
         SubjectNotCoveredByPolicy = "subject_not_covered_by_policy",
+        /// The `decode` of a transform cannot read the payload.
+        DecodeFailed = "decode_failed",
         /// An expression of the transform has no result for the message.
         ExpressionFailed = "expression_failed",
         /// A path of the transform leads through a value of another type than it needs.

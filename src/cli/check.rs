@@ -48,8 +48,13 @@ pub(super) struct Arguments {
 pub(super) fn check(arguments: &Arguments) -> Done {
     let loaded = arguments.file.load()?;
     let gate = &loaded.settings.gate;
-    let (policy, mut keys) = (faults_of_policy(gate), faults_of_keys(gate));
-    keys.extend(faults_of_transform(gate));
+    let mut policy = faults_of_policy(gate);
+    let mut keys = faults_of_keys(gate);
+    let schemas = faults_of_protobuf_schemas(gate);
+    if schemas.is_empty() {
+        keys.extend(faults_of_transform(gate));
+    }
+    policy.extend(schemas);
     let mut text = String::new();
     for warning in &loaded.settings.warnings {
         text.push_str(&format!("warning: {warning}\n"));
@@ -132,6 +137,13 @@ fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
             .map(move |key| (place, key))
     });
     faults(keys.map(|(place, key)| only(place, key)))
+}
+
+/// A schema is no secret, so unlike a key it must be usable wherever the configuration is checked.
+fn faults_of_protobuf_schemas(gate: &GateSettings) -> Vec<String> {
+    let mut without_key = gate.clone();
+    without_key.transform.forget_hash_key();
+    faults_of_transform(&without_key)
 }
 
 /// What is wrong with the files of the transform, such as its key.

@@ -354,6 +354,25 @@ fn check_transform(sections: &Sections, transform: &TransformSettings, checks: &
             "set it to \"refused\" and bind a durable with bodies, or let the rule use only headers",
         );
     }
+    for (index, rule) in sections.pre_sink_policy.rules.iter().enumerate() {
+        let Some(decoding) = transform.first_rule_decoding(&rule.subject) else {
+            continue;
+        };
+        for (name, needs_json) in [
+            ("require_json", rule.require_json),
+            ("json_schema", rule.json_schema.is_some()),
+            ("require_encrypted_payload", rule.require_encrypted_payload),
+        ] {
+            checks.require(
+                !needs_json,
+                &[&format!("pre_sink_policy.rules[{index}].{name}")],
+                &format!(
+                    "needs JSON, but sees the body before transform.rules[{decoding}] decodes it"
+                ),
+                "remove it, or give the two rules separate subjects",
+            );
+        }
+    }
 }
 
 /// Warns where a dead letter, which has the original message, shows what a transform hides.

@@ -83,6 +83,13 @@ impl Admitted {
         headers.map_or(0, Headers::total_bytes) + payload.map_or(0, Bytes::len)
     }
 
+    /// How many Protobuf fields the transform has left out.
+    pub(crate) fn unknown_fields(&self) -> usize {
+        self.original
+            .as_ref()
+            .map_or(0, |content| content.unknown_fields)
+    }
+
     /// Where the last failed write sent the record.
     pub(crate) fn destination(&self) -> Destination {
         self.last_failure

@@ -275,7 +275,7 @@ mod tests {
                 Stage::Policy,
             ),
             (
-                ReasonCode::ExpressionFailed,
+                ReasonCode::DecodeFailed,
                 ReasonCode::PathMismatch,
                 Stage::Transform,
             ),

@@ -51,6 +51,8 @@ metrics! {
     bytes_committed: Counter = "jetsink_committed_bytes_total",
     /// Messages that a transform has skipped: acknowledged and not stored.
     messages_skipped: Counter = "jetsink_messages_skipped_total",
+    /// Protobuf fields that records lack because the schema does not have them.
+    unknown_fields: Counter = "jetsink_protobuf_unknown_fields_total",
     /// Messages that were rejected, by stage and reason code.
     messages_rejected: CounterBy<(Stage, ReasonCode)> = "jetsink_messages_rejected_total",
     /// Messages that passed although the policy would reject them (mode warn), by reason code.

@@ -14,6 +14,8 @@ mod daemon;
 #[cfg(test)]
 mod dead_letters;
 #[cfg(test)]
+mod decoding;
+#[cfg(test)]
 mod delivery;
 #[cfg(test)]
 mod dlq;

@@ -15,6 +15,8 @@ pub struct Content {
     pub headers: Option<Headers>,
     /// `None`: it stays.
     pub payload: Option<Bytes>,
+    /// How many Protobuf fields the new body lacks because the schema does not have them.
+    pub(crate) unknown_fields: usize,
 }
 
 impl Content {

@@ -168,6 +168,7 @@ impl Checker {
         let added_bytes = record.added_bytes();
         if added_bytes > 0 {
             self.in_hand.add_weight(&record.identity(), added_bytes);
+            self.metrics.unknown_fields.add(record.unknown_fields());
         }
         let history = self.settler.take_history(&record.identity());
         self.parking.note_passed();

@@ -3,6 +3,7 @@
 //!
 //! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
 
+mod decode;
 mod edit;
 mod hash;
 mod rule;
@@ -35,6 +36,15 @@ pub enum TransformError {
     /// The key of `hash`.
     #[error("the hash key of transform cannot be used")]
     HashKey(#[from] HashKeyError),
+    /// The Protobuf schema of a rule.
+    #[error("transform.rules[{rule}].protobuf.{cause}")]
+    #[non_exhaustive]
+    Protobuf {
+        /// The index of the rule.
+        rule: usize,
+        /// The key within `protobuf`, and what is wrong with it.
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// A reload has brought a `keep` that the source stream does not allow.
     #[error(
         "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be gone; set transform.allow_skip_loss = true if that is intended"
@@ -62,7 +72,8 @@ impl Transform {
         let needs_kept_source = settings.needs_kept_source();
         let hash_key = settings.needed_key().map(HashKey::read).transpose()?;
         let rules = settings.rules.into_iter().enumerate();
-        let rules: Vec<_> = rules.map(|(index, rule)| Rule::new(index, rule)).collect();
+        let rules = rules.map(|(index, rule)| Rule::open(index, rule));
+        let rules = rules.collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
             is_heavy: rules.iter().any(Rule::is_heavy),
             needs_kept_source,

@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::sync::Once;
 
 use bytes::Bytes;
 use tracing::warn;
 
+use super::TransformError;
+use super::decode::{DecodeError, Decoder};
 use super::edit::{self, EditError, Edited, Step};
 use super::hash::HashKey;
 use super::settings::{Method, RuleSettings};
@@ -35,12 +38,19 @@ pub(super) struct Rule {
     /// Such as `transform.rules[0]`.
     pub(super) key: String,
     settings: RuleSettings,
+    decoder: Option<Decoder>,
+    unknown_fields_warning: Once,
     /// Watches the values of `set`, and then the redactions.
     pub(super) unmatched: UnmatchedPaths,
 }
 
 impl Rule {
-    pub(super) fn new(index: usize, settings: RuleSettings) -> Self {
+    pub(super) fn open(index: usize, settings: RuleSettings) -> Result<Self, TransformError> {
+        let decoder = settings.decode.as_ref().map(Decoder::open).transpose();
+        let decoder = decoder.map_err(|error| TransformError::Protobuf {
+            rule: index,
+            cause: error.into(),
+        })?;
         let key = format!("transform.rules[{index}]");
         let values = settings.set.iter().map(|assignment| WatchedPath {
             path: assignment.value.to_string(),
@@ -50,11 +60,13 @@ impl Rule {
             path: redaction.path.clone(),
             consequence: format!("{key}.{} hides nothing", redaction.method.key()),
         });
-        Self {
+        Ok(Self {
             unmatched: UnmatchedPaths::new(values.chain(redactions)),
             key,
             settings,
-        }
+            decoder,
+            unknown_fields_warning: Once::new(),
+        })
     }
 
     pub(super) const fn subject(&self) -> &SubjectPattern {
@@ -62,7 +74,7 @@ impl Rule {
     }
 
     pub(super) fn is_heavy(&self) -> bool {
-        self.settings.expressions().any(Expression::is_heavy)
+        self.decoder.is_some() || self.settings.expressions().any(Expression::is_heavy)
     }
 
     pub(super) fn apply(
@@ -80,6 +92,7 @@ impl Rule {
             record,
             has_new_body: false,
         };
+        let unknown_fields = run.decode(&mut draft)?;
         if !run.keep(&draft.record)? {
             return Ok(Effect::Skipped);
         }
@@ -100,7 +113,11 @@ impl Rule {
         if payload.is_none() && headers.is_none() {
             return Ok(Effect::Unchanged);
         }
-        Ok(Effect::Changed(Box::new(Content { headers, payload })))
+        Ok(Effect::Changed(Box::new(Content {
+            headers,
+            payload,
+            unknown_fields,
+        })))
     }
 }
 
@@ -128,6 +145,41 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Returns how many Protobuf fields the new body lacks.
+    fn decode(&mut self, draft: &mut Draft<'_>) -> Result<usize, Box<Rejection>> {
+        let Some(decoder) = &self.rule.decoder else {
+            return Ok(0);
+        };
+        if is_delete(&draft.record) {
+            self.trace
+                .note("decode", decoder, "nothing: a delete has no body");
+            return Ok(0);
+        }
+        let decoded = decoder.decode(&draft.record.payload).map_err(|error| {
+            let reason = if matches!(error, DecodeError::TooLarge { .. }) {
+                ReasonCode::PayloadTooLarge
+            } else {
+                ReasonCode::DecodeFailed
+            };
+            self.rejection("decode", reason, error)
+        })?;
+        if decoded.body.len() > self.shared.max_payload_bytes {
+            return Err(self.not_edited("decode", EditError::TooLarge));
+        }
+        self.trace.note("decode", decoder, decoded.display());
+        draft.replace_body(decoded.body.into());
+        let Some(unknown) = decoded.unknown_fields else {
+            return Ok(0);
+        };
+        self.rule.unknown_fields_warning.call_once(|| {
+            warn!(
+                "{}.decode leaves out {unknown}; update the schema and send SIGHUP",
+                self.rule.key
+            );
+        });
+        Ok(unknown.count)
+    }
+
     fn keep(&mut self, record: &Record) -> Result<bool, Box<Rejection>> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
@@ -312,6 +364,12 @@ impl Run<'_> {
             quote: None,
         })
     }
+}
+
+/// Whether the message deletes a key of a bucket. As Protobuf its empty body would give zeros.
+fn is_delete(message: &Envelope) -> bool {
+    let has_header = |name| message.headers.get(name).is_some();
+    message.payload.is_empty() && (has_header("KV-Operation") || has_header("Nats-Marker-Reason"))
 }
 
 /// Replaces or removes each value of a header, whatever its case. Returns how many there were.

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
 use super::edit::Step;
 use super::target::{Target, field_names};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Wrong};
+use crate::base::value::{ByteSize, Checks, Wrong};
 use crate::message::expression::Expression;
 use crate::stages::authenticity::AuthenticityHeaders;
 
 secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 bytes": "hash_key_file", "hash_key_env", "hash_key_credential" }
 
 /// Rules that skip messages or change them before the sink.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct TransformTable {
     /// Allow `keep` even if the source stream deletes settled messages (work queue, interest), so
@@ -25,10 +26,25 @@ pub(crate) struct TransformTable {
     allow_skip_loss: bool,
     #[serde(flatten)]
     hash_key: HashKeySetting,
+    /// The maximum size of what each decoder of `decode` makes of a body. At most 1 GiB.
+    #[serde(with = "ByteSize")]
+    max_decoded_bytes: usize,
     /// The first rule that matches the subject applies; without one the message stays as it is. The
-    /// steps of a rule run in this order: `keep`, `payload`, `set`, `hash`, `mask`, `remove`.
+    /// steps of a rule run in this order: `decode`, `keep`, `payload`, `set`, `hash`, `mask`,
+    /// `remove`.
     #[schemars(extend("default" = []))]
     rules: Vec<RuleTable>,
+}
+
+impl Default for TransformTable {
+    fn default() -> Self {
+        Self {
+            allow_skip_loss: false,
+            hash_key: HashKeySetting::default(),
+            max_decoded_bytes: 1 << 20,
+            rules: Vec::new(),
+        }
+    }
 }
 
 /// What happens to the messages of some subjects.
@@ -37,6 +53,11 @@ pub(crate) struct TransformTable {
 struct RuleTable {
     /// The subject pattern of the rule; `>` is every subject.
     subject: SubjectPattern,
+    /// How to decode the body, from left to right: compressions, then at most one format, which
+    /// gives JSON. See docs/guides/decoding.md. Example: `["gzip", "protobuf"]`.
+    decode: Vec<Encoding>,
+    /// The schema, if `decode` has `protobuf`. Its files are read at startup and on SIGHUP.
+    protobuf: ProtobufSettings,
     /// A condition. Where it is false, the message is skipped: acknowledged and counted, but not
     /// stored. Example: `"payload.total > 100"`.
     keep: Option<Expression>,
@@ -59,6 +80,8 @@ impl Default for RuleTable {
     fn default() -> Self {
         Self {
             subject: SubjectPattern::everything(),
+            decode: Vec::new(),
+            protobuf: ProtobufSettings::default(),
             keep: None,
             payload: None,
             set: BTreeMap::new(),
@@ -83,6 +106,7 @@ pub struct TransformSettings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RuleSettings {
     pub(super) subject: SubjectPattern,
+    pub(super) decode: Option<DecodeSettings>,
     pub(super) keep: Option<Expression>,
     pub(super) payload: Option<Expression>,
     /// In the order of the file.
@@ -136,10 +160,18 @@ impl TransformTable {
             return TransformSettings::default();
         }
         self.refuse_unreachable(checks);
+        checks.require(
+            (1..=1 << 30).contains(&self.max_decoded_bytes),
+            &["max_decoded_bytes"],
+            "is zero or above 1 GiB",
+            "write the size of the largest decoded body, such as \"4 MiB\"",
+        );
         let rules = self.rules.iter().enumerate();
         let settings = TransformSettings {
             rules: rules
-                .map(|(index, rule)| rule.read(&format!("rules[{index}]"), checks))
+                .map(|(index, rule)| {
+                    rule.read(&format!("rules[{index}]"), self.max_decoded_bytes, checks)
+                })
                 .collect(),
             signature_headers: [
                 &signature.algorithm,
@@ -182,9 +214,16 @@ impl TransformTable {
 }
 
 impl RuleTable {
-    fn read(&self, rule: &str, checks: &mut Checks<'_>) -> RuleSettings {
+    fn read(&self, rule: &str, max_decoded_bytes: usize, checks: &mut Checks<'_>) -> RuleSettings {
         RuleSettings {
             subject: self.subject.clone(),
+            decode: DecodeSettings::read(
+                rule,
+                &self.decode,
+                &self.protobuf,
+                max_decoded_bytes,
+                checks,
+            ),
             keep: self.keep.clone(),
             payload: self.payload.clone(),
             set: self.assignments(rule, checks),
@@ -282,7 +321,8 @@ impl RuleSettings {
     }
 
     fn uses_body(&self) -> bool {
-        self.payload.is_some()
+        self.decode.is_some()
+            || self.payload.is_some()
             || !self.set.is_empty()
             || self.redacts_body()
             || self.expressions().any(Expression::reads_body)
@@ -308,6 +348,19 @@ impl TransformSettings {
         self.rules.iter().position(RuleSettings::uses_body)
     }
 
+    /// The index of the first rule that decodes some of these subjects.
+    pub(crate) fn first_rule_decoding(&self, subjects: &SubjectPattern) -> Option<usize> {
+        for (index, rule) in self.rules.iter().enumerate() {
+            if rule.decode.is_some() && rule.subject.overlaps(subjects) {
+                return Some(index);
+            }
+            if rule.subject.covers(subjects) {
+                break;
+            }
+        }
+        None
+    }
+
     /// Whether a rule hides a value of the body.
     pub(crate) fn redacts_body(&self) -> bool {
         self.rules.iter().any(RuleSettings::redacts_body)
@@ -328,6 +381,7 @@ impl TransformSettings {
         let chosen = rules.position(|rule| rule.subject.matches(subject));
         for (index, rule) in self.rules.iter_mut().enumerate() {
             if Some(index) != chosen {
+                rule.decode = None;
                 rule.redactions.clear();
             }
         }

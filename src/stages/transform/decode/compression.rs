@@ -1,0 +1,50 @@
+//! gzip and zstd. Concatenated members or frames give one body, as with the command-line tools.
+
+use std::io::{self, Read};
+
+use flate2::bufread::MultiGzDecoder;
+
+use super::error::{Cause, Failure};
+
+/// A zstd frame states how much memory its decoder must allocate. Up to 8 MiB is accepted whatever
+/// the limit is: streaming encoders ask for that much even for a small body, up to level 19.
+const USUAL_WINDOW_LOG: u32 = 23;
+
+pub(super) fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut rest = input;
+    let body = read_up_to(MultiGzDecoder::new(&mut rest), limit);
+    body.map_err(|cause| cause.at(input.len() - rest.len()))
+}
+
+pub(super) fn zstd(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut rest = input;
+    let body = zstd_decoder(&mut rest, limit)
+        .map_err(|error| cause_of(&error))
+        .and_then(|decoder| read_up_to(decoder, limit));
+    body.map_err(|cause| cause.at(input.len() - rest.len()))
+}
+
+fn zstd_decoder(input: impl io::BufRead, limit: usize) -> io::Result<impl Read> {
+    let window_log = limit.next_power_of_two().ilog2();
+    let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?;
+    decoder.window_log_max(window_log.max(USUAL_WINDOW_LOG))?;
+    Ok(decoder)
+}
+
+fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Cause> {
+    let mut body = Vec::new();
+    let mut bounded = decoder.take(limit as u64);
+    bounded
+        .read_to_end(&mut body)
+        .map_err(|error| cause_of(&error))?;
+    // If the body has exactly the size of the limit, this read also verifies the checksum.
+    match bounded.into_inner().read(&mut [0]) {
+        Ok(0) => Ok(body),
+        Ok(_) => Err(Cause::TooLarge),
+        Err(error) => Err(cause_of(&error)),
+    }
+}
+
+fn cause_of(error: &io::Error) -> Cause {
+    Cause::Decompression(error.to_string().to_lowercase())
+}

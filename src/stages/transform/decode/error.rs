@@ -1,0 +1,122 @@
+//! Why a body cannot be decoded. No text here quotes a value.
+
+use std::fmt;
+
+use super::Encoding;
+use crate::base::json::{self, MAX_DEPTH};
+
+/// Why a body cannot be decoded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("{encoding}: the decoded body is larger than transform.max_decoded_bytes ({limit})")]
+    TooLarge { encoding: Encoding, limit: usize },
+    #[error("{encoding}: the body is empty")]
+    Empty { encoding: Encoding },
+    #[error("{encoding}: {failure}")]
+    Invalid {
+        encoding: Encoding,
+        failure: Failure,
+    },
+    /// The usual mistake: `decode` does not name what the producer sends.
+    #[error("{encoding}: {failure}; the body looks like {actual}")]
+    OtherEncoding {
+        encoding: Encoding,
+        failure: Failure,
+        actual: &'static str,
+    },
+}
+
+impl DecodeError {
+    pub(super) fn new(encoding: Encoding, input: &[u8], limit: usize, failure: Failure) -> Self {
+        if failure.cause == Cause::TooLarge {
+            return Self::TooLarge { encoding, limit };
+        }
+        let actual = match input {
+            [] if encoding != Encoding::Protobuf => return Self::Empty { encoding },
+            [0x1f, 0x8b, ..] if encoding != Encoding::Gzip => "gzip",
+            [0x28, 0xb5, 0x2f, 0xfd, ..] if encoding != Encoding::Zstd => "zstd",
+            [b'{' | b'[', ..] if json::strict(input).is_some() => "JSON",
+            _ => return Self::Invalid { encoding, failure },
+        };
+        Self::OtherEncoding {
+            encoding,
+            failure,
+            actual,
+        }
+    }
+}
+
+/// A cause and its position in the input of a step.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(super) cause: Cause,
+    /// The number of bytes before the item.
+    pub(super) offset: usize,
+    /// The full name of a Protobuf field, from the schema.
+    pub(super) field: Option<String>,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} at offset {}", self.cause, self.offset)?;
+        match &self.field {
+            Some(field) => write!(formatter, " (field {field})"),
+            None => Ok(()),
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Cause {
+    #[error("too much output")]
+    TooLarge,
+    #[error("more than {MAX_DEPTH} levels of nesting")]
+    TooDeep,
+    #[error("the body ends inside the value")]
+    Truncated,
+    #[error("invalid encoding")]
+    Malformed,
+    #[error("trailing bytes after the value")]
+    TrailingBytes,
+    /// The text of the library, which is one of a fixed list.
+    #[error("{0}")]
+    Decompression(String),
+    #[error("a string that is not UTF-8")]
+    NotUtf8,
+    #[error("JSON cannot express the NaN or infinity")]
+    NotFinite,
+    #[error("JSON cannot express the undefined or simple value")]
+    SimpleValue,
+    #[error("a number out of range")]
+    OutOfRange,
+    #[error("a time that is invalid or outside the years 1 to 9999")]
+    InvalidTime,
+    #[error("an invalid duration")]
+    InvalidDuration,
+    #[error("a map key that is neither a string nor an integer")]
+    KeyType,
+    #[error("a duplicate map key")]
+    DuplicateKey,
+    #[error("unsupported extension type {0}")]
+    Extension(i8),
+    #[error("unsupported tag {0}")]
+    Tag(u64),
+    #[error("invalid content of tag {0}")]
+    TagContent(u64),
+    #[error("a wire type that does not match the schema")]
+    WireType,
+    #[error("a required field is missing from the message")]
+    MissingField,
+    #[error("the schema lacks the type of the Any")]
+    UnknownAnyType,
+}
+
+impl Cause {
+    pub(super) const fn at(self, offset: usize) -> Failure {
+        Failure {
+            cause: self,
+            offset,
+            field: None,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds duplicate keys in the maps of MessagePack and CBOR. Readers of JSON would drop one value.
+
+use std::ops::Range;
+
+use serde::Serialize;
+
+use super::error::{Cause, Failure};
+use super::writer::Writer;
+
+/// The keys of the maps that are open, innermost last.
+#[derive(Default)]
+pub(super) struct Keys(Vec<Key>);
+
+struct Key {
+    /// Where the key is in the output. So the integer 1 and the string "1" are the same key.
+    written: Range<usize>,
+    /// Where it is in the input.
+    offset: usize,
+}
+
+impl Keys {
+    /// Begins a map. The result is for [`Self::close`].
+    pub(super) const fn open(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn write(
+        &mut self,
+        json: &mut Writer,
+        key: impl Serialize,
+        offset: usize,
+    ) -> Result<(), Cause> {
+        json.item()?;
+        let start = json.written().len();
+        json.value(key)?;
+        self.0.push(Key {
+            written: start..json.written().len(),
+            offset,
+        });
+        json.raw(":")
+    }
+
+    /// Ends a map, and checks its keys.
+    pub(super) fn close(&mut self, json: &Writer, first: usize) -> Result<(), Failure> {
+        let text = |key: &Key| json.written().get(key.written.clone());
+        let keys = self.0.get_mut(first..).unwrap_or_default();
+        keys.sort_unstable_by_key(|key| (text(key), key.offset));
+        for (earlier, later) in keys.iter().zip(keys.iter().skip(1)) {
+            if text(earlier) == text(later) {
+                return Err(Cause::DuplicateKey.at(later.offset));
+            }
+        }
+        self.0.truncate(first);
+        Ok(())
+    }
+}

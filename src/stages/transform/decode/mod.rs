@@ -1,0 +1,152 @@
+//! The first step of a rule: decompresses a body, and converts MessagePack, CBOR or Protobuf to JSON.
+//!
+//! No decoder builds a tree of values. Each writes its output as it reads, and stops at the size
+//! limit, so a small message cannot take much memory. A value that JSON cannot express is an error.
+
+mod cbor;
+mod compression;
+mod error;
+mod keys;
+mod msgpack;
+mod protobuf;
+mod reader;
+mod settings;
+mod time;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::fmt;
+
+pub(crate) use self::error::DecodeError;
+use self::error::Failure;
+use self::protobuf::MessageType;
+pub(crate) use self::protobuf::{SchemaError, UnknownFields};
+pub(crate) use self::settings::{DecodeSettings, Encoding, ProtobufSettings};
+use crate::base::text::counted;
+
+/// The steps of one rule's `decode`.
+#[derive(Debug)]
+pub(crate) struct Decoder {
+    steps: Vec<Step>,
+    /// The most bytes that a step may produce.
+    limit: usize,
+}
+
+#[derive(Debug)]
+enum Step {
+    Gzip,
+    Zstd,
+    Msgpack,
+    Cbor,
+    Protobuf(MessageType),
+}
+
+/// A body after the last step.
+pub(crate) struct Decoded {
+    /// Strict JSON, unless all steps only decompress.
+    pub(crate) body: Vec<u8>,
+    /// The Protobuf fields that `body` lacks because the schema does not have them.
+    pub(crate) unknown_fields: Option<UnknownFields>,
+}
+
+impl Decoded {
+    /// Shows the body, so it is for `jetsink explain` and not for the log.
+    pub(crate) const fn display(&self) -> impl fmt::Display {
+        DisplayDecoded(self)
+    }
+}
+
+struct DisplayDecoded<'a>(&'a Decoded);
+
+impl fmt::Display for DisplayDecoded<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match str::from_utf8(&self.0.body) {
+            Ok(text) => formatter.write_str(text)?,
+            Err(_) => formatter.write_str(&counted(self.0.body.len(), "byte"))?,
+        }
+        match &self.0.unknown_fields {
+            Some(unknown) => write!(formatter, ", without {unknown}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Decoder {
+    /// Reads the Protobuf schema, if a step needs one.
+    pub(crate) fn open(settings: &DecodeSettings) -> Result<Self, SchemaError> {
+        let mut steps = Vec::new();
+        for encoding in &settings.encodings {
+            steps.push(match encoding {
+                Encoding::Gzip => Step::Gzip,
+                Encoding::Zstd => Step::Zstd,
+                Encoding::Msgpack => Step::Msgpack,
+                Encoding::Cbor => Step::Cbor,
+                Encoding::Protobuf => Step::Protobuf(MessageType::load(&settings.protobuf)?),
+            });
+        }
+        Ok(Self {
+            steps,
+            limit: settings.limit,
+        })
+    }
+
+    pub(crate) fn decode(&self, body: &[u8]) -> Result<Decoded, DecodeError> {
+        let mut body = Cow::Borrowed(body);
+        let mut unknown_fields = None;
+        for step in &self.steps {
+            let decoded = step
+                .decode(&body, self.limit)
+                .map_err(|failure| DecodeError::new(step.encoding(), &body, self.limit, failure))?;
+            body = Cow::Owned(decoded.body);
+            unknown_fields = decoded.unknown_fields;
+        }
+        let mut body = body.into_owned();
+        // The limits of a batch count the length of a body, not its capacity.
+        body.shrink_to_fit();
+        Ok(Decoded {
+            body,
+            unknown_fields,
+        })
+    }
+}
+
+/// The encodings, in their order.
+impl fmt::Display for Decoder {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut separator = "";
+        for step in &self.steps {
+            write!(formatter, "{separator}{}", step.encoding())?;
+            separator = ", ";
+        }
+        Ok(())
+    }
+}
+
+impl Step {
+    fn decode(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {
+        let body = match self {
+            Self::Gzip => compression::gzip(input, limit)?,
+            Self::Zstd => compression::zstd(input, limit)?,
+            Self::Msgpack => msgpack::to_json(input, limit)?,
+            Self::Cbor => cbor::to_json(input, limit)?,
+            Self::Protobuf(message_type) => return message_type.to_json(input, limit),
+        };
+        Ok(Decoded {
+            body,
+            unknown_fields: None,
+        })
+    }
+
+    const fn encoding(&self) -> Encoding {
+        match self {
+            Self::Gzip => Encoding::Gzip,
+            Self::Zstd => Encoding::Zstd,
+            Self::Msgpack => Encoding::Msgpack,
+            Self::Cbor => Encoding::Cbor,
+            Self::Protobuf(_) => Encoding::Protobuf,
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! MessagePack to JSON.
+
+use rmp::{Marker, decode};
+
+use super::error::{Cause, Failure};
+use super::keys::Keys;
+use super::reader::Reader;
+use super::time;
+use super::writer::Writer;
+
+/// The only extension type that the specification defines.
+const TIMESTAMP: i8 = -1;
+
+pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut converter = Converter {
+        input: Reader::new(input),
+        json: Writer::new(limit),
+        keys: Keys::default(),
+    };
+    converter.value()?;
+    if !converter.input.is_empty() {
+        return Err(Cause::TrailingBytes.at(converter.input.offset()));
+    }
+    Ok(converter.json.finish())
+}
+
+/// A value, or the head of one that contains others.
+enum Item<'body> {
+    Nil,
+    Boolean(bool),
+    Integer(i128),
+    Float(f64),
+    Text(&'body str),
+    Binary(&'body [u8]),
+    Extension(i8, Reader<'body>),
+    Array(u32),
+    Map(u32),
+}
+
+struct Converter<'body> {
+    input: Reader<'body>,
+    json: Writer,
+    keys: Keys,
+}
+
+impl Converter<'_> {
+    fn value(&mut self) -> Result<(), Failure> {
+        let offset = self.input.offset();
+        let here = |cause: Cause| cause.at(offset);
+        let written = match read_item(&mut self.input).map_err(here)? {
+            Item::Nil => self.json.raw("null"),
+            Item::Boolean(value) => self.json.value(value),
+            Item::Integer(number) => self.json.value(number),
+            Item::Float(number) => self.json.float(number),
+            Item::Text(text) => self.json.value(text),
+            Item::Binary(bytes) => self.json.base64(bytes),
+            Item::Extension(TIMESTAMP, data) => {
+                timestamp(data).and_then(|time| self.json.value(time))
+            }
+            Item::Extension(other, _) => Err(Cause::Extension(other)),
+            Item::Array(length) => {
+                self.json.open("[").map_err(here)?;
+                for _ in 0..length {
+                    self.json.item().map_err(here)?;
+                    self.value()?;
+                }
+                self.json.close("]")
+            }
+            Item::Map(length) => {
+                self.json.open("{").map_err(here)?;
+                let first = self.keys.open();
+                for _ in 0..length {
+                    self.key()?;
+                    self.value()?;
+                }
+                self.keys.close(&self.json, first)?;
+                self.json.close("}")
+            }
+        };
+        written.map_err(here)
+    }
+
+    fn key(&mut self) -> Result<(), Failure> {
+        let offset = self.input.offset();
+        let written = match read_item(&mut self.input) {
+            Ok(Item::Text(text)) => self.keys.write(&mut self.json, text, offset),
+            Ok(Item::Integer(number)) => {
+                self.keys
+                    .write(&mut self.json, format_args!("{number}"), offset)
+            }
+            Ok(_) => Err(Cause::KeyType),
+            Err(cause) => Err(cause),
+        };
+        written.map_err(|cause| cause.at(offset))
+    }
+}
+
+fn read_item<'body>(input: &mut Reader<'body>) -> Result<Item<'body>, Cause> {
+    Ok(match Marker::from_u8(input.peek()?) {
+        Marker::Reserved => return Err(Cause::Malformed),
+        Marker::Null => {
+            complete(decode::read_nil(input))?;
+            Item::Nil
+        }
+        Marker::True | Marker::False => Item::Boolean(complete(decode::read_bool(input))?),
+        Marker::FixPos(_)
+        | Marker::FixNeg(_)
+        | Marker::U8
+        | Marker::U16
+        | Marker::U32
+        | Marker::U64
+        | Marker::I8
+        | Marker::I16
+        | Marker::I32
+        | Marker::I64 => Item::Integer(complete(decode::read_int(input))?),
+        // Some encoders write a double as a float if that loses nothing, so all digits count.
+        Marker::F32 => Item::Float(complete(decode::read_f32(input))?.into()),
+        Marker::F64 => Item::Float(complete(decode::read_f64(input))?),
+        Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
+            let length = complete(decode::read_str_len(input))?;
+            Item::Text(input.split(length)?.text()?)
+        }
+        Marker::Bin8 | Marker::Bin16 | Marker::Bin32 => {
+            let length = complete(decode::read_bin_len(input))?;
+            Item::Binary(input.split(length)?.rest())
+        }
+        Marker::FixExt1
+        | Marker::FixExt2
+        | Marker::FixExt4
+        | Marker::FixExt8
+        | Marker::FixExt16
+        | Marker::Ext8
+        | Marker::Ext16
+        | Marker::Ext32 => {
+            let head = complete(decode::read_ext_meta(input))?;
+            Item::Extension(head.typeid, input.split(head.size)?)
+        }
+        Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => {
+            Item::Array(complete(decode::read_array_len(input))?)
+        }
+        Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => {
+            Item::Map(complete(decode::read_map_len(input))?)
+        }
+    })
+}
+
+/// The marker has chosen the function that reads, so that can fail only at the end of the input.
+fn complete<T, E>(read: Result<T, E>) -> Result<T, Cause> {
+    read.map_err(|_| Cause::Truncated)
+}
+
+fn timestamp(mut data: Reader<'_>) -> Result<String, Cause> {
+    match data.rest().len() {
+        4 => time::rfc3339(u32::from_be_bytes(data.array()?).into(), 0),
+        8 => {
+            // 30 bits of nanoseconds, then 34 bits of seconds.
+            let both = u64::from_be_bytes(data.array()?);
+            let seconds = both & ((1 << 34) - 1);
+            time::rfc3339(seconds.cast_signed(), both >> 34)
+        }
+        12 => {
+            let nanos = u32::from_be_bytes(data.array()?);
+            time::rfc3339(i64::from_be_bytes(data.array()?), nanos)
+        }
+        _ => Err(Cause::InvalidTime),
+    }
+}

@@ -1,0 +1,85 @@
+//! Where the fields of the open messages are in the body.
+//!
+//! On the wire, fields come in any order and any number of times. JSON needs all occurrences of a
+//! field together, so a message is indexed before it is written.
+
+use std::ops::Range;
+
+use crate::stages::transform::decode::error::Cause;
+
+/// A stack: the occurrences of a nested message lie above those of its parent.
+pub(super) struct Index {
+    occurrences: Vec<Occurrence>,
+    capacity: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Occurrence {
+    number: u32,
+    offset: u32,
+}
+
+/// Positions in the index: the occurrences of one message, or of one of its fields.
+pub(super) type Span = Range<usize>;
+
+impl Index {
+    /// An item of an array takes two bytes of JSON or more, so a body with more occurrences than
+    /// half of the limit is too large.
+    pub(super) const fn new(output_limit: usize) -> Self {
+        Self {
+            occurrences: Vec::new(),
+            capacity: output_limit / 2,
+        }
+    }
+
+    /// Begins a message. The result is for [`Self::sort`] and [`Self::close`].
+    pub(super) const fn open(&self) -> usize {
+        self.occurrences.len()
+    }
+
+    pub(super) fn push(&mut self, number: u32, offset: usize) -> Result<(), Cause> {
+        if self.occurrences.len() >= self.capacity {
+            return Err(Cause::TooLarge);
+        }
+        let offset = offset.try_into().map_err(|_| Cause::TooLarge)?;
+        self.occurrences.push(Occurrence { number, offset });
+        Ok(())
+    }
+
+    /// Groups the occurrences of the innermost message by field. Those of a field keep their order.
+    pub(super) fn sort(&mut self, first: usize) -> Span {
+        let message = self.occurrences.get_mut(first..).unwrap_or_default();
+        message.sort_unstable();
+        first..self.occurrences.len()
+    }
+
+    pub(super) fn close(&mut self, first: usize) {
+        self.occurrences.truncate(first);
+    }
+
+    /// The occurrences of one field of a sorted message.
+    pub(super) fn field(&self, message: &Span, number: u32) -> Span {
+        let start = self.end_of(message, |occurrence| occurrence.number < number);
+        let end = self.end_of(message, |occurrence| occurrence.number <= number);
+        start..end
+    }
+
+    /// The occurrences of a field that come after all occurrences of another.
+    pub(super) fn after(&self, field: Span, other: Span) -> Span {
+        let Some(last) = self.occurrences.get(other).and_then(<[_]>::last) else {
+            return field;
+        };
+        self.end_of(&field, |occurrence| occurrence.offset < last.offset)..field.end
+    }
+
+    /// Where in the body an occurrence begins.
+    pub(super) fn offset(&self, position: usize) -> Option<usize> {
+        let occurrence = self.occurrences.get(position)?;
+        occurrence.offset.try_into().ok()
+    }
+
+    fn end_of(&self, span: &Span, is_before: impl Fn(&Occurrence) -> bool) -> usize {
+        let occurrences = self.occurrences.get(span.clone()).unwrap_or_default();
+        span.start + occurrences.partition_point(is_before)
+    }
+}

@@ -1,0 +1,65 @@
+//! Protobuf to JSON.
+//!
+//! prost-reflect supplies the descriptors, but its `DynamicMessage` is not used. That builds the
+//! whole message before any limit applies, follows an `Any` in an `Any` to any depth, truncates
+//! integers, and writes maps in a random order, so that a redelivered message would differ.
+
+mod converter;
+mod index;
+mod scalar;
+mod schema;
+mod sources;
+mod well_known;
+mod wire;
+
+use std::fmt;
+
+use prost_reflect::MessageDescriptor;
+
+use self::converter::Converter;
+pub(crate) use self::schema::SchemaError;
+use super::error::Failure;
+use super::{Decoded, ProtobufSettings};
+use crate::base::text::counted;
+
+/// The type of the bodies of a rule.
+pub(super) struct MessageType(MessageDescriptor);
+
+impl MessageType {
+    pub(super) fn load(settings: &ProtobufSettings) -> Result<Self, SchemaError> {
+        schema::load(settings).map(Self)
+    }
+
+    pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {
+        Converter::new(input, limit).convert(&self.0)
+    }
+}
+
+/// Shows only the name: a schema can be long.
+impl fmt::Debug for MessageType {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.0.full_name())
+    }
+}
+
+/// The fields of one body that the schema does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct UnknownFields {
+    pub(crate) count: usize,
+    /// The type of the message in which the first was found.
+    pub(crate) message: String,
+    /// The number of the first.
+    pub(crate) number: u32,
+}
+
+impl fmt::Display for UnknownFields {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "{} that the schema does not have, the first with number {} in {}",
+            counted(self.count, "field"),
+            self.number,
+            self.message
+        )
+    }
+}

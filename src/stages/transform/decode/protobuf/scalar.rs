@@ -1,0 +1,154 @@
+//! The values of Protobuf that are not messages.
+
+use prost_reflect::{EnumDescriptor, Kind};
+
+use super::wire::{WireValue, read_varint};
+use crate::stages::transform::decode::error::Cause;
+use crate::stages::transform::decode::reader::Reader;
+use crate::stages::transform::decode::writer::Writer;
+
+/// A value of a type that the keys of a map can have.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key<'body> {
+    Boolean(bool),
+    Signed(i64),
+    Unsigned(u64),
+    Text(&'body str),
+}
+
+impl<'body> Key<'body> {
+    /// A number that does not fit its type is an error. Other decoders drop the upper bits, which
+    /// changes the value when the producer's schema has a wider type.
+    pub(super) fn read(kind: &Kind, value: WireValue<'body>) -> Result<Self, Cause> {
+        use WireValue::{Delimited, Fixed32, Fixed64, Varint};
+
+        Ok(match (kind, value) {
+            (Kind::Bool, Varint(bits @ (0 | 1))) => Self::Boolean(bits == 1),
+            (Kind::Bool, Varint(_)) => return Err(Cause::OutOfRange),
+            (Kind::Int32, Varint(bits)) => {
+                Self::Signed(narrow::<i32, _>(bits.cast_signed())?.into())
+            }
+            (Kind::Int64, Varint(bits)) => Self::Signed(bits.cast_signed()),
+            (Kind::Sint32, Varint(bits)) => Self::Signed(narrow::<i32, _>(zigzag(bits))?.into()),
+            (Kind::Sint64, Varint(bits)) => Self::Signed(zigzag(bits)),
+            (Kind::Uint32, Varint(bits)) => Self::Unsigned(narrow::<u32, _>(bits)?.into()),
+            (Kind::Uint64, Varint(bits)) => Self::Unsigned(bits),
+            (Kind::Sfixed32, Fixed32(bytes)) => Self::Signed(i32::from_le_bytes(bytes).into()),
+            (Kind::Sfixed64, Fixed64(bytes)) => Self::Signed(i64::from_le_bytes(bytes)),
+            (Kind::Fixed32, Fixed32(bytes)) => Self::Unsigned(u32::from_le_bytes(bytes).into()),
+            (Kind::Fixed64, Fixed64(bytes)) => Self::Unsigned(u64::from_le_bytes(bytes)),
+            (Kind::String, Delimited(bytes)) => Self::Text(bytes.text()?),
+            _ => return Err(Cause::WireType),
+        })
+    }
+
+    pub(super) fn write_as_key(self, json: &mut Writer) -> Result<(), Cause> {
+        match self {
+            Self::Boolean(value) => json.key(format_args!("{value}")),
+            Self::Signed(number) => json.key(format_args!("{number}")),
+            Self::Unsigned(number) => json.key(format_args!("{number}")),
+            Self::Text(text) => json.key(text),
+        }
+    }
+
+    fn write(self, json: &mut Writer) -> Result<(), Cause> {
+        match self {
+            Self::Boolean(value) => json.value(value),
+            Self::Signed(number) => json.value(number),
+            Self::Unsigned(number) => json.value(number),
+            Self::Text(text) => json.value(text),
+        }
+    }
+}
+
+pub(super) fn write(kind: &Kind, value: WireValue<'_>, json: &mut Writer) -> Result<(), Cause> {
+    match (kind, value) {
+        (Kind::Float, WireValue::Fixed32(bytes)) => match f32::from_le_bytes(bytes) {
+            number if number.is_finite() => json.value(number),
+            number => json.value(name_of_non_finite(number.into())),
+        },
+        (Kind::Double, WireValue::Fixed64(bytes)) => match f64::from_le_bytes(bytes) {
+            number if number.is_finite() => json.value(number),
+            number => json.value(name_of_non_finite(number)),
+        },
+        (Kind::Bytes, WireValue::Delimited(bytes)) => json.base64(bytes.rest()),
+        (Kind::Enum(descriptor), WireValue::Varint(bits)) => {
+            write_enum(descriptor, narrow(bits.cast_signed())?, json)
+        }
+        _ => Key::read(kind, value)?.write(json),
+    }
+}
+
+/// The value of a field that is not on the wire. It also tells the wire type of the kind.
+pub(super) fn zero(kind: &Kind) -> WireValue<'static> {
+    match kind {
+        Kind::Bool
+        | Kind::Int32
+        | Kind::Int64
+        | Kind::Sint32
+        | Kind::Sint64
+        | Kind::Uint32
+        | Kind::Uint64
+        | Kind::Enum(_) => WireValue::Varint(0),
+        Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => WireValue::Fixed32([0; 4]),
+        Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => WireValue::Fixed64([0; 8]),
+        Kind::String | Kind::Bytes | Kind::Message(_) => WireValue::Delimited(Reader::default()),
+    }
+}
+
+/// Writes one occurrence of a repeated field: one item, or any number if they are packed.
+pub(super) fn write_items(
+    kind: &Kind,
+    value: WireValue<'_>,
+    json: &mut Writer,
+) -> Result<(), Cause> {
+    let mut packed = match (kind, value) {
+        (Kind::String | Kind::Bytes, _) => return write_item(kind, value, json),
+        (_, WireValue::Delimited(packed)) => packed,
+        _ => return write_item(kind, value, json),
+    };
+    while !packed.is_empty() {
+        let item = match zero(kind) {
+            WireValue::Varint(_) => WireValue::Varint(read_varint(&mut packed)?),
+            WireValue::Fixed32(_) => WireValue::Fixed32(packed.array()?),
+            WireValue::Fixed64(_) => WireValue::Fixed64(packed.array()?),
+            WireValue::Delimited(_) | WireValue::Group(_) => return Err(Cause::WireType),
+        };
+        write_item(kind, item, json)?;
+    }
+    Ok(())
+}
+
+fn write_item(kind: &Kind, value: WireValue<'_>, json: &mut Writer) -> Result<(), Cause> {
+    json.item()?;
+    write(kind, value, json)
+}
+
+fn write_enum(descriptor: &EnumDescriptor, number: i32, json: &mut Writer) -> Result<(), Cause> {
+    if descriptor.full_name() == "google.protobuf.NullValue" && number == 0 {
+        return json.raw("null");
+    }
+    match descriptor.get_value(number) {
+        Some(value) => json.value(value.name()),
+        None => json.value(number),
+    }
+}
+
+/// The spellings of the JSON mapping of Protobuf.
+fn name_of_non_finite(number: f64) -> &'static str {
+    if number.is_nan() {
+        "NaN"
+    } else if number > 0.0 {
+        "Infinity"
+    } else {
+        "-Infinity"
+    }
+}
+
+fn narrow<Narrow: TryFrom<Wide>, Wide>(number: Wide) -> Result<Narrow, Cause> {
+    number.try_into().map_err(|_| Cause::OutOfRange)
+}
+
+const fn zigzag(bits: u64) -> i64 {
+    (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed()
+}

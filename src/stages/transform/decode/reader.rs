@@ -1,0 +1,70 @@
+//! Reads a part of a body, and knows its position in the whole.
+
+use std::io;
+
+use super::error::Cause;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Reader<'body> {
+    rest: &'body [u8],
+    /// The offset of `rest` in the body.
+    offset: usize,
+}
+
+impl<'body> Reader<'body> {
+    pub(super) const fn new(body: &'body [u8]) -> Self {
+        Self {
+            rest: body,
+            offset: 0,
+        }
+    }
+
+    pub(super) const fn offset(&self) -> usize {
+        self.offset
+    }
+
+    pub(super) const fn rest(&self) -> &'body [u8] {
+        self.rest
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    pub(super) fn text(&self) -> Result<&'body str, Cause> {
+        str::from_utf8(self.rest).map_err(|_| Cause::NotUtf8)
+    }
+
+    pub(super) fn peek(&self) -> Result<u8, Cause> {
+        self.rest.first().copied().ok_or(Cause::Truncated)
+    }
+
+    /// Splits off the next bytes. Nothing is allocated for a length that the input only claims.
+    pub(super) fn split(&mut self, length: impl TryInto<usize>) -> Result<Self, Cause> {
+        let length = length.try_into().map_err(|_| Cause::Truncated)?;
+        let (head, rest) = self.rest.split_at_checked(length).ok_or(Cause::Truncated)?;
+        let head = Self {
+            rest: head,
+            offset: self.offset,
+        };
+        self.rest = rest;
+        self.offset += length;
+        Ok(head)
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Cause> {
+        let (head, rest) = self.rest.split_first_chunk().ok_or(Cause::Truncated)?;
+        self.rest = rest;
+        self.offset += N;
+        Ok(*head)
+    }
+}
+
+/// For the library that reads MessagePack.
+impl io::Read for Reader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.rest.read(buffer)?;
+        self.offset += length;
+        Ok(length)
+    }
+}

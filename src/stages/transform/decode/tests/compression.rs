@@ -1,0 +1,83 @@
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use super::{LIMIT, decoder, outcome};
+use crate::stages::transform::decode::Encoding;
+
+fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(body).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// A frame with the body `{}` that asks for a window of 2 to this power.
+fn zstd_with_window(window_log: u8) -> Vec<u8> {
+    let descriptor = (window_log - 10) << 3;
+    vec![
+        0x28, 0xb5, 0x2f, 0xfd, 0, descriptor, 0x11, 0, 0, b'{', b'}',
+    ]
+}
+
+#[test]
+fn damaged_gzip_is_refused() {
+    let whole = gzip(b"{}");
+    let mut wrong_checksum = whole.clone();
+    wrong_checksum[whole.len() - 5] ^= 1;
+    for (body, expected) in [
+        (&b""[..], "the body is empty"),
+        (
+            &whole[..whole.len() - 1],
+            "unexpected end of file at offset",
+        ),
+        (&wrong_checksum, "matching checksum at offset"),
+        (
+            &[&whole[..], b"trailing text"].concat(),
+            "invalid gzip header at offset",
+        ),
+        (br#"{"order":17}"#, "; the body looks like JSON"),
+        (&zstd_with_window(10), "; the body looks like zstd"),
+    ] {
+        // The checksum counts also for a body of exactly the limit.
+        let error = outcome(&decoder(Encoding::Gzip, 2), body);
+        assert!(
+            error.starts_with("gzip: ") && error.contains(expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn damaged_zstd_is_refused() {
+    let whole = zstd_with_window(10);
+    for (body, expected) in [
+        (&b""[..], "the body is empty"),
+        (&whole[..whole.len() - 1], "incomplete frame at offset 10"),
+        (
+            &[&whole[..], b"trailing text"].concat(),
+            "unknown frame descriptor at offset 11",
+        ),
+        (&gzip(b"{}"), "; the body looks like gzip"),
+    ] {
+        let error = outcome(&decoder(Encoding::Zstd, LIMIT), body);
+        assert!(
+            error.starts_with("zstd: ") && error.contains(expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_zstd_window_may_have_8_mib_or_the_size_of_the_limit() {
+    let refused = "zstd: frame requires too much memory for decoding at offset 0";
+    for (window_log, limit, expected) in [
+        (23, 2, "{}"),
+        (24, LIMIT, refused),
+        (24, 16 << 20, "{}"),
+        (31, LIMIT, refused),
+    ] {
+        let decoder = decoder(Encoding::Zstd, limit);
+        assert_eq!(outcome(&decoder, &zstd_with_window(window_log)), expected);
+    }
+}

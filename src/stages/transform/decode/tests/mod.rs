@@ -1,0 +1,55 @@
+mod compression;
+mod formats;
+mod properties;
+mod protobuf;
+mod schemas;
+mod vectors;
+
+use std::path::{Path, PathBuf};
+
+use super::{DecodeSettings, Decoder, Encoding, ProtobufSettings, SchemaError};
+
+const LIMIT: usize = 1 << 20;
+
+/// A file in tests/decoding.
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/decoding")
+        .join(name)
+}
+
+fn descriptor_set(message: &str) -> ProtobufSettings {
+    ProtobufSettings {
+        message: Some(message.to_owned()),
+        descriptor_file: Some(fixture("schema.binpb")),
+        ..ProtobufSettings::default()
+    }
+}
+
+fn open(
+    encodings: &[Encoding],
+    protobuf: &ProtobufSettings,
+    limit: usize,
+) -> Result<Decoder, SchemaError> {
+    Decoder::open(&DecodeSettings {
+        encodings: encodings.to_vec(),
+        protobuf: protobuf.clone(),
+        limit,
+    })
+}
+
+fn decoder(encoding: Encoding, limit: usize) -> Decoder {
+    open(&[encoding], &ProtobufSettings::default(), limit).unwrap()
+}
+
+fn protobuf_decoder(message: &str) -> Decoder {
+    open(&[Encoding::Protobuf], &descriptor_set(message), LIMIT).unwrap()
+}
+
+/// The decoded text, or that of the error.
+fn outcome(decoder: &Decoder, body: &[u8]) -> String {
+    match decoder.decode(body) {
+        Ok(decoded) => String::from_utf8(decoded.body).unwrap(),
+        Err(error) => error.to_string(),
+    }
+}

@@ -1,0 +1,109 @@
+//! Writes JSON up to a limit of size and of nesting.
+
+use std::io;
+
+use base64::display::Base64Display;
+use base64::prelude::BASE64_STANDARD;
+use serde::Serialize;
+
+use super::error::Cause;
+use crate::base::json::MAX_DEPTH;
+
+/// Saves the first reallocations of a usual body.
+const INITIAL_CAPACITY: usize = 1024;
+
+pub(super) struct Writer {
+    json: Vec<u8>,
+    limit: usize,
+    depth: usize,
+}
+
+impl Writer {
+    pub(super) fn new(limit: usize) -> Self {
+        Self {
+            json: Vec::with_capacity(INITIAL_CAPACITY),
+            limit,
+            depth: 0,
+        }
+    }
+
+    pub(super) fn written(&self) -> &[u8] {
+        &self.json
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        self.json
+    }
+
+    /// Writes text that is JSON already.
+    pub(super) fn raw(&mut self, json: &str) -> Result<(), Cause> {
+        self.append(json.as_bytes())
+    }
+
+    /// Writes a string, an integer or a boolean.
+    pub(super) fn value(&mut self, value: impl Serialize) -> Result<(), Cause> {
+        serde_json::to_writer(self, &value).map_err(|_| Cause::TooLarge)
+    }
+
+    pub(super) fn float(&mut self, number: f64) -> Result<(), Cause> {
+        // serde_json would write `null`.
+        if !number.is_finite() {
+            return Err(Cause::NotFinite);
+        }
+        self.value(number)
+    }
+
+    pub(super) fn base64(&mut self, bytes: &[u8]) -> Result<(), Cause> {
+        let text = Base64Display::new(bytes, &BASE64_STANDARD);
+        self.value(format_args!("{text}"))
+    }
+
+    /// Begins an object or an array.
+    pub(super) fn open(&mut self, bracket: &str) -> Result<(), Cause> {
+        self.depth += 1;
+        if self.depth > MAX_DEPTH {
+            return Err(Cause::TooDeep);
+        }
+        self.raw(bracket)
+    }
+
+    pub(super) fn close(&mut self, bracket: &str) -> Result<(), Cause> {
+        self.depth -= 1;
+        self.raw(bracket)
+    }
+
+    /// Begins an item of an array: writes a comma unless it is the first.
+    pub(super) fn item(&mut self) -> Result<(), Cause> {
+        match self.json.last() {
+            Some(b'[' | b'{') => Ok(()),
+            _ => self.raw(","),
+        }
+    }
+
+    /// Begins a member of an object. The key must serialize as a string.
+    pub(super) fn key(&mut self, key: impl Serialize) -> Result<(), Cause> {
+        self.item()?;
+        self.value(key)?;
+        self.raw(":")
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Cause> {
+        if bytes.len() > self.limit - self.json.len() {
+            return Err(Cause::TooLarge);
+        }
+        self.json.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+impl io::Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.append(bytes)
+            .map_err(|_| io::ErrorKind::FileTooLarge)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
