@@ -56,7 +56,10 @@ pub(super) fn validate(
         let signature = &sections.message_authenticity.headers;
         sections.transform.read(signature, checks)
     });
-    let dead_letter = dead_letter(&sections, &mut run);
+    let dead_letter = dead_letter(&sections, &mut run).map(|letters| PublisherSettings {
+        has_transform: !transform.is_off(),
+        ..letters
+    });
     let sink = Box::new(sink(&sections, instance, &mut run));
     run.section("", |checks| {
         check_batches(&sections, checks);

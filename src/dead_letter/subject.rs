@@ -6,6 +6,13 @@ use crate::base::reason::{ReasonCode, Stage};
 use crate::base::subject::{SubjectError, SubjectPattern};
 use crate::delivery::Rejection;
 
+/// The reasons that only a transform gives.
+const TRANSFORM_REASONS: [ReasonCode; 3] = [
+    ReasonCode::DecodeFailed,
+    ReasonCode::ExpressionFailed,
+    ReasonCode::PathMismatch,
+];
+
 /// The subjects of the dead letters of one durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LetterSubject {
@@ -13,6 +20,7 @@ pub struct LetterSubject {
     tokens: Vec<SubjectToken>,
     stream: String,
     consumer: String,
+    has_transform: bool,
 }
 
 impl LetterSubject {
@@ -24,6 +32,17 @@ impl LetterSubject {
             tokens: tokens.to_vec(),
             stream: stream.to_owned(),
             consumer: consumer.to_owned(),
+            has_transform: false,
+        }
+    }
+
+    /// Says whether a transform can reject messages. Without one, a stream need not capture the
+    /// subjects of its stage and reasons.
+    #[must_use]
+    pub(crate) fn with_transform(self, has_transform: bool) -> Self {
+        Self {
+            has_transform,
+            ..self
         }
     }
 
@@ -44,11 +63,15 @@ impl LetterSubject {
     /// Every subject that a dead letter can get. There is more than one only if stage or reason are tokens.
     #[must_use]
     pub fn all(&self) -> Vec<String> {
-        let every = Stage::ALL.iter().flat_map(|stage| {
-            ReasonCode::ALL
-                .iter()
-                .map(|reason| self.with(Some((*stage, *reason))))
-        });
+        let pairs = Stage::ALL
+            .iter()
+            .flat_map(|stage| ReasonCode::ALL.iter().map(|reason| (*stage, *reason)));
+        let every = pairs
+            .filter(|(stage, reason)| {
+                self.has_transform
+                    || (*stage != Stage::Transform && !TRANSFORM_REASONS.contains(reason))
+            })
+            .map(|pair| self.with(Some(pair)));
         let mut every: Vec<_> = every.collect();
         every.sort_unstable();
         every.dedup();
@@ -101,7 +124,10 @@ mod tests {
         );
         let pattern = subject.pattern().unwrap();
         assert_eq!(pattern.as_str(), "dlq.*.a%3E%C3%BC%25.*.OR%2ED%2A");
-        let all = subject.all();
+        let names_transform =
+            |one: &String| one.contains("transform") || one.contains("expression");
+        assert!(!subject.all().iter().any(names_transform));
+        let all = subject.clone().with_transform(true).all();
         assert_eq!(all.len(), Stage::ALL.len() * ReasonCode::ALL.len());
         assert!(all.contains(&subject.of(&rejection)));
         for one in &all {

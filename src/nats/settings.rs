@@ -456,6 +456,9 @@ pub struct PublisherSettings {
     /// The content of a dead letter.
     #[serde(flatten)]
     pub record: RecordSettings,
+    /// Whether `[transform]` has rules, whose dead letters can have further subjects. Not a key.
+    #[serde(skip)]
+    pub has_transform: bool,
 }
 
 /// Advisories: they name the messages that exceeded `max_deliver` (`[dead_letter]`).
@@ -482,6 +485,7 @@ impl Default for PublisherSettings {
             timeout: Duration::from_secs(5),
             advisories: AdvisorySettings::default(),
             record: RecordSettings::default(),
+            has_transform: false,
         }
     }
 }
@@ -507,7 +511,9 @@ impl PublisherSettings {
     /// All subjects of this durable's dead letters.
     #[must_use]
     pub fn all(&self, stream: &str, consumer: &str) -> Vec<String> {
-        LetterSubject::new(&self.subject, &self.subject_tokens, stream, consumer).all()
+        LetterSubject::new(&self.subject, &self.subject_tokens, stream, consumer)
+            .with_transform(self.has_transform)
+            .all()
     }
 
     /// Finds values that are wrong.

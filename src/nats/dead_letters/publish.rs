@@ -56,7 +56,8 @@ impl NatsPublisher {
                 &settings.subject_tokens,
                 &names.stream,
                 &names.consumer,
-            ),
+            )
+            .with_transform(settings.has_transform),
             settings,
             stream: RwLock::new(Arc::new(stream)),
             looked_on: AtomicU64::new(0),
