@@ -30,7 +30,7 @@ use crate::stages::{Gate, GateSettings};
 /// There are warnings, and no refusals.
 const EXIT_WARNINGS: u8 = 2;
 /// Deadline of one request. The server does not answer a request that it denies, and the whole check should end soon.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -210,7 +210,7 @@ async fn look(
     let connection = super::connect(&mut settings, "check", Arc::new(())).await?;
 
     let mut plan = plan(&settings);
-    let reader = FactsReader::new(&connection, PATIENCE);
+    let reader = FactsReader::new(&connection, REQUEST_TIMEOUT);
     if let Some(letters) = &mut plan.dead_letters
         && letters.stream.is_none()
     {
@@ -231,7 +231,7 @@ async fn look(
     // Requests that only `check` sends come after the trials. So a denial of such a request is not reported as a permission that
     // the daemon lacks.
     let permissions = needed(&plan, For::Daemon);
-    let trials = try_permissions(&connection, &plan, permissions, PATIENCE).await;
+    let trials = try_permissions(&connection, &plan, permissions, REQUEST_TIMEOUT).await;
     let mut facts = reader.read(&settings.consumer, &plan, trials).await;
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;

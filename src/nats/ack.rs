@@ -34,7 +34,7 @@ pub struct NatsAcker {
     knows_term_reasons: bool,
 }
 
-enum Answer {
+enum AckResponse {
     Confirmed,
     Silent,
     /// Nothing listens on the reply subject: the durable is gone, or has no leader at the moment.
@@ -121,9 +121,9 @@ impl NatsAcker {
                 }
                 Next::Acknowledge(position) => {
                     match self.acknowledge_up_to(cumulative, position).await {
-                        Answer::Confirmed => cumulative.acknowledged(position),
-                        Answer::NobodyListens => return Settled::Gone(settlements),
-                        Answer::Silent => return Settled::Unconfirmed(settlements),
+                        AckResponse::Confirmed => cumulative.acknowledged(position),
+                        AckResponse::NobodyListens => return Settled::Gone(settlements),
+                        AckResponse::Silent => return Settled::Unconfirmed(settlements),
                     }
                 }
             }
@@ -131,26 +131,27 @@ impl NatsAcker {
     }
 
     /// `NobodyListens`: the binding has ended.
-    async fn acknowledge_up_to(&self, cumulative: &Cumulative, position: Position) -> Answer {
+    async fn acknowledge_up_to(&self, cumulative: &Cumulative, position: Position) -> AckResponse {
         let info = self
             .bound
             .connection
             .link
             .timeout(VERIFICATION, self.bound.guard.ask());
         let Some(Ok(info)) = info.await else {
-            return Answer::Silent;
+            return AckResponse::Silent;
         };
         if !self.bound.guard.is_same(&info) || !cumulative.take_floor(&info.ack_floor) {
             cumulative.end();
-            return Answer::NobodyListens;
+            return AckResponse::NobodyListens;
         }
         if info.ack_floor.stream_seq >= position.message {
-            return Answer::Confirmed;
+            return AckResponse::Confirmed;
         }
         let reply = reply::rebuilt(&self.bound.names, position.message, position.delivery);
         match self.request(&reply, ACK).await {
-            Answer::NobodyListens if !self.is_over().await => Answer::Silent,
-            answer @ (Answer::Confirmed | Answer::Silent | Answer::NobodyListens) => answer,
+            AckResponse::NobodyListens if !self.is_over().await => AckResponse::Silent,
+            answer
+            @ (AckResponse::Confirmed | AckResponse::Silent | AckResponse::NobodyListens) => answer,
         }
     }
 
@@ -205,9 +206,9 @@ impl NatsAcker {
             return Settled::Unconfirmed(settlements);
         }
         match answer {
-            Answer::Confirmed => Settled::Done,
-            Answer::NobodyListens if self.is_over().await => Settled::Gone(settlements),
-            Answer::Silent | Answer::NobodyListens => Settled::Unconfirmed(settlements),
+            AckResponse::Confirmed => Settled::Done,
+            AckResponse::NobodyListens if self.is_over().await => Settled::Gone(settlements),
+            AckResponse::Silent | AckResponse::NobodyListens => Settled::Unconfirmed(settlements),
         }
     }
 
@@ -219,10 +220,10 @@ impl NatsAcker {
             .collect();
         let requests = stream::iter(bodies)
             .map(|(reply, payload)| async move { self.request(&reply, payload).await });
-        let answers: Vec<Answer> = requests.buffered(PIPELINE).collect().await;
+        let answers: Vec<AckResponse> = requests.buffered(PIPELINE).collect().await;
         if answers
             .iter()
-            .any(|answer| matches!(answer, Answer::NobodyListens))
+            .any(|answer| matches!(answer, AckResponse::NobodyListens))
             && self.is_over().await
         {
             return Settled::Gone(settlements);
@@ -230,7 +231,7 @@ impl NatsAcker {
         let silent = settlements
             .into_iter()
             .zip(answers)
-            .filter(|(_, answer)| !matches!(answer, Answer::Confirmed));
+            .filter(|(_, answer)| !matches!(answer, AckResponse::Confirmed));
         let silent: Vec<Settlement> = silent.map(|(settlement, _)| settlement).collect();
         if silent.is_empty() {
             Settled::Done
@@ -239,9 +240,9 @@ impl NatsAcker {
         }
     }
 
-    async fn request(&self, reply: &Bytes, payload: Bytes) -> Answer {
+    async fn request(&self, reply: &Bytes, payload: Bytes) -> AckResponse {
         let Ok(subject) = Subject::try_from(reply::of_message(reply)) else {
-            return Answer::Silent;
+            return AckResponse::Silent;
         };
         let request = Request::new().payload(payload).timeout(None);
         let connection = &self.bound.connection;
@@ -254,12 +255,12 @@ impl NatsAcker {
             .await
         {
             Some(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => {
-                Answer::Confirmed
+                AckResponse::Confirmed
             }
             Some(Err(error)) if error.kind() == RequestErrorKind::NoResponders => {
-                Answer::NobodyListens
+                AckResponse::NobodyListens
             }
-            Some(Ok(_) | Err(_)) | None => Answer::Silent,
+            Some(Ok(_) | Err(_)) | None => AckResponse::Silent,
         }
     }
 
@@ -347,8 +348,10 @@ impl Acker for NatsAcker {
             // The server handles them in order, so this confirmation covers all of them if the connection is still the same.
             match last.filter(|_| confirm != Confirm::Nothing) {
                 Some(last) => {
-                    matches!(self.request(last, IN_PROGRESS).await, Answer::Confirmed)
-                        && self.bound.connection.connects() == connection
+                    matches!(
+                        self.request(last, IN_PROGRESS).await,
+                        AckResponse::Confirmed
+                    ) && self.bound.connection.connects() == connection
                 }
                 None => true,
             }

@@ -25,7 +25,7 @@ use crate::pipeline::{self, wanted_ack_pending};
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
 /// Deadline of a request whose answer jetsink can do without. The server does not answer a request that it denies.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(1);
 
 /// What to do with the durable of a configuration.
@@ -96,7 +96,7 @@ async fn connected(
             None => Err(reconciler.missing("")),
         }),
         Command::Plan(_) | Command::Apply { .. } => {
-            let reader = FactsReader::new(&connection, PATIENCE);
+            let reader = FactsReader::new(&connection, REQUEST_TIMEOUT);
             plan_and_apply(command, &reconciler, &reader, &settings, format).await
         }
     };

@@ -73,7 +73,7 @@ impl Query<'_> {
 
 /// The answer of the server. It borrows the texts, since a body can be large.
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct GetResponse<'a> {
     error: Option<Failure>,
     #[serde(borrow)]
     message: Option<Message<'a>>,
@@ -265,17 +265,17 @@ impl StreamReader {
             subject: self.subject(),
             source,
         };
-        let answer: Answer<'_> = serde_json::from_slice(&answer).map_err(malformed)?;
+        let answer: GetResponse<'_> = serde_json::from_slice(&answer).map_err(malformed)?;
         match answer {
-            Answer {
+            GetResponse {
                 error: Some(failure),
                 ..
             } => Err(failure.into()),
-            Answer {
+            GetResponse {
                 message: Some(message),
                 ..
             } => read(message).map_err(malformed),
-            Answer { message: None, .. } => Err(ApiError::MessageNotFound),
+            GetResponse { message: None, .. } => Err(ApiError::MessageNotFound),
         }
     }
 }
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     fn answer(text: &str) -> StreamMessage {
-        let answer: Answer<'_> = serde_json::from_str(text).unwrap();
+        let answer: GetResponse<'_> = serde_json::from_str(text).unwrap();
         read(answer.message.unwrap()).unwrap()
     }
 
