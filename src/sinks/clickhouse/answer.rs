@@ -156,9 +156,9 @@ const ACCESS_DENIED: u32 = 497;
 const AUTHENTICATION_FAILED: u32 = 516;
 
 /// Errors about values. Other rows can be stored.
-const VALUES: [u32; 27] = [
-    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 153, 321, 349, 376, 395, 407,
-    441, 467, 469, 675, 676, 691,
+const VALUES: [u32; 25] = [
+    6, 25, 26, 27, 32, 33, 38, 41, 53, 69, 70, 72, 117, 130, 131, 321, 349, 376, 407, 441, 467,
+    469, 675, 676, 691,
 ];
 
 /// The server has too much work: a quota, too many queries, too little memory, too many parts, replicas that are behind, a lock.

@@ -160,7 +160,7 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
     let server = Postgres::start().await;
     server
         .sql(&format!(
-            "CREATE TABLE t (tenant text, v jsonb, {IDENTITY}); CREATE ROLE sink LOGIN PASSWORD 'made-up';
+            "CREATE TABLE t (tenant text, v text CHECK (jsonb_typeof(v::jsonb) <> ''), {IDENTITY}); CREATE ROLE sink LOGIN PASSWORD 'made-up';
              GRANT SELECT, INSERT ON t TO sink; ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON t USING (tenant = 'a')"
         ))
         .await;

@@ -137,12 +137,12 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         refusals(&late),
         [(
             7,
-            "a value does not have the type of its column (code 321, table sales, column at)"
+            "column at (DateTime): the time is out of range; if it is a number, check the column's unit"
         )]
     );
     // A publisher who knows the errors of ClickHouse blames the neighbour.
     let pair = [
-        order(5, r#"{"id":"x (at row 2)"}"#),
+        order(5, r#"{"id":5,"size":"x (at row 2)"}"#),
         order(6, r#"{"id":9}"#),
     ];
     let failed = write_now(&*sink, pair.to_vec()).await;
@@ -159,7 +159,10 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     let [forged, neighbour] = pair;
     assert_eq!(
         refusals(&write_now(&*sink, vec![forged]).await),
-        [(5, wrong_type)]
+        [(
+            5,
+            "a value does not have the type of its column (code 691, table sales, column size)"
+        )]
     );
     assert_eq!(write_now(&*sink, vec![neighbour]).await, []);
     let rows = server
