@@ -15,6 +15,7 @@ mod keygen;
 mod message;
 mod output;
 mod permissions;
+pub(crate) mod progress;
 mod run;
 mod show_config;
 mod sign;

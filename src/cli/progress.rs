@@ -1,0 +1,51 @@
+//! The progress of a long command: its phase, rate and time left, on standard error.
+
+use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+
+const WITH_TOTAL: &str = "{prefix} {wide_bar} {human_pos} of {human_len}, {rate}/s, {eta} left";
+const WITHOUT_TOTAL: &str = "{prefix} {human_pos}, {rate}/s";
+
+/// One line that is redrawn in place. It shows nothing unless standard error is a terminal.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    bar: ProgressBar,
+}
+
+impl Progress {
+    /// Begins a phase, such as "reading the stream". The line is erased when this value is dropped.
+    pub(crate) fn begin(phase: &str, total: Option<u64>) -> Self {
+        let template = total.map_or(WITHOUT_TOTAL, |_| WITH_TOTAL);
+        let style = ProgressStyle::with_template(template)
+            .unwrap_or_else(|_| ProgressStyle::default_bar())
+            .with_key("rate", write_rate);
+        let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr())
+            .with_style(style)
+            .with_prefix(phase.to_owned());
+        Self { bar }
+    }
+
+    /// Sets how much of the phase is done.
+    pub(crate) fn set(&self, done: u64) {
+        self.bar.set_position(done);
+    }
+
+    /// Hides the line while `write` prints something else.
+    pub(crate) fn suspend<T>(&self, write: impl FnOnce() -> T) -> T {
+        self.bar.suspend(write)
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+    }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the cast saturates, and the rate is only shown"
+)]
+fn write_rate(state: &ProgressState, out: &mut dyn std::fmt::Write) {
+    let _cannot_fail = write!(out, "{}", HumanCount(state.per_sec() as u64));
+}
