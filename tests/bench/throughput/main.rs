@@ -38,6 +38,7 @@ mod run;
 #[path = "../shared/mod.rs"]
 #[expect(unused_imports, reason = "the other benches measure more")]
 mod shared;
+mod transforms;
 
 use report::Report;
 use run::{Contestant, Track};
@@ -118,6 +119,9 @@ async fn compare_contestants(options: &Options) -> Report {
     let contestants: Vec<_> = Contestant::ALL.iter().filter(is_asked).collect();
     if contestants.iter().any(|one| one.stream() == "SIGNED") {
         track.publish_signed(options.messages).await;
+    }
+    if contestants.iter().any(|one| one.stream() == "PROTOBUF") {
+        track.publish_protobuf(options.messages).await;
     }
     for round in 1..=options.rounds {
         for contestant in &contestants {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::run::Figures;
+use crate::run::{Contestant, Figures};
 use crate::shared::median;
 
 /// The table is between these lines of the page.
@@ -80,7 +80,36 @@ impl Report {
             writeln!(text, "| `{name}` | {rate:.0} | {ratio} | {own:.1} µs | {servers:.1} µs | {allocations} | {peak} MiB |")
                 .unwrap();
         }
+        text + &self.transform_ratios()
+    }
+
+    /// One line for each transform: the median, over the rounds, of its rate divided by that of the
+    /// same pipeline without it.
+    fn transform_ratios(&self) -> String {
+        let mut text = String::new();
+        for contestant in Contestant::ALL {
+            let Some(baseline) = contestant.without_transform() else {
+                continue;
+            };
+            let ratios = std::iter::zip(self.rates(*contestant), self.rates(baseline))
+                .map(|(rate, baseline)| rate / baseline);
+            if let Some(ratio) = median(ratios.collect()) {
+                let (name, baseline) = (contestant.name(), baseline.name());
+                write!(text, "\n`{name}` reaches {ratio:.2} of `{baseline}`.").unwrap();
+            }
+        }
+        if !text.is_empty() {
+            text.push('\n');
+        }
         text
+    }
+
+    /// The messages per second in each round.
+    fn rates(&self, contestant: Contestant) -> impl Iterator<Item = f64> {
+        self.runs
+            .iter()
+            .filter(move |(name, _)| *name == contestant.name())
+            .flat_map(|(_, runs)| runs.iter().map(|run| run.messages_per_second))
     }
 
     /// Puts the table into its page.

@@ -20,6 +20,7 @@ use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Setti
 use crate::shared::{
     Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers,
 };
+use crate::transforms::{self, ProtobufOrders};
 
 /// Unacknowledged messages that the durable allows: more than any contestant has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;
@@ -42,6 +43,14 @@ pub(crate) enum Contestant {
     Signed,
     /// Whole records, and one acknowledgement settles many messages (ack policy `all`).
     Cumulative,
+    /// Whole records, after a filter on three fields.
+    Filter,
+    /// The same, with one field masked and one added.
+    FilterMaskSet,
+    /// Whole records of Protobuf messages, stored as they came.
+    ProtobufRaw,
+    /// The same messages, decoded to JSON.
+    Protobuf,
 }
 
 impl Contestant {
@@ -57,6 +66,10 @@ impl Contestant {
         Self::Schema,
         Self::Signed,
         Self::Cumulative,
+        Self::Filter,
+        Self::FilterMaskSet,
+        Self::ProtobufRaw,
+        Self::Protobuf,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -72,12 +85,29 @@ impl Contestant {
             Self::Schema => "schema",
             Self::Signed => "signed",
             Self::Cumulative => "cumulative",
+            Self::Filter => "filter",
+            Self::FilterMaskSet => "filter-mask-set",
+            Self::ProtobufRaw => "protobuf-raw",
+            Self::Protobuf => "protobuf",
+        }
+    }
+
+    /// The same pipeline without its transform; `None` if it has none.
+    pub(crate) const fn without_transform(self) -> Option<Self> {
+        if matches!(self, Self::Filter | Self::FilterMaskSet) {
+            Some(Self::Full)
+        } else if matches!(self, Self::Protobuf) {
+            Some(Self::ProtobufRaw)
+        } else {
+            None
         }
     }
 
     pub(crate) const fn stream(self) -> &'static str {
         if matches!(self, Self::Signed | Self::Bare(Loop::Signed)) {
             "SIGNED"
+        } else if matches!(self, Self::ProtobufRaw | Self::Protobuf) {
+            "PROTOBUF"
         } else {
             "BENCH"
         }
@@ -123,7 +153,11 @@ impl Track {
         };
         let server = Server::start(&plan).await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
-        for (stream, subjects) in [("BENCH", "bench.>"), ("SIGNED", "signed.>")] {
+        for (stream, subjects) in [
+            ("BENCH", "bench.>"),
+            ("SIGNED", "signed.>"),
+            ("PROTOBUF", "protobuf.>"),
+        ] {
             client
                 .create_stream(
                     &json!({ "name": stream, "subjects": [subjects], "retention": "limits",
@@ -167,6 +201,14 @@ impl Track {
         .await;
     }
 
+    pub(crate) async fn publish_protobuf(&self, messages: u64) {
+        let orders = ProtobufOrders::new();
+        publish(&self.client, "PROTOBUF", messages, |number| {
+            ("protobuf.orders".to_owned(), orders.payload(number))
+        })
+        .await;
+    }
+
     /// Runs one contestant on the messages from stream sequence `first` on.
     pub(crate) async fn carry(&self, contestant: Contestant, first: u64) -> Figures {
         let folder = self.begin_run(contestant, first).await;
@@ -182,6 +224,9 @@ impl Track {
                 "the daemon works to the end:\n{}",
                 daemon.log()
             );
+            let metrics = daemon.metrics().await.unwrap();
+            let skipped = metrics.sum("jetsink_messages_skipped_total", &[]);
+            assert_eq!(skipped, 0.0, "a skip is less work than a write");
             daemon.stop().await;
             figures
         };
@@ -304,7 +349,13 @@ impl Track {
                  key_id = \"bench\"\nsigned_fields = [\"subject\"]\nkey_file = {:?}",
                 file("key", self.key.secret_text().expose())
             ),
+            Contestant::Filter => transforms::FILTER.to_owned(),
+            Contestant::FilterMaskSet => [transforms::FILTER, transforms::MASK_AND_SET].concat(),
+            Contestant::Protobuf => {
+                transforms::decode_rule(&file("order.proto", transforms::PROTO))
+            }
             Contestant::Bare(_)
+            | Contestant::ProtobufRaw
             | Contestant::Payload
             | Contestant::Full
             | Contestant::SmallBatches
