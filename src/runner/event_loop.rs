@@ -415,7 +415,7 @@ impl Runner {
         if facts.is_none_or(|facts| facts.waiting_pulls == 0) || self.intake.has_open_pulls() {
             return;
         }
-        let released = self.output.hand_over(self.intake.take_undecided());
+        let released = self.output.hand_over();
         if released > 0 {
             info!(
                 released,
@@ -496,7 +496,8 @@ impl Runner {
             return;
         }
         if self.output.is_blocked() || self.dead_letters.is_breaker_open() {
-            self.output.give_back_all(self.intake.take_undecided());
+            self.intake.give_back_undecided();
+            self.output.give_back_all();
         } else {
             self.output.give_back_failed();
         }

@@ -16,7 +16,8 @@ use super::dead_letters::Parking;
 use super::in_hand::{Arrival, InHand};
 use super::outcome::RunError;
 use super::output::Output;
-use super::settlement::Settler;
+use super::settlement::{Redelivery, Settler};
+use super::work::Work;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, Marker, Received, Source, SourceError};
 use crate::message::envelope::Body;
@@ -234,14 +235,27 @@ impl Intake {
 
     /// Routes the messages again for which the sink did not say whether it has them.
     pub(super) fn route_undecided(&mut self, output: &mut Output, now: Instant) {
-        for received in self.take_undecided() {
+        for received in std::mem::take(&mut self.undecided) {
             self.route(received, output, now);
         }
     }
 
-    /// Takes the messages for which the sink did not say whether it has them.
-    pub(super) fn take_undecided(&mut self) -> Vec<Received> {
-        std::mem::take(&mut self.undecided)
+    /// Gives those messages back, for the stop. One that must stay in memory stays undecided, since
+    /// the output would read it.
+    pub(super) fn give_back_undecided(&mut self) {
+        let returnable = self.undecided.extract_if(.., |received| {
+            self.settler.is_returnable(&received.identity())
+        });
+        for received in returnable {
+            let settler = Arc::clone(&self.settler);
+            self.tasks.spawn(async move {
+                let work = vec![Work::New(received)];
+                match settler.give_back(work, Redelivery::Now).await.pop()? {
+                    Work::New(kept) => Some(Box::new(kept)),
+                    Work::Again(_) => None,
+                }
+            });
+        }
     }
 
     /// Whether no pull is open, and no message is in the care of the intake.

@@ -413,14 +413,14 @@ impl Output {
             || !self.queues.lanes.is_empty()
     }
 
-    /// Gives the waiting messages and the `undecided` ones back for other daemons, as far as their
-    /// delivery counts allow. Returns their number.
-    pub(super) fn hand_over(&mut self, undecided: Vec<Received>) -> usize {
+    /// Gives the waiting messages back for other daemons, as far as their delivery counts allow.
+    /// Returns their number.
+    pub(super) fn hand_over(&mut self) -> usize {
         self.experiment.reset_lookahead();
         let settler = &self.rounds.settler;
-        let work = self.queues.take_if(undecided, |work| {
-            settler.may_give_back(&work.envelope().identity())
-        });
+        let work = self
+            .queues
+            .take_if(|work| settler.may_give_back(&work.envelope().identity()));
         let count = work.len();
         self.give_back(work);
         count
@@ -448,12 +448,12 @@ impl Output {
             || self.phase == Phase::OutOfTime
     }
 
-    /// Gives back all waiting messages and the `undecided` ones, for the stop.
-    pub(super) fn give_back_all(&mut self, undecided: Vec<Received>) {
+    /// Gives back all waiting messages, for the stop.
+    pub(super) fn give_back_all(&mut self) {
         let settler = &self.rounds.settler;
-        let work = self.queues.take_if(undecided, |work| {
-            settler.is_returnable(&work.envelope().identity())
-        });
+        let work = self
+            .queues
+            .take_if(|work| settler.is_returnable(&work.envelope().identity()));
         self.give_back(work);
     }
 

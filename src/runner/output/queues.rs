@@ -60,14 +60,10 @@ impl Queues {
         self.lanes.put_first(first, Instant::now());
     }
 
-    /// Takes the `wanted` messages from all queues and from `more`. The rest of `more` is queued.
-    pub(super) fn take_if(
-        &mut self,
-        more: Vec<Received>,
-        wanted: impl Fn(&Work) -> bool,
-    ) -> Vec<Work> {
+    /// Takes the `wanted` messages from all queues.
+    pub(super) fn take_if(&mut self, wanted: impl Fn(&Work) -> bool) -> Vec<Work> {
         let mut taken = self.lanes.take_if(&wanted);
-        let new = self.suspects.drain(..).chain(more).map(Work::New);
+        let new = self.suspects.drain(..).map(Work::New);
         let others = new.chain(self.retries.drain(..).map(Work::Again));
         let (others, rest): (Vec<_>, Vec<_>) = others.partition(wanted);
         taken.extend(others);

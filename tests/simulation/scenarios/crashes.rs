@@ -6,8 +6,8 @@ use std::time::Duration;
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::Rng;
 use jetsink::reason::ReasonCode;
-use jetsink::testing::Step;
 use jetsink::testing::model_stream::{DurableConfig, Network};
+use jetsink::testing::{Conduct, Step};
 use tokio::time::Instant;
 
 use super::{count, dead_letter_sequences, publish, settle_and_check, until, world_with};
@@ -172,6 +172,32 @@ async fn poison_anywhere_is_dead_lettered_and_its_neighbours_are_not() {
         let position = usize::try_from(rng.below(neighbours as u64)).expect("a small number");
         poison(neighbours, position).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn poison_at_the_crash_limit_stays_unread_through_a_handover() {
+    let mut setup = setup();
+    setup.delivery.crash_limit = 3;
+    setup.daemons = 2;
+    setup.own_warehouses = true;
+    let mut world = World::new(setup);
+    let poison = publish(&world, 1)[0];
+    world.poison.insert(poison.sequence);
+    world.start(0);
+    until(&mut world, ACK_WAIT * 10, "two crashes", |world| {
+        world.crashes == 2
+    })
+    .await;
+    world.pass(ACK_WAIT / 2).await;
+    // The sink cannot say whether it has the message. Then another daemon waits for work.
+    world.warehouses[0].set_conduct(Conduct::Hangs);
+    world.pass(ACK_WAIT).await;
+    world.start(1);
+    world.pass(Duration::from_secs(300)).await;
+    world.warehouses[0].set_conduct(Conduct::Works);
+    assert!(world.settle_down(Duration::from_secs(600)).await);
+    assert_eq!(dead_letter_sequences(&world), [poison.sequence]);
+    assert_eq!(world.crashes, 2);
 }
 
 /// No ack reaches the server. So it delivers every message again until the crash limit, although the messages are stored.
