@@ -130,6 +130,10 @@ durable = "archive"
 [size_policy]
 max_payload_bytes = "1 KiB"
 
+[[transform.rules]]
+keep = "payload.total > 100"
+mask = ["payload.email"]
+
 [dead_letter]
 subject = "dlq.orders.archive"
 stream = "ORDERS_DLQ"

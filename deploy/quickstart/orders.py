@@ -19,6 +19,7 @@ import time
 
 ORDERS = 400
 OVERSIZED_EVERY = 25
+KEPT_ABOVE = 100
 DEADLINE = 60.0
 
 
@@ -73,10 +74,15 @@ class Connection:
         return self.answer()
 
 
+def total(number: int) -> float:
+    return number * 7 % 500 + number % 4 / 4
+
+
 def order(number):
     """One order. Every 25th has a note that is larger than the size policy allows."""
     note = "please ring twice" if (number + 1) % OVERSIZED_EVERY else "very long " * 200
-    body = {"order": number, "customer": "c-%03d" % (number % 37), "total": "%d.%02d" % (number * 7 % 500, number % 100)}
+    customer = "c-%03d" % (number % 37)
+    body = {"order": number, "customer": customer, "email": customer + "@example.org", "total": total(number)}
     return "orders.%s" % ("new", "paid", "sent")[number % 3], json.dumps(dict(body, note=note)).encode()
 
 
@@ -132,12 +138,17 @@ def report(connection, directory, place):
 
     found = sorted([record["stream_sequence"] for _, record in records] + [one["stream_sequence"] for one in letters])
     oversized = [number + 1 for number in range(ORDERS) if (number + 1) % OVERSIZED_EVERY == 0]
-    if found != list(range(1, ORDERS + 1)):
+    skipped = [number + 1 for number in range(ORDERS) if total(number) <= KEPT_ABOVE and number + 1 not in oversized]
+    if any(record["payload"]["email"] != "***" for _, record in records):
+        raise SystemExit("\nNot every e-mail address is masked")
+    if sorted(found + skipped) != list(range(1, ORDERS + 1)):
         raise SystemExit("\nNot every order is accounted for exactly once: %s" % found)
     if sorted(one["stream_sequence"] for one in letters) != oversized or info["ack_floor"]["stream_seq"] != ORDERS:
         raise SystemExit("\nNot every oversized order has a dead letter, or not every order is acknowledged")
     print("\nAll %d orders are accounted for: %d in the sink, %d in the dead-letter stream, each once."
           % (ORDERS, len(records), len(letters)))
+    print("The filter skipped the other %d, whose total is %d or less. No record has an e-mail address."
+          % (len(skipped), KEPT_ABOVE))
 
 
 def main():
