@@ -1,5 +1,6 @@
 //! Runs the commands that the manual shows.
 
+mod cloudevents;
 mod getting_started;
 pub(crate) mod nats_command;
 mod transform;
