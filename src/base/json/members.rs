@@ -94,11 +94,11 @@ impl<'json> Member<'json> {
 fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
     let mut position = start + 1;
     loop {
-        position += match bytes.get(position)? {
-            b'"' => return Some(position + 1),
-            b'\\' => 2,
-            _ => 1,
-        };
+        position += memchr::memchr2(b'"', b'\\', bytes.get(position..)?)?;
+        if *bytes.get(position)? == b'"' {
+            return Some(position + 1);
+        }
+        position += 2;
     }
 }
 

@@ -5,12 +5,15 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::sync::OnceLock;
 
-use crate::base::json;
+use crate::base::json::{self, Members};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The index lives as long as its message and is in no byte budget. This keeps it within 1 KiB.
 const MAX_INDEXED_FIELDS: usize = 64;
+
+/// Room for the fields of usual bodies, so that one allocation is enough.
+const USUAL_FIELDS: usize = 16;
 
 /// What is known about one body. It describes the bytes after a leading byte order mark, so one
 /// parse serves the readers that skip the mark and those that do not.
@@ -18,7 +21,17 @@ const MAX_INDEXED_FIELDS: usize = 64;
 pub(super) struct ParseCache {
     is_json: OnceLock<bool>,
     /// The top-level fields; `None` if there are too many, or a key has an escape.
-    index: OnceLock<Option<Box<[IndexedField]>>>,
+    index: OnceLock<Option<Vec<IndexedField>>>,
+}
+
+impl ParseCache {
+    /// For a body that is known to be strict JSON.
+    pub(super) fn of_json() -> Self {
+        Self {
+            is_json: OnceLock::from(true),
+            index: OnceLock::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -138,23 +151,23 @@ impl<'a> JsonBody<'a> {
             .get_or_init(|| self.text().and_then(json::fields).unwrap_or_default())
     }
 
-    fn build_index(&self) -> Option<Box<[IndexedField]>> {
-        let fields = self.scan();
-        if fields.len() > MAX_INDEXED_FIELDS {
-            return None;
-        }
-        let mut index = Vec::with_capacity(fields.len());
-        for (key, value) in fields {
+    fn build_index(&self) -> Option<Vec<IndexedField>> {
+        let object = self.text().filter(|text| text.starts_with('{'));
+        let mut index = Vec::with_capacity(USUAL_FIELDS);
+        for field in Members::of(object.unwrap_or_default()) {
             // A key with an escape is not in the body as it reads.
-            let Cow::Borrowed(key) = key else {
+            let Cow::Borrowed(key) = field.name()? else {
                 return None;
             };
+            if index.len() == MAX_INDEXED_FIELDS {
+                return None;
+            }
             index.push(IndexedField {
                 key: Span::locate(key, self.bytes)?,
-                value: Span::locate(value, self.bytes)?,
+                value: Span::locate(field.value, self.bytes)?,
             });
         }
-        Some(index.into_boxed_slice())
+        Some(index)
     }
 }
 

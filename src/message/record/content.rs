@@ -17,6 +17,8 @@ pub struct Content {
     pub payload: Option<Bytes>,
     /// How many Protobuf fields the new body lacks because the schema does not have them.
     pub(crate) unknown_fields: usize,
+    /// The new body is known to be strict JSON, so that it need not be parsed again.
+    pub(crate) is_json: bool,
 }
 
 impl Content {

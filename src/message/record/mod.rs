@@ -76,7 +76,11 @@ impl Record {
     /// Takes the new content, and leaves the parts that it replaces in `content`.
     pub(crate) fn transform(&mut self, content: &mut Content) {
         if content.payload.is_some() {
-            self.cache = ParseCache::default();
+            self.cache = if content.is_json {
+                ParseCache::of_json()
+            } else {
+                ParseCache::default()
+            };
         }
         content.swap(&mut self.envelope);
         self.is_transformed = true;

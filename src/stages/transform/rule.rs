@@ -23,6 +23,7 @@ use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Content, Record, UnmatchedPaths, WatchedPath};
 
 const MASK: &str = "***";
+const MASK_AS_JSON: &str = "\"***\"";
 
 /// What all rules of a transform use.
 #[derive(Debug)]
@@ -87,6 +88,7 @@ impl Rule {
             rule: self,
             shared,
             trace,
+            has_added_nesting: false,
         };
         let mut draft = Draft {
             record,
@@ -101,6 +103,7 @@ impl Rule {
         let record = &*draft.record;
         let edited = run.set(record)?;
         let edited = run.redact_body(record, edited)?;
+        let is_json = edited.is_some() && !run.has_added_nesting;
         let payload = edited
             .map(into_bytes)
             .or_else(|| draft.has_new_body.then(|| record.payload.clone()));
@@ -117,6 +120,7 @@ impl Rule {
             headers,
             payload,
             unknown_fields,
+            is_json,
         })))
     }
 }
@@ -142,6 +146,8 @@ struct Run<'a> {
     rule: &'a Rule,
     shared: &'a Shared,
     trace: &'a mut Trace,
+    /// Edits keep JSON strict, unless `set` nests it too deeply.
+    has_added_nesting: bool,
 }
 
 impl Run<'_> {
@@ -222,6 +228,7 @@ impl Run<'_> {
             }
             let json = self.body(step, record, edited.as_deref())?;
             let text = value.as_deref().unwrap_or("null");
+            self.has_added_nesting |= assignment.names.len() > 1 || text.starts_with(['{', '[']);
             let json = edit::set(json, &assignment.names, text, self.shared.max_payload_bytes);
             edited = Some(json.map_err(|error| self.not_edited(step, error))?);
             self.trace.note(
@@ -266,7 +273,7 @@ impl Run<'_> {
                 edit::replace(json, path, max_bytes, |value| key.of_json(value))
             }
             (Method::Mask, _) | (Method::Hash, None) => {
-                edit::replace(json, path, max_bytes, |_| format!("\"{MASK}\""))
+                edit::replace(json, path, max_bytes, |_| MASK_AS_JSON)
             }
         }
     }

@@ -316,3 +316,17 @@ fn dead_letters_that_show_hidden_values_get_a_warning() {
         0
     );
 }
+
+#[test]
+fn an_edited_body_is_strict_json_unless_set_nests_it_too_deeply() {
+    let depth = crate::base::json::MAX_DEPTH - 1;
+    let deepest = format!(r#"{{"a":{}{}}}"#, "[".repeat(depth), "]".repeat(depth));
+    for (steps, is_json) in [
+        (r#"set = { b = "1" }"#, true),
+        (r#"set = { b = "payload.a" }"#, true),
+        (r#"set = { "payload.b.c" = "payload.a" }"#, false),
+    ] {
+        let record = admitted(&gate(steps), envelope(1).payload(deepest.clone()));
+        assert_eq!(record.record().json().is_some(), is_json, "{steps}");
+    }
+}

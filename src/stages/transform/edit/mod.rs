@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::base::json::{self, Member, Members};
@@ -42,11 +43,11 @@ pub(super) struct Edited {
 }
 
 /// Replaces each value at the path by the JSON that `replacement` gives for it. `null` stays.
-pub(super) fn replace(
+pub(super) fn replace<Text: AsRef<str>>(
     json: &str,
     path: &[Step],
     max_bytes: usize,
-    replacement: impl Fn(&str) -> String,
+    replacement: impl Fn(&str) -> Text,
 ) -> Result<Edited, EditError> {
     let mut splicer = Splicer::new(json, max_bytes);
     let mut matches = 0;
@@ -55,7 +56,7 @@ pub(super) fn replace(
         if value == "null" {
             return Ok(());
         }
-        splicer.splice(start..start + value.len(), &replacement(value))
+        splicer.splice(start..start + value.len(), replacement(value).as_ref())
     })?;
     splicer.finish(matches)
 }
@@ -151,7 +152,7 @@ fn assignment(
         return Ok((whole, value.to_owned()));
     };
     if json == "null" {
-        return Ok((whole, nested(names, value)));
+        return Ok((whole, nested(names, value).into_owned()));
     }
     if !json.starts_with('{') {
         return Err(mismatch(json, "an object"));
@@ -163,16 +164,16 @@ fn assignment(
         }
         last_end = Some(member.span.end);
     }
-    let comma = if last_end.is_some() { "," } else { "" };
     let end = start + last_end.unwrap_or(1);
-    let field = format!("{comma}{}:{}", json::quoted(name), nested(rest, value));
+    let comma = if last_end.is_some() { "," } else { "" };
+    let field = [comma, &json::quoted(name), ":", &nested(rest, value)].concat();
     Ok((end..end, field))
 }
 
 /// The value within one new object for each name.
-fn nested(names: &[String], value: &str) -> String {
-    names.iter().rev().fold(value.to_owned(), |inner, name| {
-        format!("{{{}:{inner}}}", json::quoted(name))
+fn nested<'a>(names: &[String], value: &'a str) -> Cow<'a, str> {
+    names.iter().rev().fold(value.into(), |inner, name| {
+        format!("{{{}:{inner}}}", json::quoted(name)).into()
     })
 }
 
