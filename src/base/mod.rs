@@ -10,7 +10,7 @@
 //! | [`json`] | strict parsing and writing of JSON |
 //! | [`error`] | an error and its causes as one line |
 //! | `input` | bounded reads of the files that a user names |
-//! | `closed_set`, `text` | enums with stable names; plurals |
+//! | `closed_set`, `text` | enums with stable names; plurals and UUIDs |
 //! | `failpoint` | crash points, in test builds only |
 
 pub mod clock;

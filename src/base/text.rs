@@ -1,4 +1,4 @@
-//! Words for texts that people read.
+//! Words for texts that people read, and forms of text that several modules recognize.
 
 use std::fmt::Display;
 
@@ -6,4 +6,12 @@ use std::fmt::Display;
 pub(crate) fn counted(count: impl Copy + Display, thing: &str) -> String {
     let plural = if count.to_string() == "1" { "" } else { "s" };
     format!("{count} {thing}{plural}")
+}
+
+/// Whether the text is a UUID in the usual five groups.
+pub(crate) fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text
+            .bytes()
+            .all(|sign| sign == b'-' || sign.is_ascii_hexdigit())
 }

@@ -14,7 +14,7 @@ use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
 use crate::base::secret::kind_of;
 use crate::base::value::{Form, Wrong, size};
-use crate::message::expression::Expression;
+use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
 
 /// Checks what is written. `file` is named in messages about values without a place.
@@ -207,6 +207,9 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
         (Kind::Text(Form::Expression), Value::String(text)) => Expression::parse(text)
             .map(drop)
             .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+        (Kind::Text(Form::RowExpression), Value::String(text)) => RowExpression::parse(text)
+            .map(drop)
+            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
         (Kind::Integer(range), Value::Number(number)) => match number.as_i128() {
@@ -293,7 +296,7 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
             "a JSON object as text",
             "text such as '{\"key\": \"value\"}'",
         ),
-        Kind::Text(Form::Expression) => (
+        Kind::Text(Form::Expression | Form::RowExpression) => (
             "an expression as text",
             "text such as \"payload.total\" or \"2\"",
         ),

@@ -237,6 +237,12 @@ pub trait Sink: Send + Sync {
     /// What the sink does with a second delivery of a message.
     fn guarantee(&self) -> Guarantee;
 
+    /// Whether the sink stores the deletion markers of the stream. They are then checked, written and
+    /// acknowledged like any message. Otherwise jetsink only acknowledges them.
+    fn takes_markers(&self) -> bool {
+        false
+    }
+
     /// Encodes the records, awaits `turn`, stores them, and reports each one. A record without a report counts as
     /// transient. *Stored* means that a power cut right after the return loses nothing. jetsink can write several
     /// batches at once. It can also drop a write before the write ends. Then the result is unknown, and jetsink

@@ -98,6 +98,10 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         crash_limit: delivery.crash_limit,
         dead_letters: letters,
         skips: settings.gate.transform.needs_kept_source(),
+        takes_markers: settings
+            .sink
+            .chosen()
+            .takes_markers(&settings.consumer.stream),
         api: connection.api.prefix(),
         inbox: connection
             .inbox_prefix

@@ -68,7 +68,15 @@ impl Parts {
         let output = Output::new(rounds, settings, &in_hand, &delays, metrics);
 
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
-        let intake = Intake::new(unread, &binding, &in_hand, &settler, &parking, metrics);
+        let intake = Intake::new(
+            unread,
+            sink.takes_markers(),
+            &binding,
+            &in_hand,
+            &settler,
+            &parking,
+            metrics,
+        );
 
         Self {
             intake,

@@ -34,7 +34,7 @@ mod version_0_1;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
-pub use settings::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+pub use settings::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
 
 #[doc(hidden)]
 pub use crate::old_paths::sinks::*;

@@ -55,13 +55,31 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
-    /// For a sink that writes into a table: the row of this message, if the table has the types that
-    /// the configuration declares. `jetsink explain` calls this method. It opens and writes nothing.
+    /// For a sink that writes into a table: the first row of this message, if the table has the
+    /// types that the configuration declares. It opens and writes nothing.
     ///
     /// # Errors
     /// A value does not fit its column.
     fn row(&self, _record: &Record) -> Result<Vec<RowValue>, Refusal> {
         Ok(Vec::new())
+    }
+
+    /// As [`row`](Self::row), with the table, and with all rows if the message has several or none.
+    /// `None`: the sink has no table. `jetsink explain` and `jetsink test` call this method.
+    ///
+    /// # Errors
+    /// The message would be refused.
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        let row = self.row(record)?;
+        Ok((!row.is_empty()).then(|| TableRows {
+            table: None,
+            rows: vec![row],
+        }))
+    }
+
+    /// What the open sink says in [`Sink::takes_markers`] for this stream.
+    fn takes_markers(&self, _stream: &str) -> bool {
+        false
     }
 
     /// Looks at the destination and changes no records: at each start of the daemon, and for `jetsink check --connect`.
@@ -78,6 +96,24 @@ pub trait SinkSettings: Send + Sync {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
+}
+
+/// The result of [`SinkSettings::rows`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableRows {
+    /// The name of the table, if the sink gives it.
+    pub table: Option<String>,
+    /// The rows, in the order of their items.
+    pub rows: Vec<Vec<RowValue>>,
+}
+
+impl TableRows {
+    /// The first row; empty if there is none.
+    #[must_use]
+    pub fn into_first(self) -> Vec<RowValue> {
+        self.rows.into_iter().next().unwrap_or_default()
+    }
 }
 
 /// One column of [`SinkSettings::row`].

@@ -32,6 +32,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "delivery",
             "disposition",
             "jetstream::preflight",
+            "message::expression",
             "message::record",
             "nats",
         ],
@@ -262,6 +263,7 @@ fn settings_of(layer: &str) -> BTreeSet<String> {
             "Template",
             "FieldPath",
             "Expression",
+            "RowExpression",
         ]
         .map(str::to_owned),
     );

@@ -49,6 +49,8 @@ closed_set! {
         FieldPath = "jetsink-field-path",
         /// An expression of CEL in one or more lines. `config` checks it.
         Expression = "jetsink-expression",
+        /// The same for a row of a table, where it can also read `item`. `config` checks it.
+        RowExpression = "jetsink-row-expression",
         /// A URL, maybe with credentials.
         Url = "jetsink-url",
         /// The path of a file that can contain a secret, such as a password or a key.
@@ -87,7 +89,10 @@ impl Form {
     /// # Errors
     /// The text does not have this form.
     pub fn check(self, text: &str) -> Result<(), Wrong> {
-        let may_have_lines = matches!(self, Self::JsonObject | Self::JsonTexts | Self::Expression);
+        let may_have_lines = matches!(
+            self,
+            Self::JsonObject | Self::JsonTexts | Self::Expression | Self::RowExpression
+        );
         if !may_have_lines && text.contains(char::is_control) {
             return Err(Wrong::new(
                 "holds a control character",
@@ -104,6 +109,7 @@ impl Form {
             | Self::Template
             | Self::FieldPath
             | Self::Expression
+            | Self::RowExpression
             | Self::Url
             | Self::FilePath => return Ok(()),
             Self::JsonTexts => (

@@ -4,6 +4,7 @@ use jiff::fmt::temporal::Pieces;
 
 use crate::base::clock::Timestamp;
 use crate::base::json;
+use crate::base::text::is_uuid;
 use crate::base::value::DataType;
 
 /// The units of `unit`, each with its number of nanoseconds.
@@ -170,10 +171,6 @@ fn type_of(json: &str) -> DataType {
 }
 
 fn type_of_string(text: &str) -> DataType {
-    let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && text
-            .bytes()
-            .all(|sign| sign == b'-' || sign.is_ascii_hexdigit());
     // Eight digits alone would read as a date too.
     match Pieces::parse(text)
         .ok()
@@ -181,7 +178,7 @@ fn type_of_string(text: &str) -> DataType {
     {
         Some(time) if time.time().is_some() => DataType::Timestamp,
         Some(_) => DataType::Date,
-        None if is_uuid => DataType::Uuid,
+        None if is_uuid(text) => DataType::Uuid,
         None => DataType::Text,
     }
 }

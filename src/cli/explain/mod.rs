@@ -19,6 +19,7 @@ use crate::dead_letter::Format as LetterFormat;
 use crate::delivery::Verdict;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::TableRows;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
@@ -97,7 +98,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let is_skipped = transform
         .as_ref()
         .is_some_and(|block| block.finding.result == Outcome::Skipped);
-    let mut row = Vec::new();
+    let mut rows = None;
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
         Ok(_) if is_skipped => FindingReport::skipped(),
@@ -105,10 +106,10 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             let sink = settings.sink.chosen();
             match sink
                 .refuses(&checked)
-                .map_or_else(|| sink.row(&checked), Err)
+                .map_or_else(|| sink.rows(&checked), Err)
             {
-                Ok(values) => {
-                    row = values;
+                Ok(found) => {
+                    rows = found;
                     verdict.into()
                 }
                 Err(refusal) => (&Verdict::Rejected(refusal.into())).into(),
@@ -116,7 +117,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         }
         Err(error) => FindingReport::cannot_judge(error),
     };
-    let then = then(&settings, verdict.result);
+    let then = if rows.as_ref().is_some_and(|found| found.rows.is_empty()) {
+        "it is acknowledged without a row, since it has no items".to_owned()
+    } else {
+        then(&settings, verdict.result)
+    };
+    let TableRows { table, rows, .. } = rows.unwrap_or_default();
     Ok(match arguments.format {
         Format::Text => {
             let text = text(
@@ -127,7 +133,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 &verdict,
                 &then,
             );
-            output::to_stdout(&(text + &row::text(&row)))
+            output::to_stdout(&(text + &row::text(table.as_deref(), &rows)))
         }
         Format::Json => {
             let [(_, authenticity), (_, size), (_, policy)] = &checks;
@@ -149,7 +155,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 "transform": transform,
                 "verdict": verdict,
                 "then": then,
-                "row": row,
+                "table": table,
+                "row": rows.first().map_or(&[][..], Vec::as_slice),
+                "rows": rows,
             }))
         }
     })

@@ -1,16 +1,33 @@
-//! The row of a table, as `explain` shows it.
+//! The rows of a table, as `explain` shows it.
 
 use crate::cli::output::on_one_line;
 use crate::sinks::RowValue;
 
 /// Longer values are cut. `--format json` has them whole.
 const MAX_CHARACTERS: usize = 100;
+/// Further rows are only counted. `--format json` has all.
+const MAX_ROWS: usize = 10;
 
-/// One line for each column; nothing for a sink without a table.
-pub(super) fn text(row: &[RowValue]) -> String {
-    if row.is_empty() {
-        return String::new();
+/// The table and its rows; nothing for a sink without a table.
+pub(super) fn text(table: Option<&str>, rows: &[Vec<RowValue>]) -> String {
+    let mut text = table
+        .map(|name| format!("table           {}\n", on_one_line(name)))
+        .unwrap_or_default();
+    for (number, row) in (1..).zip(rows).take(MAX_ROWS) {
+        let heading = match rows.len() {
+            1 => "row".to_owned(),
+            count => format!("row {number} of {count}"),
+        };
+        text.push_str(&format!("\n{heading}\n{}", columns(row)));
     }
+    if rows.len() > MAX_ROWS {
+        text.push_str("\n--format json shows the other rows\n");
+    }
+    text
+}
+
+/// One line for each column.
+fn columns(row: &[RowValue]) -> String {
     let cells: Vec<_> = row
         .iter()
         .map(|cell| {
@@ -31,7 +48,7 @@ pub(super) fn text(row: &[RowValue]) -> String {
         .map(|(_, kind, _)| kind.len())
         .max()
         .unwrap_or_default();
-    let mut text = String::from("\nrow\n");
+    let mut text = String::new();
     for (name, kind, value) in cells {
         text.push_str(&format!(
             "  {name:<name_width$}  {kind:<type_width$}  {value}\n"

@@ -28,10 +28,17 @@ pub(super) struct Case {
     pub(super) metadata: BTreeMap<String, Value>,
     /// The body that the sink must get.
     pub(super) stored_payload: Option<String>,
+    /// The table that must get the message.
+    pub(super) table: Option<String>,
+    /// The rows that the table must get, each with the columns to compare.
+    pub(super) rows: Option<Vec<ExpectedRow>>,
 }
 
+/// The value of each column that a case names.
+pub(super) type ExpectedRow = BTreeMap<String, toml::Value>;
+
 /// The metadata fields that a test case can name.
-const FIELDS: [&str; 6] = [
+pub(super) const FIELDS: [&str; 6] = [
     "message_id",
     "priority",
     "classification",
@@ -80,6 +87,8 @@ struct RawCase {
     expect: Spanned<String>,
     stage: Option<String>,
     stored_payload: Option<String>,
+    table: Option<String>,
+    rows: Option<Vec<ExpectedRow>>,
     #[serde(default)]
     metadata: BTreeMap<String, Value>,
 }
@@ -140,10 +149,15 @@ impl CaseFile<'_> {
         let (expect, stage) = (raw.expect.into_inner(), raw.stage);
         check_expected(&expect, stage.as_deref())
             .map_err(|what| self.wrong(expect_at, what.to_owned()))?;
-        if raw.stored_payload.is_some() && !matches!(expect.as_str(), "pass" | "warn") {
-            return Err(wrong(
-                "stored_payload needs expect = \"pass\" or \"warn\"".into(),
-            ));
+        let of_stored = [
+            ("stored_payload", raw.stored_payload.is_some()),
+            ("table", raw.table.is_some()),
+            ("rows", raw.rows.is_some()),
+        ];
+        if let Some((key, _)) = of_stored.iter().find(|(_, is_set)| *is_set)
+            && !matches!(expect.as_str(), "pass" | "warn")
+        {
+            return Err(wrong(format!("{key} needs expect = \"pass\" or \"warn\"")));
         }
         let has_payload = raw.payload.is_some() || raw.payload_base64.is_some();
         let document = Document {
@@ -186,6 +200,8 @@ impl CaseFile<'_> {
             stage,
             metadata: raw.metadata,
             stored_payload: raw.stored_payload,
+            table: raw.table,
+            rows: raw.rows,
         })
     }
 }

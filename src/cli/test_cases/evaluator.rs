@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::cases::Case;
+use super::cases::{Case, FIELDS};
+use super::rows;
 use crate::base::error::chain;
 use crate::base::json::{self, Members};
 use crate::cli::explain::finding::FindingReport;
@@ -40,7 +41,7 @@ pub(super) struct CaseResult {
     pub(super) found: Option<FindingReport>,
     /// Why they could not run.
     pub(super) error: Option<String>,
-    /// Metadata, or a stored payload, that differs from the expected one.
+    /// The metadata, stored payload, table or rows that differ from the expected ones.
     pub(super) differences: Vec<Difference>,
 }
 
@@ -73,13 +74,15 @@ impl<'a> Evaluator<'a> {
                 .without_keys(&envelope.subject, signature_assumed)
                 .map(|gate| gate.judge(&envelope)),
         });
-        let (found, error) = match judged {
+        let (mut found, error) = match judged {
             Ok(judgement) => (Some(judgement), None),
             Err(error) => (None, Some(error)),
         };
-        let differences = found.as_ref().map(|found| {
+        let differences = found.as_mut().map(|found| {
             let mut differences = differences(&case.metadata, &envelope, found);
             differences.extend(payload_difference(case, &envelope, found));
+            let sink = self.settings.sink.chosen();
+            differences.extend(rows::differences(case, sink, &envelope, found));
             differences
         });
         let differences = differences.unwrap_or_default();
@@ -145,9 +148,9 @@ fn is_expected(case: &Case, judgement: &Judgement) -> bool {
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Difference {
-    field: String,
-    expected: Value,
-    found: Value,
+    pub(super) field: String,
+    pub(super) expected: Value,
+    pub(super) found: Value,
 }
 
 /// What differs from the expected metadata. Fields that the case does not name are not compared. A blank text expects no value.
@@ -241,8 +244,10 @@ impl Difference {
                 "{STORED_PAYLOAD}: expected {expected}, found {found}"
             ));
         }
+        let is_metadata = FIELDS.contains(&self.field.as_str());
+        let section = if is_metadata { "metadata." } else { "" };
         on_one_line(&format!(
-            "metadata.{}: expected {}, found {}",
+            "{section}{}: expected {}, found {}",
             self.field, self.expected, self.found
         ))
     }

@@ -3,6 +3,7 @@
 
 mod cases;
 mod evaluator;
+mod rows;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

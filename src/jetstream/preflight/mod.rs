@@ -73,6 +73,7 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     consumer::assess(plan, facts, &mut findings);
     ack_all::assess(plan, facts, &mut findings);
     sink::assess(plan, facts, &mut findings);
+    findings.extend(sink::unmarked_expiry(plan, facts));
     creation::directory(plan, facts, &mut findings);
     versions::assess(facts, &mut findings);
     dead_letters::advisories(plan, facts, &mut findings);

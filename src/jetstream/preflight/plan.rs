@@ -60,6 +60,8 @@ pub struct Plan {
     pub dead_letters: Option<LetterPlan>,
     /// A transform can skip messages, and `transform.allow_skip_loss` is off.
     pub skips: bool,
+    /// The sink stores the deletion markers of the stream as deletes.
+    pub takes_markers: bool,
     /// The prefix of the JetStream API: `$JS.API`, or that of a domain or another account.
     pub api: String,
     /// Prefix of reply subjects.

@@ -74,6 +74,11 @@ pub fn is_id_of_jetsink(id: &[u8]) -> bool {
     id.starts_with(REDRIVE_ID.as_bytes()) || id.starts_with(COPY_ID.as_bytes())
 }
 
+/// The name of the key-value bucket that this stream holds, if it holds one.
+pub(crate) fn bucket_of(stream: &str) -> Option<&str> {
+    stream.strip_prefix("KV_")
+}
+
 /// Whether a delivery carries its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Body {
@@ -123,6 +128,15 @@ impl Envelope {
                 .headers
                 .iter()
                 .all(|(name, _)| name.starts_with("Nats-"))
+    }
+
+    /// Whether the message says only that its subject has no value any more: a delete or purge in a
+    /// key-value bucket, or a marker of the server.
+    pub(crate) fn is_delete(&self) -> bool {
+        let is_removal = |operation: &Bytes| [&b"DEL"[..], b"PURGE"].contains(&&**operation);
+        self.payload.is_empty()
+            && (self.headers.get("KV-Operation").is_some_and(is_removal)
+                || self.headers.get("Nats-Marker-Reason").is_some())
     }
 
     /// The message id from the publisher: the first value of three headers, in any case, that is not blank. A

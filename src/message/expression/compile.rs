@@ -12,6 +12,7 @@ use cel::parser::{ParseErrors, Parser};
 
 use super::error::{ExpressionError, Mistake, Position};
 use super::functions::{self, CHARGE, ITERATE, MATCHES, Pattern};
+use super::item::ItemPath;
 use super::program::{METER, Program, Variable, variable_name};
 use crate::message::record::{FieldPath, child_path};
 
@@ -34,7 +35,15 @@ const TYPES: [&str; 9] = [
     "uint",
 ];
 
-pub(super) fn compile(text: &str) -> Result<Program, ExpressionError> {
+/// The variables that an expression can name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Names {
+    OfMessage,
+    /// Also `item` and `item_index`.
+    WithItem,
+}
+
+pub(super) fn compile(text: &str, names: Names) -> Result<Program, ExpressionError> {
     if text.len() > MAX_BYTES {
         return Err(ExpressionError {
             position: Position::START,
@@ -44,6 +53,7 @@ pub(super) fn compile(text: &str) -> Result<Program, ExpressionError> {
     let (mut tree, source) = parse(text)?;
     let mut compiler = Compiler {
         source: &source,
+        names,
         variables: Vec::new(),
         loop_variable: None,
         steps: 0,
@@ -95,6 +105,7 @@ fn syntax_error(errors: &ParseErrors) -> ExpressionError {
 
 struct Compiler<'a> {
     source: &'a SourceInfo,
+    names: Names,
     variables: Vec<Variable>,
     /// Set within the body of a loop.
     loop_variable: Option<String>,
@@ -170,11 +181,20 @@ impl Compiler<'_> {
         let parse = |(start, text): (u64, String)| {
             FieldPath::parse(&text).map_err(|error| self.error(start, Mistake::Path(error)))
         };
+        let of_item = |text: &str| ItemPath::parse(text).filter(|_| self.names == Names::WithItem);
         if let Some(path) = self.asked_for(node) {
-            return Ok(Some(Variable::Presence(parse(path)?)));
+            return Ok(Some(match of_item(&path.1) {
+                Some(path) => Variable::ItemPresence(path),
+                None => Variable::Presence(parse(path)?),
+            }));
         }
-        let path = self.path_text(node).map(parse).transpose()?;
-        Ok(path.map(Variable::Value))
+        let Some(path) = self.path_text(node) else {
+            return Ok(None);
+        };
+        Ok(Some(match of_item(&path.1) {
+            Some(path) => Variable::ItemValue(path),
+            None => Variable::Value(parse(path)?),
+        }))
     }
 
     /// The path that `has(payload.a)`, `"a" in payload` or `"A" in headers` asks for.

@@ -8,8 +8,10 @@
 mod compile;
 mod error;
 mod functions;
+mod item;
 mod meter;
 mod program;
+mod row;
 mod values;
 
 #[cfg(test)]
@@ -23,6 +25,10 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use self::error::{ExpressionError, Failure};
+pub(crate) use self::item::{Item, ItemPath};
+pub(crate) use self::row::{Evaluation, RowExpression};
+
+use self::compile::Names;
 use self::program::Program;
 use crate::message::record::{FieldPath, JsonBody, PathValue, Record};
 
@@ -44,7 +50,7 @@ impl Expression {
     pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
         let form = match FieldPath::parse(text.trim()) {
             Ok(path) => Form::Path(path),
-            Err(_) => Form::Program(Arc::new(compile::compile(text)?)),
+            Err(_) => Form::Program(Arc::new(compile::compile(text, Names::OfMessage)?)),
         };
         Ok(Self {
             text: text.to_owned(),

@@ -7,6 +7,7 @@ use cel::{ExecutionError, IdedExpr, Value};
 
 use super::error::Failure;
 use super::functions::{Pattern, root_context};
+use super::item::{Item, ItemPath};
 use super::meter::{MAX_STEPS, Meter, steps_of};
 use super::{find, values};
 use crate::message::record::{FieldPath, JsonBody, Record};
@@ -36,14 +37,22 @@ pub(super) enum Variable {
     /// Whether the message has a value at a path.
     Presence(FieldPath),
     Pattern(Pattern),
+    ItemValue(ItemPath),
+    ItemPresence(ItemPath),
 }
 
 impl Program {
     pub(super) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.variables.iter().filter_map(|variable| match variable {
             Variable::Value(path) | Variable::Presence(path) => Some(path),
-            Variable::Pattern(_) => None,
+            Variable::Pattern(_) | Variable::ItemValue(_) | Variable::ItemPresence(_) => None,
         })
+    }
+
+    pub(super) fn reads_item(&self) -> bool {
+        let mut variables = self.variables.iter();
+        variables
+            .any(|variable| matches!(variable, Variable::ItemValue(_) | Variable::ItemPresence(_)))
     }
 
     /// Evaluates the tree, and gives its result to `read`.
@@ -52,23 +61,19 @@ impl Program {
         record: &Record,
         read: impl FnOnce(&dyn Val) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let body = record.json_body();
+        self.bind(record, &record.json_body()).run(read)
+    }
+
+    /// Reads the values of the message.
+    pub(super) fn bind<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Scope<'_> {
         let meter = Meter::default();
-        let bound = self.variables.iter();
-        let scope = Scope {
-            bound: bound
-                .map(|variable| variable.bind(record, &body, &meter))
+        let variables = self.variables.iter();
+        Scope {
+            program: self,
+            bound: variables
+                .map(|variable| variable.bind(record, body, &meter))
                 .collect(),
             meter,
-        };
-        let mut context = root_context().new_inner_scope();
-        context.set_variable_resolver(&scope);
-        let result = Value::resolve_val(&self.tree, &context);
-        // `||` and `&&` can hide the error of an operand.
-        scope.meter.charge(0)?;
-        match result {
-            Ok(value) => read(value.as_ref()),
-            Err(error) => Err(scope.failure(&error)),
         }
     }
 }
@@ -92,14 +97,16 @@ impl Variable {
                 CowVal::owned(CelBool::from(find(path, record, body)?.is_some()))
             }
             Self::Pattern(pattern) => CowVal::Borrowed(pattern),
+            // `Scope::bind_item` replaces them.
+            Self::ItemValue(_) | Self::ItemPresence(_) => return Err(Failure::NoSuchMember),
         };
-        let steps = steps_of(value.as_ref());
-        Ok(Bound { value, steps })
+        Ok(Bound::new(value))
     }
 }
 
 /// The variables for one message. One that failed matters only if the evaluation reaches it.
-struct Scope<'program> {
+pub(super) struct Scope<'program> {
+    program: &'program Program,
     bound: Vec<Result<Bound<'program>, Failure>>,
     meter: Meter,
 }
@@ -110,7 +117,48 @@ struct Bound<'program> {
     steps: usize,
 }
 
+impl<'program> Bound<'program> {
+    fn new(value: CowVal<'program, 'program>) -> Self {
+        let steps = steps_of(value.as_ref());
+        Self { value, steps }
+    }
+}
+
 impl Scope<'_> {
+    /// Gives the variables of the item their values.
+    pub(super) fn bind_item(&mut self, item: Option<Item<'_>>) {
+        let find = |path: &ItemPath| path.find(item?);
+        for (variable, bound) in self.program.variables.iter().zip(&mut self.bound) {
+            let value = match variable {
+                Variable::ItemValue(path) => match find(path) {
+                    Some(json) => values::from_json(&json, &self.meter).map(CowVal::Owned),
+                    None => Err(Failure::Missing(path.text.clone())),
+                },
+                Variable::ItemPresence(path) => {
+                    Ok(CowVal::owned(CelBool::from(find(path).is_some())))
+                }
+                Variable::Value(_) | Variable::Presence(_) | Variable::Pattern(_) => continue,
+            };
+            *bound = value.map(Bound::new);
+        }
+    }
+
+    /// Evaluates the tree, and gives its result to `read`.
+    pub(super) fn run<T>(
+        &self,
+        read: impl FnOnce(&dyn Val) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut context = root_context().new_inner_scope();
+        context.set_variable_resolver(self);
+        let result = Value::resolve_val(&self.program.tree, &context);
+        // `||` and `&&` can hide the error of an operand.
+        self.meter.charge(0)?;
+        match result {
+            Ok(value) => read(value.as_ref()),
+            Err(error) => Err(self.failure(&error)),
+        }
+    }
+
     fn failure(&self, error: &ExecutionError) -> Failure {
         if let ExecutionError::UndeclaredReference(name) = error
             && let Some(Err(failure)) = variable_index(name).and_then(|index| self.bound.get(index))

@@ -80,7 +80,7 @@ fn from_text(text: &str, meter: &Meter) -> Result<Box<dyn Val>, Failure> {
 
 /// Converts strict JSON. `cel`'s conversion would make a whole number a `uint`, for which
 /// `count * 2` fails, and would round large ones.
-fn from_json(json: &str, meter: &Meter) -> Result<Box<dyn Val>, Failure> {
+pub(super) fn from_json(json: &str, meter: &Meter) -> Result<Box<dyn Val>, Failure> {
     meter.charge(1)?;
     match json.as_bytes().first() {
         Some(b'"') => from_text(&json::string(json).unwrap_or_default(), meter),

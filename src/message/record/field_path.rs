@@ -89,9 +89,10 @@ impl PathError {
 }
 
 /// Every field, with an example of a path.
-const FIELDS: [(&str, &str); 15] = [
+const FIELDS: [(&str, &str); 16] = [
     ("subject", "subject"),
     ("tokens", "tokens[0]"),
+    ("kv_key", "kv_key"),
     ("stream", "stream"),
     ("stream_sequence", "stream_sequence"),
     ("timestamp", "timestamp"),
@@ -117,6 +118,8 @@ enum Fact {
     Subject,
     /// A token of the subject, from 0.
     Token(usize),
+    /// The key in a key-value bucket: the subject without `$KV.bucket.`.
+    KvKey,
     Stream,
     StreamSequence,
     Timestamp,
@@ -191,6 +194,21 @@ impl FieldPath {
         self.is_within_payload() || matches!(self.fact, Fact::Body)
     }
 
+    /// Whether this is a field of the body, which must then be an object.
+    pub(crate) fn needs_object(&self) -> bool {
+        matches!(&self.fact, Fact::Within(Document::Payload, steps) if matches!(steps.first(), Some(Step::Field(_))))
+    }
+
+    /// Whether all messages of one subject have the same value here.
+    pub(crate) const fn follows_from_subject(&self) -> bool {
+        matches!(self.fact, Fact::Token(_) | Fact::Stream) || self.identifies_subject()
+    }
+
+    /// Whether two subjects of a key-value bucket never have the same value here.
+    pub(crate) const fn identifies_subject(&self) -> bool {
+        matches!(self.fact, Fact::Subject | Fact::KvKey)
+    }
+
     pub(crate) fn text_type(&self) -> TextType {
         if self.is_timestamp() {
             TextType::Time
@@ -211,6 +229,7 @@ impl FieldPath {
             Fact::Within(_, steps) if steps.is_empty() => Absent::Null,
             Fact::Subject
             | Fact::Token(_)
+            | Fact::KvKey
             | Fact::Stream
             | Fact::StreamSequence
             | Fact::Timestamp
@@ -264,6 +283,10 @@ impl FieldPath {
         let text: Option<Cow<'_, str>> = match &self.fact {
             Fact::Subject => Some(envelope.subject.as_str().into()),
             Fact::Token(index) => envelope.subject.split('.').nth(*index).map(Cow::from),
+            Fact::KvKey => {
+                let bucket_and_key = envelope.subject.strip_prefix("$KV.");
+                bucket_and_key.and_then(|rest| Some(rest.split_once('.')?.1.into()))
+            }
             Fact::Stream => Some(envelope.source.stream.as_str().into()),
             Fact::StreamSequence => Some(envelope.stream_sequence.to_string().into()),
             Fact::Timestamp => Some(envelope.stored_at.rfc3339().into()),
@@ -371,6 +394,7 @@ impl Fact {
         Ok(match (name, steps.as_slice()) {
             ("subject", []) => Self::Subject,
             ("tokens", [Step::Item(index)]) => Self::Token(*index),
+            ("kv_key", []) => Self::KvKey,
             ("stream", []) => Self::Stream,
             ("stream_sequence", []) => Self::StreamSequence,
             ("timestamp", []) => Self::Timestamp,
@@ -455,7 +479,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
 }
 
 /// The value to which the steps lead in a JSON document.
-fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
+pub(crate) fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
     steps.iter().try_fold(json, |json, step| match step {
         Step::Field(name) => json::field(json, name),
         Step::Item(index) => json::item(json, *index),

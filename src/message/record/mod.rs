@@ -23,7 +23,7 @@ pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
 pub(crate) use field_path::{
-    Absent, PathValue, Step as PathStep, TextType, child_path, step as parse_step,
+    Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
 pub(crate) use unmatched::{UnmatchedPaths, WatchedPath};

@@ -33,6 +33,7 @@ pub(super) struct Intake {
     permits: usize,
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
     stream_makes_markers: bool,
+    sink_takes_markers: bool,
     /// Messages for which the sink did not say in time whether it has them.
     undecided: Vec<Received>,
     /// Settle markers and unread messages. Each returns the message that it could not decide.
@@ -59,6 +60,7 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread: Unread,
+        sink_takes_markers: bool,
         binding: &Arc<CurrentBinding>,
         in_hand: &Arc<InHand>,
         settler: &Arc<Settler>,
@@ -71,6 +73,7 @@ impl Intake {
             suspicion: Suspicion::new(0, binding.crash_limit()),
             permits: 0,
             stream_makes_markers: false,
+            sink_takes_markers,
             undecided: Vec::new(),
             tasks: JoinSet::new(),
             unread: Arc::new(unread),
@@ -158,8 +161,9 @@ impl Intake {
     pub(super) fn accept(&mut self, deliveries: Vec<Received>, output: &mut Output, now: Instant) {
         self.count(&deliveries, now);
         let mut markers = Vec::new();
+        let drops_markers = self.stream_makes_markers && !self.sink_takes_markers;
         for delivery in deliveries {
-            match delivery.into_marker(self.stream_makes_markers) {
+            match delivery.into_marker(drops_markers) {
                 Ok(marker) => markers.push(marker),
                 Err(delivery) => self.accept_message(*delivery, output, now),
             }

@@ -1,6 +1,6 @@
-//! Which messages of a batch have a row already.
+//! Which rows of a batch the table has already.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use super::Clickhouse;
 use super::answer::Failure;
 use super::session::Session;
-use crate::sinks::kit::table::{Database as _, Field, Layout, Rows, list, literal};
+use crate::sinks::kit::table::{Database as _, Field, ITEM_INDEX, Layout, Rows, list, literal};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest stream sequence
 /// in the table. For those jetsink skips the query.
@@ -33,38 +33,35 @@ impl Known {
         drop(self.inserts.write().await);
     }
 
-    /// Tells for each of these rows whether the table has it.
+    /// The rows of the messages at these positions that the table has.
     pub(super) async fn of(
         &self,
         session: &Session,
         rows: &Rows,
-        numbers: Range<usize>,
-    ) -> Result<impl Fn(usize) -> bool + Send + use<>, Failure> {
+        positions: Range<usize>,
+    ) -> Result<HashSet<usize>, Failure> {
         // With `key`, the table keeps the newest of several rows.
         let messages: Vec<_> = match session.layout.identity() {
-            Some(places) => numbers
-                .clone()
-                .map(|row| Message::of(rows, row, places))
+            Some(columns) => positions
+                .filter_map(|position| Message::of(rows, position, columns))
                 .collect(),
             None => Vec::new(),
         };
-        let known = match self.batch(session, &messages, rows.may_be_stored()).await? {
-            true => {
-                self.inserts_ended().await;
-                find(session, &messages).await?
+        let mut stored = HashSet::new();
+        if !self.batch(session, &messages, rows.may_be_stored()).await? {
+            return Ok(stored);
+        }
+        self.inserts_ended().await;
+        let counts = count_rows(session, &messages).await?;
+        for message in &messages {
+            match counts.get(&message.sequence) {
+                None => {}
+                Some(count) if *count >= message.rows.len() => stored.extend(message.rows.clone()),
+                // An insert is atomic only within one partition and shard.
+                Some(_) => stored.extend(stored_items(session, message).await?),
             }
-            false => HashSet::new(),
-        };
-        let is_known: Vec<_> = messages
-            .iter()
-            .map(|message| known.contains(&message.sequence))
-            .collect();
-        Ok(move |row: usize| {
-            is_known
-                .get(row.wrapping_sub(numbers.start))
-                .copied()
-                .unwrap_or_default()
-        })
+        }
+        Ok(stored)
     }
 
     /// Notes the sequences of a batch before its insert. Returns whether the table can have some of them.
@@ -93,21 +90,26 @@ struct Message<'a> {
     stream: &'a str,
     sequence: u64,
     time: &'a str,
+    rows: Range<usize>,
 }
 
 impl<'a> Message<'a> {
-    fn of(rows: &'a Rows, row: usize, places: [usize; 3]) -> Self {
-        let [stream, sequence, time] = places.map(|position| {
-            let Some(Field::Text(text)) = rows.row(row).nth(position) else {
+    /// `None` if the message has no rows.
+    fn of(rows: &'a Rows, position: usize, columns: [usize; 3]) -> Option<Self> {
+        let numbers = rows.of_message(position);
+        let row = numbers.clone().next()?;
+        let [stream, sequence, time] = columns.map(|column| {
+            let Some(Field::Text(text)) = rows.row(row).nth(column) else {
                 return "";
             };
             text
         });
-        Self {
+        Some(Self {
             stream,
             sequence: sequence.parse().unwrap_or_default(),
             time,
-        }
+            rows: numbers,
+        })
     }
 }
 
@@ -121,31 +123,55 @@ async fn highest_stored(session: &Session, stream: &str) -> Result<u64, Failure>
     session.number(&sql).await
 }
 
-/// The sequences that the table has. A stream of the same name that was deleted had other times.
-async fn find(session: &Session, messages: &[Message<'_>]) -> Result<HashSet<u64>, Failure> {
-    let times = || messages.iter().map(|message| message.time);
-    let (Some(message), Some(first), Some(last)) = (messages.first(), times().min(), times().max())
-    else {
-        return Ok(HashSet::new());
+/// How many rows the table has, for each sequence that it has.
+async fn count_rows(
+    session: &Session,
+    messages: &[Message<'_>],
+) -> Result<HashMap<u64, usize>, Failure> {
+    let [_, sequence, _] = columns(&session.layout);
+    let source = rows_of(session, messages);
+    let sql = if session.layout.has_items() {
+        format!("SELECT {sequence}, uniqExact({ITEM_INDEX}) {source} GROUP BY {sequence}")
+    } else {
+        format!("SELECT {sequence} {source}")
     };
+    let response = session.ask(sql).await?;
+    let counts = response.lines().filter_map(|line| {
+        let (sequence, count) = line.split_once('\t').unwrap_or((line, "1"));
+        Some((sequence.parse().ok()?, count.parse().ok()?))
+    });
+    Ok(counts.collect())
+}
+
+/// The rows of one message that the table has.
+async fn stored_items(session: &Session, message: &Message<'_>) -> Result<Vec<usize>, Failure> {
+    let source = rows_of(session, std::slice::from_ref(message));
+    let response = session
+        .ask(format!("SELECT DISTINCT {ITEM_INDEX} {source}"))
+        .await?;
+    let indexes = response.lines().filter_map(|line| line.parse().ok());
+    Ok(indexes
+        .filter_map(|index| message.rows.clone().nth(index))
+        .collect())
+}
+
+/// `FROM` and `WHERE` for the rows of these messages. A stream of the same name that was deleted had
+/// other times.
+fn rows_of(session: &Session, messages: &[Message<'_>]) -> String {
+    let times = || messages.iter().map(|message| message.time);
     let [stream, sequence, time] = columns(&session.layout);
     let sequences: Vec<_> = messages
         .iter()
         .map(|message| message.sequence.to_string())
         .collect();
-    let sql = format!(
-        "SELECT {sequence} FROM {} WHERE {stream} = {} AND {time} BETWEEN {} AND {} AND {sequence} IN ({})",
+    format!(
+        "FROM {} WHERE {stream} = {} AND {time} BETWEEN {} AND {} AND {sequence} IN ({})",
         session.table,
-        literal(message.stream),
-        Clickhouse::time(first),
-        Clickhouse::time(last),
+        literal(messages.first().map_or("", |message| message.stream)),
+        Clickhouse::time(times().min().unwrap_or_default()),
+        Clickhouse::time(times().max().unwrap_or_default()),
         sequences.join(",")
-    );
-    let answer = session.ask(sql).await?;
-    Ok(answer
-        .lines()
-        .filter_map(|line| line.parse().ok())
-        .collect())
+    )
 }
 
 fn columns(layout: &Layout) -> [String; 3] {

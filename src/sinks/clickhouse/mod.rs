@@ -79,46 +79,45 @@ impl Clickhouse {
     /// Inserts the rows that the table does not have.
     async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<(), Fault> {
         let session = self.session().await?;
-        let is_known = self
+        let stored = self
             .known
             .of(&session, rows, call.positions())
             .await
             .map_err(|failure| self.fault(failure))?;
-        let refuse = |row, refusal| call.report(row, Err(Fault::Refused(refusal)));
-        let lines = session.lines(rows, call.positions().filter(|row| !is_known(*row)), refuse);
-        let new = lines.rows;
-        if new.is_empty() {
+        let refuse = |position, refusal| call.report(position, Err(Fault::Refused(refusal)));
+        let lines = session.lines(rows, call.positions(), &stored, refuse);
+        let (Some(&first), Some(&last)) = (lines.rows.first(), lines.rows.last()) else {
             return Ok(());
-        }
+        };
         let Err(failure) = self.send(&session, lines.text, call).await else {
             return Ok(());
         };
-        if let [only] = new.as_slice() {
+        // The fault of an insert that had the rows of only this message.
+        let blame = |position, sent: &[usize], failure: Failure| {
             if failure.is_refusal() {
-                call.aborted_by(*only);
+                call.aborted_by(position);
             }
-            return Err(self.fault(failure));
+            let row = failure.line.and_then(|line| sent.get(line));
+            let fault = self.fault(failure);
+            match row {
+                Some(row) => rows.fault_of(*row, fault),
+                None => fault,
+            }
+        };
+        if rows.message_of(first) == rows.message_of(last) {
+            return Err(blame(rows.message_of(first), &lines.rows, failure));
         }
-        let Some(&blamed) = failure.line.and_then(|line| new.get(line)) else {
+        let Some(&row) = failure.line.and_then(|line| lines.rows.get(line)) else {
             return Err(self.fault(failure));
         };
-        // The error contains text of publishers, who could blame any line. So jetsink refuses only a row that ClickHouse refuses alone.
-        match self
-            .send(
-                &session,
-                session.lines(rows, [blamed].into_iter(), refuse).text,
-                call,
-            )
-            .await
-        {
-            // jetsink writes the rows again in smaller batches, and recognizes the one that is stored now.
+        // The error contains text of publishers, who could blame any line. So jetsink refuses only a
+        // message that ClickHouse refuses alone.
+        let blamed = rows.message_of(row);
+        let alone = session.lines(rows, blamed..blamed + 1, &stored, refuse);
+        match self.send(&session, alone.text, call).await {
+            // jetsink writes the rows again in smaller batches, and recognizes those that are stored now.
             Ok(()) => Err(self.fault(failure)),
-            Err(alone) => {
-                if alone.is_refusal() {
-                    call.aborted_by(blamed);
-                }
-                Err(self.fault(alone))
-            }
+            Err(failure) => Err(blame(blamed, &alone.rows, failure)),
         }
     }
 

@@ -8,8 +8,8 @@ use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, Layout, Missing, Repertoire, Table, TableColumn, TextRules, list, literal, qualified,
-    quoted,
+    Dialect, ITEM_INDEX, Layout, Missing, Repertoire, Replacement, Table, TableColumn, TextRules,
+    list, literal, qualified, quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
@@ -122,9 +122,43 @@ impl Schema {
                     ),
                 })
             }
+            Some(table) if self.merges_items(layout) => Some(self.item_index_missing(name, table)),
             Some(table) => dialect("", "").missing(&qualified(name), Some(table), layout),
         };
         missing.map(|missing| missing.finding("run"))
+    }
+
+    /// Whether the engine would merge the rows of one message into one.
+    fn merges_items(&self, layout: &Layout) -> bool {
+        let family = self.engine.split(['(', ' ']).next().unwrap_or_default();
+        let family = family
+            .trim_start_matches("Replicated")
+            .trim_start_matches("Shared");
+        let merges_rows = family.ends_with("MergeTree") && family != "MergeTree";
+        let mut sorted_by = self.sorting_key.trim_matches(['(', ')']).split(", ");
+        layout.has_items()
+            && layout.key.is_empty()
+            && merges_rows
+            && !sorted_by.any(|column| column == ITEM_INDEX)
+    }
+
+    fn item_index_missing(&self, name: &str, table: &Table) -> Missing {
+        let what = format!(
+            "table {name} would merge the rows of one message: its sorting key needs {ITEM_INDEX}"
+        );
+        // Only a new column can join the sorting key.
+        if table.type_of(ITEM_INDEX).is_some() || self.sorting_key.is_empty() {
+            return Missing {
+                what: format!("{what}; create the table again with it"),
+                sql: String::new(),
+            };
+        }
+        let sql = format!(
+            "ALTER TABLE {} ADD COLUMN {ITEM_INDEX} UInt64, MODIFY ORDER BY ({}, {ITEM_INDEX});",
+            qualified(name),
+            self.sorting_key
+        );
+        Missing { what, sql }
     }
 
     fn can_replace(&self, layout: &Layout) -> bool {
@@ -246,5 +280,6 @@ pub(super) fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a>
         },
         can_change_types: true,
         is_case_sensitive: true,
+        replacement: Replacement::OnMerge,
     }
 }

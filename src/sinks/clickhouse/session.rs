@@ -1,5 +1,7 @@
 //! Requests to a server, and what jetsink knows about the table.
 
+use std::collections::HashSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -172,6 +174,7 @@ impl Session {
                 .await
                 .map_err(cannot_use)?;
         }
+        let layout = layout.for_table(schema.table.as_ref());
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));
         }
@@ -232,32 +235,38 @@ impl Session {
             .map_err(|_| Fault::sink_down("the server does not answer like ClickHouse").into())
     }
 
-    /// How many rows match the condition.
+    /// How many messages have rows that match the condition.
     pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
-        self.number(&format!(
-            "SELECT count() FROM {} WHERE {condition}",
-            self.table
-        ))
-        .await
+        self.number(&self.layout.count_messages(&self.table, condition))
+            .await
     }
 
-    /// The lines of these rows. `refuse` gets each row that does not fit the table.
+    /// The lines of the messages at these positions, without the rows that are stored already.
+    /// `refuse` gets each message with a row that does not fit the table.
     pub(super) fn lines(
         &self,
         rows: &Rows,
-        numbers: impl Iterator<Item = usize>,
+        positions: Range<usize>,
+        stored: &HashSet<usize>,
         refuse: impl Fn(usize, Refusal),
     ) -> Lines {
         let mut text = Vec::new();
         let mut written = Vec::new();
         let mut values = Vec::new();
-        for row in numbers {
-            match self.converter.convert(rows, row, &mut values) {
-                Ok(()) => {
-                    row::write(&values, &self.layout, &mut text);
-                    written.push(row);
+        for position in positions {
+            let (bytes, lines) = (text.len(), written.len());
+            for row in rows
+                .of_message(position)
+                .filter(|row| !stored.contains(row))
+            {
+                if let Err(refusal) = self.converter.convert(rows, row, &mut values) {
+                    refuse(position, refusal);
+                    text.truncate(bytes);
+                    written.truncate(lines);
+                    break;
                 }
-                Err(refusal) => refuse(row, refusal),
+                row::write(&values, &self.layout, &mut text);
+                written.push(row);
             }
         }
         Lines {

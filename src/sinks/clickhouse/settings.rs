@@ -16,11 +16,11 @@ use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
+use crate::sinks::kit::table::{Layout, TableSettings, TableSink, check_tables, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -42,6 +42,16 @@ pub struct ClickhouseSettings {
 }
 
 impl ClickhouseSettings {
+    /// For each table, the settings of a sink that writes only there.
+    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
+        let alone = |table| Self {
+            table,
+            ..self.clone()
+        };
+        let tables = self.table.each_table(&source.stream);
+        tables.into_iter().map(alone).collect()
+    }
+
     /// The fault when jetsink cannot look at the table.
     pub(super) fn cannot_use(&self, detail: &str) -> Fault {
         Fault::sink_down(format!("cannot use {}: {detail}", self.shown_url()))
@@ -64,7 +74,13 @@ impl ClickhouseSettings {
         let schema = Schema::read(&server, name, &layout)
             .await
             .map_err(super::Failure::into_fault)?;
+        let layout = layout.for_table(schema.table.as_ref());
         let mut check = DestinationCheck {
+            findings: dialect("", "").delete_findings(
+                &qualified(name),
+                schema.table.as_ref(),
+                &layout,
+            ),
             past: Past::New {
                 empty_directory: None,
             },
@@ -125,9 +141,15 @@ impl SinkSettings for ClickhouseSettings {
         self.table.check(checks);
         // In the names and texts of ClickHouse's SQL, a backslash begins an escape.
         let (what, remedy) = ("has a name with a backslash", "choose a name without one");
-        checks.require(!self.table.table.contains('\\'), &["table"], what, remedy);
+        let mut tables = self.table.table_names().iter();
         checks.require(
-            !self.table.columns.keys().any(|name| name.contains('\\')),
+            !tables.any(|name| name.contains('\\')),
+            &["table"],
+            what,
+            remedy,
+        );
+        checks.require(
+            !self.table.values().keys().any(|name| name.contains('\\')),
             &["columns"],
             what,
             remedy,
@@ -155,18 +177,29 @@ impl SinkSettings for ClickhouseSettings {
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        dialect("", "").preview(&self.table, record)
+        dialect("", "")
+            .preview(&self.table, record)
+            .map(TableRows::into_first)
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        dialect("", "").preview(&self.table, record).map(Some)
+    }
+
+    fn takes_markers(&self, stream: &str) -> bool {
+        self.table.takes_markers(stream)
     }
 
     fn check_destination<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(async move {
-            self.look(source)
-                .await
-                .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
-        })
+        let check = |settings: Self| async move {
+            let check = settings.look(source).await;
+            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+        };
+        let tables = self.each_table(source).into_iter();
+        Box::pin(check_tables(tables.map(check).collect()))
     }
 
     fn open<'a>(
@@ -174,12 +207,16 @@ impl SinkSettings for ClickhouseSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let database = Clickhouse::new(self);
-            database
-                .open()
-                .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-            Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
+            let mut databases = Vec::new();
+            for settings in self.each_table(source) {
+                let database = Clickhouse::new(&settings);
+                database
+                    .open()
+                    .await
+                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+                databases.push(database);
+            }
+            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })
     }
 }

@@ -12,23 +12,26 @@ use crate::sinks::kit::table::{Converter, Rows, Value};
 /// the next.
 const CHUNK_BYTES: usize = 16 << 10;
 
-/// Converts rows while `COPY` asks for them, and leaves out those that do not fit the table.
+/// Converts rows while `COPY` asks for them, and leaves out each message with a row that does not
+/// fit the table.
 pub(super) struct Lines<'a> {
     rows: &'a Rows,
     converter: &'a Converter,
+    /// The positions of the messages that are still to convert.
     pending: Range<usize>,
     /// The row of each line so far.
     pub(super) written: Vec<usize>,
+    /// By the position of the message.
     pub(super) refused: Vec<(usize, Refusal)>,
 }
 
 impl<'a> Lines<'a> {
-    pub(super) fn new(rows: &'a Rows, numbers: Range<usize>, converter: &'a Converter) -> Self {
+    pub(super) fn new(rows: &'a Rows, positions: Range<usize>, converter: &'a Converter) -> Self {
         Self {
             rows,
             converter,
-            written: Vec::with_capacity(numbers.len()),
-            pending: numbers,
+            written: Vec::with_capacity(rows.of_messages(positions.clone()).len()),
+            pending: positions,
             refused: Vec::new(),
         }
     }
@@ -38,23 +41,32 @@ impl<'a> Lines<'a> {
         let mut text = Vec::new();
         let mut values = Vec::new();
         while text.len() < CHUNK_BYTES
-            && let Some(row) = self.pending.next()
+            && let Some(position) = self.pending.next()
         {
-            if let Err(refusal) = self.converter.convert(self.rows, row, &mut values) {
-                self.refused.push((row, refusal));
-                continue;
-            }
-            for (column, value) in values.iter().enumerate() {
-                if column > 0 {
-                    text.push(b'\t');
+            let (bytes, lines) = (text.len(), self.written.len());
+            for row in self.rows.of_message(position) {
+                if let Err(refusal) = self.converter.convert(self.rows, row, &mut values) {
+                    self.refused.push((position, refusal));
+                    text.truncate(bytes);
+                    self.written.truncate(lines);
+                    break;
                 }
-                write_field(value, &mut text);
+                write_line(&values, &mut text);
+                self.written.push(row);
             }
-            text.push(b'\n');
-            self.written.push(row);
         }
         (!text.is_empty()).then(|| text.into())
     }
+}
+
+fn write_line(values: &[Value<'_>], out: &mut Vec<u8>) {
+    for (column, value) in values.iter().enumerate() {
+        if column > 0 {
+            out.push(b'\t');
+        }
+        write_field(value, out);
+    }
+    out.push(b'\n');
 }
 
 fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {

@@ -64,18 +64,19 @@ impl Postgres {
         }
     }
 
-    /// Stores some rows in one transaction. Returns those that it has left out, since they do not fit.
+    /// Stores some messages in one transaction. Returns those that it has left out, since a row
+    /// does not fit.
     async fn write(
         &self,
         rows: &Rows,
-        numbers: Range<usize>,
+        positions: Range<usize>,
         mut way: Way,
     ) -> Result<Vec<(usize, Refusal)>, Failure> {
         let mut slot = self.session.lock().await;
         let mut names_taken = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
-            let written = session.write(rows, numbers.clone(), way).await;
+            let written = session.write(rows, positions.clone(), way).await;
             // The next session reads the table again. So it converts to the new types, and its error
             // can name what is missing.
             let is_outdated = matches!(
@@ -115,10 +116,10 @@ impl Database for Postgres {
             };
             let written = self.write(rows, call.positions(), way).await;
             if let Err(Failure::Row(row, _)) = &written {
-                call.aborted_by(*row);
+                call.aborted_by(rows.message_of(*row));
             }
-            for (row, refusal) in written.map_err(Failure::into_fault)? {
-                call.report(row, Err(Fault::Refused(refusal)));
+            for (position, refusal) in written.map_err(Failure::into_fault)? {
+                call.report(position, Err(Fault::Refused(refusal)));
             }
             Ok(())
         })

@@ -5,8 +5,8 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use super::types::{column_type, sql_type};
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, Layout, Missing, Repertoire, Table, TableColumn, TextRules, literal, nullable_warning,
-    qualified, quoted,
+    Dialect, Layout, Missing, Repertoire, Replacement, Table, TableColumn, TextRules, literal,
+    nullable_warning, qualified, quoted,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -25,6 +25,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     is_time: |kind| ["timestamp with time zone", "timestamp without time zone"].contains(&kind),
     can_change_types: true,
     is_case_sensitive: true,
+    replacement: Replacement::Immediate,
 };
 
 /// The table, and what the user may do with it.

@@ -73,6 +73,7 @@ impl Session {
                 created.map_err(|error| cannot_use(settings, &error))?;
             }
         }
+        let layout = layout.for_table(schema.table.as_ref());
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));
         }
@@ -90,7 +91,7 @@ impl Session {
             // The newest message of each key. All writers lock the rows in the same order.
             let key = list(layout.unique());
             let newest = layout
-                .version()
+                .precedence()
                 .into_iter()
                 .map(|own| format!("{} DESC", list([own])));
             let newest = newest.collect::<Vec<_>>().join(", ");
@@ -121,22 +122,24 @@ impl Session {
         })
     }
 
-    /// Stores some rows in one transaction. Returns those that it has left out, since they do not fit.
+    /// Stores some messages in one transaction. Returns those that it has left out, since a row
+    /// does not fit.
     pub(super) async fn write(
         &mut self,
         rows: &Rows,
-        numbers: Range<usize>,
+        positions: Range<usize>,
         way: Way,
     ) -> Result<Vec<(usize, Refusal)>, Failure> {
         // `COPY` can neither replace a row nor give a named column its default.
         let layout = &self.judge.layout;
-        let needs_stage = !layout.key.is_empty() || rows.may_need_defaults(numbers.clone(), layout);
+        let needs_stage = !layout.key.is_empty()
+            || rows.may_need_defaults(rows.of_messages(positions.clone()), layout);
         let way = if way == Way::Direct && needs_stage {
             Way::Staged
         } else {
             way
         };
-        let mut lines = Lines::new(rows, numbers, &self.converter);
+        let mut lines = Lines::new(rows, positions, &self.converter);
         let error = match self.transaction(&mut lines, way).await {
             Ok(written) => return written.map(|()| lines.refused),
             Err(error) => error,
@@ -144,7 +147,7 @@ impl Session {
         self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
         Err(match self.judge.failure(&error, way) {
             Failure::Row(line, fault) => match lines.written.get(line) {
-                Some(row) => Failure::Row(*row, fault),
+                Some(row) => Failure::Row(*row, rows.fault_of(*row, fault)),
                 None => Failure::Fault(fault),
             },
             failure @ (Failure::Unsuited
@@ -242,9 +245,9 @@ impl Session {
         Ok(rows.collect())
     }
 
-    /// How many rows match the condition.
+    /// How many messages have rows that match the condition.
     pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
-        let sql = format!("SELECT count(*) FROM {} WHERE {condition}", self.table);
+        let sql = self.judge.layout.count_messages(&self.table, condition);
         let counts = rows(&self.client, &sql)
             .await
             .map_err(|error| self.judge.failure(&error, Way::Staged))?;

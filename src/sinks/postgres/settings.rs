@@ -17,10 +17,10 @@ use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
+use crate::sinks::kit::table::{Layout, TableSettings, TableSink, check_tables, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -43,13 +43,26 @@ pub struct PostgresSettings {
 }
 
 impl PostgresSettings {
+    /// For each table, the settings of a sink that writes only there.
+    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
+        let alone = |table| Self {
+            table,
+            ..self.clone()
+        };
+        let tables = self.table.each_table(&source.stream);
+        tables.into_iter().map(alone).collect()
+    }
+
     async fn look(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let mut check = DestinationCheck::default();
         let (client, _connection) = connect(self).await?;
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
         let schema = Schema::read(&client, name, &layout).await;
         let schema = schema.map_err(|error| cannot_use(self, &error))?;
+        let layout = layout.for_table(schema.table.as_ref());
         check.findings = schema.warnings(name, &layout);
+        let deletes = DIALECT.delete_findings(&qualified(name), schema.table.as_ref(), &layout);
+        check.findings.extend(deletes);
         check.past = Past::New {
             empty_directory: None,
         };
@@ -125,18 +138,29 @@ impl SinkSettings for PostgresSettings {
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        DIALECT.preview(&self.table, record)
+        DIALECT
+            .preview(&self.table, record)
+            .map(TableRows::into_first)
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        DIALECT.preview(&self.table, record).map(Some)
+    }
+
+    fn takes_markers(&self, stream: &str) -> bool {
+        self.table.takes_markers(stream)
     }
 
     fn check_destination<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
-        Box::pin(async move {
-            self.look(source)
-                .await
-                .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
-        })
+        let check = |settings: Self| async move {
+            let check = settings.look(source).await;
+            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+        };
+        let tables = self.each_table(source).into_iter();
+        Box::pin(check_tables(tables.map(check).collect()))
     }
 
     fn open<'a>(
@@ -144,12 +168,16 @@ impl SinkSettings for PostgresSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let database = Postgres::new(self);
-            database
-                .open()
-                .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-            Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
+            let mut databases = Vec::new();
+            for settings in self.each_table(source) {
+                let database = Postgres::new(&settings);
+                database
+                    .open()
+                    .await
+                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+                databases.push(database);
+            }
+            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })
     }
 }

@@ -13,7 +13,9 @@ use super::faults::{cannot_use, fault_of, is_code, is_conflict};
 use super::insert::{Insert, execute};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{EpochQuery, Rows, Table, TableColumn, TableSettings, quoted};
+use crate::sinks::kit::table::{
+    EpochQuery, Layout, Rows, Table, TableColumn, TableSettings, quoted,
+};
 
 /// How long SQLite waits for another program that writes.
 const BUSY: Duration = Duration::from_secs(5);
@@ -32,10 +34,10 @@ pub(super) struct Connection {
 
 /// What a transaction has stored.
 pub(super) enum Stored {
-    /// All rows but these, which the table refuses.
+    /// All messages but those at these positions, of which the table refuses a row.
     Except(Vec<(usize, Fault)>),
-    /// Nothing, because of this row.
-    Nothing { row: usize, fault: Fault },
+    /// Nothing, because of the message at this position.
+    Nothing { position: usize, fault: Fault },
 }
 
 impl Connection {
@@ -53,8 +55,8 @@ impl Connection {
         })
     }
 
-    /// Stores some rows in one transaction. They are safe on the disk when this returns.
-    pub(super) fn store(&mut self, rows: &Rows, numbers: Range<usize>) -> Result<Stored, Fault> {
+    /// Stores some messages in one transaction. They are safe on the disk when this returns.
+    pub(super) fn store(&mut self, rows: &Rows, positions: Range<usize>) -> Result<Stored, Fault> {
         let mut refused = Vec::new();
         let transaction = self
             .inner
@@ -65,22 +67,38 @@ impl Connection {
             .prepare_cached(&self.insert.sql)
             .map_err(fault_of)?;
         let mut values = Vec::new();
-        for row in numbers {
-            let converted = self
-                .insert
-                .converter
-                .convert(rows, row, &mut values)
-                .map_err(Fault::Refused);
-            match converted.and_then(|()| execute(&mut insert, &values).map_err(fault_of)) {
-                Ok(_) => {}
+        let run = |sql| transaction.execute_batch(sql).map_err(fault_of);
+        for position in positions {
+            let mut numbers = rows.of_message(position);
+            // A single statement undoes itself when it fails.
+            let needs_savepoint = numbers.len() > 1;
+            if needs_savepoint {
+                run("SAVEPOINT message")?;
+            }
+            let inserted = numbers.try_for_each(|row| {
+                let converter = &self.insert.converter;
+                converter
+                    .convert(rows, row, &mut values)
+                    .map_err(Fault::Refused)?;
+                let executed = execute(&mut insert, &values);
+                executed
+                    .map(drop)
+                    .map_err(|error| rows.fault_of(row, fault_of(error)))
+            });
+            match inserted {
+                Ok(()) if needs_savepoint => run("RELEASE message")?,
+                Ok(()) => {}
                 // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a trigger says RAISE(ROLLBACK).
                 Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => {
-                    refused.push((row, fault))
+                    if needs_savepoint {
+                        run("ROLLBACK TO message; RELEASE message")?;
+                    }
+                    refused.push((position, fault));
                 }
                 Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => {
                     return Err(fault);
                 }
-                Err(fault) => return Ok(Stored::Nothing { row, fault }),
+                Err(fault) => return Ok(Stored::Nothing { position, fault }),
             }
         }
         drop(insert);
@@ -153,9 +171,9 @@ impl Connection {
         rows.and_then(Iterator::collect).map_err(fault_of)
     }
 
-    /// How many rows match the condition.
+    /// How many messages have rows that match the condition.
     pub(super) fn count(&mut self, condition: &str) -> Result<u64, Fault> {
-        let sql = format!("SELECT count(*) FROM {} WHERE {condition}", self.table);
+        let sql = Layout::new(&self.settings.table).count_messages(&self.table, condition);
         let count: i64 = self
             .inner
             .query_row(&sql, [], |row| row.get(0))

@@ -30,8 +30,8 @@ impl Insert {
         if let Some(missing) = settings.missing(table.as_ref()) {
             return Err(Fault::sink_down(missing.text()));
         }
+        let layout = Layout::new(&settings.table).for_table(table.as_ref());
         let table = table.unwrap_or_default();
-        let layout = Layout::new(&settings.table);
         let name = quoted(&settings.table.table);
         let columns = layout.columns_in_sql();
         let values = layout

@@ -71,18 +71,18 @@ impl Database for Sqlite {
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
-        let (rows, numbers) = (Arc::clone(rows), call.positions());
-        let stored = self.run(move |connection| connection.store(&rows, numbers));
+        let (rows, positions) = (Arc::clone(rows), call.positions());
+        let stored = self.run(move |connection| connection.store(&rows, positions));
         Box::pin(async {
             match stored.await? {
                 Stored::Except(refused) => {
                     refused
                         .into_iter()
-                        .for_each(|(row, fault)| call.report(row, Err(fault)));
+                        .for_each(|(position, fault)| call.report(position, Err(fault)));
                     Ok(())
                 }
-                Stored::Nothing { row, fault } => {
-                    call.aborted_by(row);
+                Stored::Nothing { position, fault } => {
+                    call.aborted_by(position);
                     Err(fault)
                 }
             }

@@ -18,10 +18,10 @@ use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::table::{
-    Dialect, Layout, Repertoire, Table, TableSettings, TableSink, TextRules, nullable_warning,
-    quoted,
+    Dialect, Layout, Repertoire, Replacement, Table, TableSettings, TableSink, TextRules,
+    check_tables, nullable_warning, quoted,
 };
-use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -45,6 +45,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     is_time: |_| true,
     can_change_types: false,
     is_case_sensitive: false,
+    replacement: Replacement::Immediate,
 };
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.
@@ -60,11 +61,26 @@ pub struct SqliteSettings {
 }
 
 impl SqliteSettings {
+    /// For each table, the settings of a sink that writes only there.
+    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
+        let alone = |table| Self {
+            table,
+            ..self.clone()
+        };
+        let tables = self.table.each_table(&source.stream);
+        tables.into_iter().map(alone).collect()
+    }
+
     /// What the table lacks.
     pub(super) fn missing(&self, table: Option<&Table>) -> Option<Finding> {
-        let missing =
-            DIALECT.missing(&quoted(&self.table.table), table, &Layout::new(&self.table))?;
+        let layout = Layout::new(&self.table).for_table(table);
+        let missing = DIALECT.missing(&quoted(&self.table.table), table, &layout)?;
         Some(missing.finding(&format!("run this in {}", self.path.display())))
+    }
+
+    fn delete_findings(&self, table: Option<&Table>) -> Vec<Finding> {
+        let layout = Layout::new(&self.table).for_table(table);
+        DIALECT.delete_findings(&quoted(&self.table.table), table, &layout)
     }
 
     /// Creates the file, and the table if jetsink knows its columns.
@@ -109,10 +125,12 @@ impl SqliteSettings {
             if !layout.is_creatable() {
                 check.findings.extend(self.missing(None));
             }
+            check.findings.extend(self.delete_findings(None));
             return Ok(check);
         }
         let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
         let table = read_table(&connection, &self.table)?;
+        check.findings.extend(self.delete_findings(table.as_ref()));
         if table.is_none() && layout.is_creatable() {
             return Ok(check);
         }
@@ -165,20 +183,34 @@ impl SinkSettings for SqliteSettings {
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        DIALECT.preview(&self.table, record)
+        DIALECT
+            .preview(&self.table, record)
+            .map(TableRows::into_first)
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        DIALECT.preview(&self.table, record).map(Some)
+    }
+
+    fn takes_markers(&self, stream: &str) -> bool {
+        self.table.takes_markers(stream)
     }
 
     fn check_destination<'a>(
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
-        let (settings, source) = (self.clone(), Arc::clone(source));
-        let looked = tokio::task::spawn_blocking(move || {
-            settings.look(&source).unwrap_or_else(|error| {
-                DestinationCheck::down(cannot_use(&settings, &error).detail())
-            })
-        });
-        Box::pin(async { looked.await.unwrap_or_default() })
+        let check = |settings: Self| {
+            let source = Arc::clone(source);
+            let checked = tokio::task::spawn_blocking(move || {
+                settings.look(&source).unwrap_or_else(|error| {
+                    DestinationCheck::down(cannot_use(&settings, &error).detail())
+                })
+            });
+            async { checked.await.unwrap_or_default() }
+        };
+        let tables = self.each_table(source).into_iter();
+        Box::pin(check_tables(tables.map(check).collect()))
     }
 
     fn open<'a>(
@@ -186,12 +218,16 @@ impl SinkSettings for SqliteSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
-            let database = Sqlite::new(self);
-            database
-                .open()
-                .await
-                .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-            Ok(Arc::new(TableSink::new(database, &self.table, source)) as _)
+            let mut databases = Vec::new();
+            for settings in self.each_table(source) {
+                let database = Sqlite::new(&settings);
+                database
+                    .open()
+                    .await
+                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
+                databases.push(database);
+            }
+            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })
     }
 }

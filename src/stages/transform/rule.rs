@@ -150,7 +150,8 @@ impl Run<'_> {
         let Some(decoder) = &self.rule.decoder else {
             return Ok(0);
         };
-        if is_delete(&draft.record) {
+        // As Protobuf its empty body would give zeros.
+        if draft.record.is_delete() {
             self.trace
                 .note("decode", decoder, "nothing: a delete has no body");
             return Ok(0);
@@ -184,9 +185,11 @@ impl Run<'_> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
         };
-        let is_kept = condition
-            .holds(record)
-            .map_err(|failure| self.failed("keep", &failure, record))?;
+        let is_kept = match condition.holds(record) {
+            // A table may have the row that this message deletes.
+            Err(Failure::NotJson) if record.is_delete() => true,
+            result => result.map_err(|failure| self.failed("keep", &failure, record))?,
+        };
         self.trace.note("keep", condition, is_kept);
         Ok(is_kept)
     }
@@ -196,9 +199,14 @@ impl Run<'_> {
             return Ok(());
         };
         let record = &*draft.record;
+        let json = expression.json(record);
+        if json == Err(Failure::NotJson) && record.is_delete() {
+            self.trace
+                .note("payload", expression, "nothing: a delete has no body");
+            return Ok(());
+        }
         // `null` in place of a missing value would lose the whole body.
-        let json = expression
-            .json(record)
+        let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
             .map_err(|failure| self.failed("payload", &failure, record))?;
         if json.len() > self.shared.max_payload_bytes {
@@ -212,6 +220,10 @@ impl Run<'_> {
 
     /// Gives the edited body. Each expression sees the body as it was before `set`.
     fn set(&mut self, record: &Record) -> Result<Option<String>, Box<Rejection>> {
+        // A delete has no body to add a field to.
+        if !self.rule.settings.set.is_empty() && record.is_delete() {
+            return Ok(None);
+        }
         let mut edited: Option<String> = None;
         for (index, assignment) in self.rule.settings.set.iter().enumerate() {
             let step = format_args!("set.{}", assignment.key);
@@ -364,12 +376,6 @@ impl Run<'_> {
             quote: None,
         })
     }
-}
-
-/// Whether the message deletes a key of a bucket. As Protobuf its empty body would give zeros.
-fn is_delete(message: &Envelope) -> bool {
-    let has_header = |name| message.headers.get(name).is_some();
-    message.payload.is_empty() && (has_header("KV-Operation") || has_header("Nats-Marker-Reason"))
 }
 
 /// Replaces or removes each value of a header, whatever its case. Returns how many there were.

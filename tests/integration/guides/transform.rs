@@ -76,7 +76,7 @@ async fn the_recipe_archives_large_orders_without_the_address() {
 }
 
 /// Runs jetsink in a folder. Returns whether it succeeded, and its standard output.
-async fn jetsink(folder: &Path, arguments: &str) -> (bool, String) {
+pub(super) async fn jetsink(folder: &Path, arguments: &str) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_jetsink"))
         .args(arguments.split(' '))
         .current_dir(folder)

@@ -11,6 +11,7 @@ use crate::base::reason::ReasonCode;
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, Origin};
+use crate::message::expression::{ItemPath, RowExpression};
 use crate::message::record::FieldPath;
 use crate::message::record::time_text::TimeText;
 
@@ -28,6 +29,10 @@ const BUILTIN: [&str; 7] = [
 const IDENTITY: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// With `key`, this column says when the stream of the row was created: messages of a newer stream replace those of an older one.
 const STREAM_CREATED: &str = "stream_created";
+/// With `rows`, this column tells the rows of one message apart.
+pub(in crate::sinks) const ITEM_INDEX: &str = "item_index";
+/// In a table with deletes, this column is true for a key that has ended.
+pub(super) const DELETED: &str = "deleted";
 
 /// The columns that jetsink writes.
 #[derive(Clone, Debug)]
@@ -37,6 +42,13 @@ pub(in crate::sinks) struct Layout {
     pub(super) columns: Vec<Column>,
     /// The columns that tell rows apart, if a newer message replaces the row of an older one. Otherwise empty.
     pub(in crate::sinks) key: Vec<String>,
+    /// The array of which each item gets a row.
+    pub(super) rows: Option<RowExpression>,
+    /// Whether a message can end the row of its key.
+    pub(super) has_deletes: bool,
+    pub(super) delete_when: Option<RowExpression>,
+    /// The stream is a key-value bucket.
+    pub(super) is_of_bucket: bool,
 }
 
 /// A column that jetsink writes.
@@ -57,6 +69,10 @@ pub(super) enum Source {
     Headers,
     Payload,
     Other(FieldPath),
+    /// An expression, or a path into the item.
+    Computed(RowExpression),
+    ItemIndex,
+    Deleted,
 }
 
 /// Some messages of one stream, and the creation times in its rows.
@@ -76,9 +92,54 @@ impl Source {
             Self::Stream | Self::StreamSequence | Self::Timestamp | Self::StreamCreated
         )
     }
+
+    /// Whether the value is configured, and reads a field path for which `test` holds.
+    pub(super) fn reads(&self, test: fn(&FieldPath) -> bool) -> bool {
+        matches!(self, Self::Other(path) if test(path))
+            || matches!(self, Self::Computed(value) if value.reads(test))
+    }
+
+    /// Whether the value comes from the body, or from an item.
+    pub(super) fn reads_content(&self) -> bool {
+        *self == Self::Payload
+            || self.reads(FieldPath::reads_body)
+            || matches!(self, Self::Computed(value) if value.reads_item())
+    }
+
+    /// Whether the rows of one message can have different values.
+    pub(super) fn differs_by_item(&self) -> bool {
+        matches!(self, Self::ItemIndex | Self::Deleted)
+            || matches!(self, Self::Computed(value) if value.reads_item())
+    }
 }
 
 impl Column {
+    /// A column that jetsink adds.
+    fn added(name: &str, source: Source, data_type: Option<DataType>) -> Self {
+        Self {
+            name: name.to_owned(),
+            source,
+            options: ColumnOptions {
+                data_type,
+                ..ColumnOptions::default()
+            },
+        }
+    }
+
+    fn configured(name: &str, value: RowExpression, options: ColumnOptions) -> Self {
+        if let Some(path) = value.as_path() {
+            return Self::new(name, path, options);
+        }
+        if name == ITEM_INDEX && value.as_item_path().is_some_and(ItemPath::is_index) {
+            return Self::added(name, Source::ItemIndex, None);
+        }
+        Self {
+            name: name.to_owned(),
+            source: Source::Computed(value),
+            options,
+        }
+    }
+
     fn new(name: &str, path: &FieldPath, options: ColumnOptions) -> Self {
         // In another type, such as a date, the value no longer identifies the message.
         let keeps = |data_type| {
@@ -104,11 +165,12 @@ impl Column {
 
 impl Layout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
-        let configured = settings.columns.iter().map(|(name, path)| {
-            let options = settings.column_options.get(name).cloned();
-            Column::new(name, path, options.unwrap_or_default())
+        let configured = settings.values().into_iter().map(|(name, value)| {
+            let options = settings.column_options.get(&name).cloned();
+            Column::configured(&name, value, options.unwrap_or_default())
         });
         let mut columns: Vec<_> = configured.collect();
+        let is_builtin = columns.is_empty();
         columns.sort_by_key(|column| {
             let position = settings
                 .column_order
@@ -117,7 +179,7 @@ impl Layout {
             position.unwrap_or(usize::MAX)
         });
         let is_upsert = !settings.key.is_empty();
-        let needed: &[&str] = match (columns.is_empty(), is_upsert) {
+        let needed: &[&str] = match (is_builtin, is_upsert) {
             (true, _) => &BUILTIN,
             (false, false) => &IDENTITY,
             // The row has the version of its newest message, and this is enough.
@@ -133,26 +195,41 @@ impl Layout {
             }
         }
         if is_upsert {
-            columns.push(Column {
-                name: STREAM_CREATED.to_owned(),
-                source: Source::StreamCreated,
-                options: ColumnOptions::default(),
-            });
+            columns.push(Column::added(STREAM_CREATED, Source::StreamCreated, None));
         }
-        Self {
-            is_builtin: settings.columns.is_empty(),
+        let mapping = &settings.mapping;
+        let mut layout = Self {
+            is_builtin,
             columns,
             key: settings.key.clone(),
+            rows: mapping.rows.clone(),
+            has_deletes: false,
+            delete_when: mapping.delete_when.clone(),
+            is_of_bucket: mapping.is_bucket,
+        };
+        if layout.has_items() && layout.column_of(&Source::ItemIndex).is_none() {
+            let column = Column::added(ITEM_INDEX, Source::ItemIndex, None);
+            layout.columns.push(column);
         }
+        layout.has_deletes = (is_upsert && mapping.delete_when.is_some())
+            || (mapping.is_bucket && layout.has_key_in_subject());
+        if layout.has_deletes
+            && !layout
+                .names()
+                .any(|name| name.eq_ignore_ascii_case(DELETED))
+        {
+            let column = Column::added(DELETED, Source::Deleted, Some(DataType::Boolean));
+            layout.columns.push(column);
+        }
+        layout
     }
 
     /// Whether jetsink knows enough about the columns to create the table.
     pub(in crate::sinks) fn is_creatable(&self) -> bool {
         self.is_builtin
-            || self
-                .columns
-                .iter()
-                .any(|column| column.options.data_type.is_some())
+            || self.columns.iter().any(|column| {
+                column.options.data_type.is_some() && column.source != Source::Deleted
+            })
     }
 
     /// Whether a missing value in this column gets the column's default.
@@ -160,6 +237,36 @@ impl Layout {
         self.columns
             .iter()
             .any(|column| column.name == name && column.options.use_default)
+    }
+
+    /// Whether a message has a row for each item of an array.
+    pub(in crate::sinks) const fn has_items(&self) -> bool {
+        self.rows.is_some()
+    }
+
+    /// Whether the rows of a message can be far larger than the message.
+    pub(super) fn can_expand(&self) -> bool {
+        let mut columns = self.columns.iter();
+        self.has_items() || columns.any(|column| matches!(column.source, Source::Computed(_)))
+    }
+
+    /// Whether the rows of one message can differ in this column, and so are told apart by it.
+    pub(super) fn differs_by_item(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| {
+            column.name.eq_ignore_ascii_case(name)
+                && column.source.differs_by_item()
+                && column.source != Source::Deleted
+        })
+    }
+
+    pub(super) fn key_columns(&self) -> impl Iterator<Item = &Column> {
+        let columns = self.columns.iter();
+        columns.filter(|column| self.key.contains(&column.name))
+    }
+
+    /// Whether the column is NULL in a deleted row.
+    pub(super) fn delete_clears(&self, column: &Column) -> bool {
+        self.has_deletes && column.source.reads_content() && !self.key.contains(&column.name)
     }
 
     /// The names of the columns.
@@ -180,7 +287,12 @@ impl Layout {
     /// The columns that no two rows may share.
     pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
-            let identity = [Source::Stream, Source::StreamSequence, Source::Timestamp];
+            let identity = [
+                Source::Stream,
+                Source::StreamSequence,
+                Source::Timestamp,
+                Source::ItemIndex,
+            ];
             identity
                 .iter()
                 .filter_map(|source| self.column_of(source))
@@ -196,6 +308,13 @@ impl Layout {
             .iter()
             .filter_map(|own| self.column_of(own))
             .collect()
+    }
+
+    /// The columns that say which of two rows of a key wins: the newer message, then the later item.
+    pub(in crate::sinks) fn precedence(&self) -> Vec<&str> {
+        let mut columns = self.version();
+        columns.extend(self.column_of(&Source::ItemIndex));
+        columns
     }
 
     /// The column with the time at which the stream stored a message.
@@ -248,7 +367,12 @@ impl Layout {
                         at(*scope.stored_at.end())
                     )
                 }
-                Source::Headers | Source::Payload | Source::Other(_) => return None,
+                Source::Headers
+                | Source::Payload
+                | Source::Other(_)
+                | Source::Computed(_)
+                | Source::ItemIndex
+                | Source::Deleted => return None,
             };
             Some(format!("{} {value}", quoted(&column.name)))
         });

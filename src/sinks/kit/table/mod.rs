@@ -8,11 +8,14 @@
 
 mod column_type;
 mod convert;
+mod deletes;
 mod encoder;
 mod epochs;
 mod layout;
+mod mapping;
 mod options;
 mod preview;
+mod routing;
 mod rows;
 mod settings;
 mod sink;
@@ -20,16 +23,30 @@ mod sql;
 mod storable;
 mod unmatched;
 
+pub use mapping::RowMapping;
 pub use options::ColumnOptions;
 pub use settings::TableSettings;
 
 pub(in crate::sinks) use column_type::{ColumnType, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
 pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value};
+pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use epochs::EpochQuery;
-pub(in crate::sinks) use layout::Layout;
+pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
+pub(in crate::sinks) use routing::check_tables;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use sink::{Database, TableSink};
 pub(in crate::sinks) use sql::{
     Dialect, Missing, Table, TableColumn, list, literal, nullable_warning, qualified, quoted,
 };
+
+use crate::base::reason::ReasonCode;
+use crate::disposition::Refusal;
+
+/// Why a message gets no row.
+const fn refusal(detail: String) -> Refusal {
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail,
+    }
+}

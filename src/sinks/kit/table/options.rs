@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::convert::time;
 use crate::base::value::{Checks, DataType, DataTypeName};
-use crate::message::record::FieldPath;
+use crate::message::expression::RowExpression;
 
 /// The value of `format` for bytes.
 const BASE64: &str = "base64";
@@ -14,16 +14,16 @@ const BASE64: &str = "base64";
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub(super) enum ColumnSetting {
-    Short(FieldPath),
+    Short(RowExpression),
     Long {
-        /// The field path of the value.
-        from: FieldPath,
+        /// The field path or expression of the value.
+        from: RowExpression,
         #[serde(flatten)]
         options: ColumnOptions,
     },
 }
 
-/// What the long form of a column says beside its field path.
+/// What the long form of a column says beside its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[non_exhaustive]

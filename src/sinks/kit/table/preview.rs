@@ -1,17 +1,17 @@
-//! The row that a message would give, for `jetsink explain`. Without a connection only the declared
-//! types are known.
+//! The rows that a message would give, for `jetsink explain` and `jetsink test`. Without a connection
+//! only the declared types are known.
 
 use super::column_type::ColumnType;
 use super::convert::{Converter, Value};
-use super::layout::Layout;
+use super::layout::{Layout, Source};
 use super::settings::TableSettings;
 use super::sql::{Dialect, Table, TableColumn};
 use crate::disposition::Refusal;
 use crate::message::record::Record;
-use crate::sinks::RowValue;
+use crate::sinks::{RowValue, TableRows};
 
 impl Dialect<'_> {
-    /// The row in a table that has the declared types.
+    /// The rows in a table that has the declared types.
     ///
     /// # Errors
     /// The message would be refused.
@@ -19,15 +19,20 @@ impl Dialect<'_> {
         &self,
         settings: &TableSettings,
         record: &Record,
-    ) -> Result<Vec<RowValue>, Refusal> {
-        let layout = Layout::new(settings);
-        let rows = settings.row(&layout, record)?;
+    ) -> Result<TableRows, Refusal> {
+        let name = settings.table_of(record)?;
+        let layout = Layout::new(&settings.for_stream(&record.source.stream));
+        let rows = settings.rows(&layout, record)?;
         let columns = layout.columns.iter().map(|column| {
             let is_known = layout.is_builtin
                 || column.source.identifies_message()
+                || column.source == Source::ItemIndex
                 || column.options.declared_type().is_some();
             let kind = if is_known {
-                self.type_for(column, !column.options.required)
+                self.type_for(
+                    column,
+                    !column.options.required || layout.delete_clears(column),
+                )
             } else {
                 String::new()
             };
@@ -48,17 +53,26 @@ impl Dialect<'_> {
             columns: columns.collect(),
             ..Table::default()
         };
-        let mut values = Vec::new();
-        Converter::new(&layout, &table, self.text).convert(&rows, 0, &mut values)?;
-        let described = table.columns.into_iter().zip(&layout.columns).zip(values);
-        let row = described.map(|((found, column), value)| RowValue {
-            is_converted: !found.kind.is_empty() && !matches!(value, Value::Unchecked(_)),
-            uses_default: value == Value::Null && column.options.use_default,
-            value: shown(&value),
-            column: found.name,
-            column_type: Some(found.kind).filter(|kind| !kind.is_empty()),
-        });
-        Ok(row.collect())
+        let converter = Converter::new(&layout, &table, self.text);
+        let preview = |row| {
+            let mut values = Vec::new();
+            converter.convert(&rows, row, &mut values)?;
+            let described = table.columns.iter().zip(&layout.columns).zip(values);
+            let row = described.map(|((found, column), value)| RowValue {
+                is_converted: !found.kind.is_empty() && !matches!(value, Value::Unchecked(_)),
+                uses_default: value == Value::Null && column.options.use_default,
+                value: shown(&value),
+                column: found.name.clone(),
+                column_type: Some(found.kind.clone()).filter(|kind| !kind.is_empty()),
+            });
+            Ok(row.collect())
+        };
+        Ok(TableRows {
+            table: Some(name.clone()),
+            rows: (0..rows.len())
+                .map(preview)
+                .collect::<Result<_, Refusal>>()?,
+        })
     }
 }
 

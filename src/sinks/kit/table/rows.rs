@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Range;
 
 use super::layout::{Layout, Source};
+use crate::disposition::{Fault, Refusal};
 
 /// jetsink keeps no larger row for [`Rows::as_new_message`].
 const LARGE: usize = 64 << 10;
@@ -18,6 +19,9 @@ pub(in crate::sinks) struct Rows {
     /// All values, row by row.
     cells: Vec<Cell>,
     columns: usize,
+    /// Where the rows of each message end. `None` if each message has exactly one row.
+    message_ends: Option<Vec<usize>>,
+    has_items: bool,
     pub(super) may_be_stored: bool,
 }
 
@@ -57,11 +61,13 @@ pub(in crate::sinks) enum Field<'a> {
 }
 
 impl Rows {
-    pub(in crate::sinks) const fn new(layout: &Layout) -> Self {
+    pub(in crate::sinks) fn new(layout: &Layout) -> Self {
         Self {
             bytes: Vec::new(),
             cells: Vec::new(),
             columns: layout.columns.len(),
+            message_ends: layout.can_expand().then(Vec::new),
+            has_items: layout.has_items(),
             may_be_stored: false,
         }
     }
@@ -69,6 +75,56 @@ impl Rows {
     /// How many complete rows there are.
     pub(in crate::sinks) fn len(&self) -> usize {
         self.cells.len() / self.columns.max(1)
+    }
+
+    /// The memory that the rows take.
+    pub(super) const fn size(&self) -> usize {
+        self.bytes.len() + self.cells.len() * size_of::<Cell>()
+    }
+
+    /// The rows of the message at this position.
+    pub(in crate::sinks) fn of_message(&self, position: usize) -> Range<usize> {
+        self.of_messages(position..position + 1)
+    }
+
+    /// The rows of the messages at these positions.
+    pub(in crate::sinks) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
+        let Some(ends) = &self.message_ends else {
+            return positions;
+        };
+        let start_of = |position: usize| {
+            let before = ends.get(..position).unwrap_or(ends);
+            before.last().copied().unwrap_or_default()
+        };
+        start_of(positions.start)..start_of(positions.end)
+    }
+
+    /// The position of the message that has this row.
+    pub(in crate::sinks) fn message_of(&self, row: usize) -> usize {
+        let ends = self.message_ends.as_ref();
+        ends.map_or(row, |ends| ends.partition_point(|end| *end <= row))
+    }
+
+    /// The index of the item that has this row.
+    pub(in crate::sinks) fn item_of(&self, row: usize) -> usize {
+        row.saturating_sub(self.of_message(self.message_of(row)).start)
+    }
+
+    /// The refusal of a row as that of its message: with `rows` it names the item.
+    pub(super) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
+        if self.has_items {
+            refusal.detail = format!("item {}: {}", self.item_of(row), refusal.detail);
+        }
+        refusal
+    }
+
+    /// As [`refusal_of`](Self::refusal_of), if the fault is a refusal.
+    pub(in crate::sinks) fn fault_of(&self, row: usize, fault: Fault) -> Fault {
+        if let Fault::Refused(refusal) = fault {
+            Fault::Refused(self.refusal_of(row, refusal))
+        } else {
+            fault
+        }
     }
 
     /// Whether a message was delivered before, so that the table can have its row already.
@@ -120,6 +176,7 @@ impl Rows {
                 .extend_from_slice(if is_sequence { UNUSED_SEQUENCE } else { bytes });
             alone.end_value(kind);
         }
+        alone.end_message();
         (alone.bytes.len() <= LARGE).then_some(alone)
     }
 
@@ -131,9 +188,32 @@ impl Rows {
         });
     }
 
-    /// Removes the values of a row that is not complete.
-    pub(super) fn drop_incomplete_row(&mut self) {
-        self.cells.truncate(self.len() * self.columns);
+    /// The next value is the one that an earlier row has in the same column.
+    pub(super) fn repeat_value(&mut self, row: usize) {
+        let index = row * self.columns + self.cells.len() % self.columns.max(1);
+        let Some(cell) = self.cells.get(index).copied() else {
+            return self.end_value(Kind::Missing);
+        };
+        let before = index.checked_sub(1).and_then(|index| self.cells.get(index));
+        let start = before.map_or(0, |before| before.end);
+        self.bytes.extend_from_within(start..cell.end);
+        self.end_value(cell.kind);
+    }
+
+    /// The rows since the previous message are those of the next one.
+    pub(super) fn end_message(&mut self) {
+        if let Some(ends) = &mut self.message_ends {
+            ends.push(self.cells.len() / self.columns.max(1));
+        }
+    }
+
+    /// Removes the values of a message that has not ended.
+    pub(super) fn drop_incomplete_message(&mut self) {
+        let complete = match &self.message_ends {
+            Some(ends) => ends.last().copied().unwrap_or_default(),
+            None => self.len(),
+        };
+        self.cells.truncate(complete * self.columns);
         self.bytes
             .truncate(self.cells.last().map_or(0, |cell| cell.end));
     }

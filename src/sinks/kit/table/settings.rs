@@ -7,12 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
-use super::layout::Layout;
+use super::layout::{ITEM_INDEX, Layout};
+use super::mapping::RowMapping;
 use super::options::{ColumnOptions, ColumnSetting};
+use super::routing::Router;
 use super::rows::Rows;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
+use crate::message::expression::RowExpression;
 use crate::message::record::{FieldPath, PayloadMode, Record};
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
@@ -20,9 +23,9 @@ use crate::message::record::{FieldPath, PayloadMode, Record};
 #[serde(from = "TableKeys", into = "TableKeys")]
 #[schemars(with = "TableKeys")]
 pub struct TableSettings {
-    /// The name of the table.
+    /// The name of the table, or with `tables` its template.
     pub table: String,
-    /// The field path of each column. Empty for jetsink's own table.
+    /// The field path of each column whose value is a bare path. Empty for jetsink's own table.
     pub columns: BTreeMap<String, FieldPath>,
     /// The options of the columns that are written in the long form.
     pub column_options: BTreeMap<String, ColumnOptions>,
@@ -32,6 +35,8 @@ pub struct TableSettings {
     pub key: Vec<String>,
     /// How the column of the payload contains a payload that is not JSON.
     pub payload_mode: PayloadMode,
+    /// The other columns, and `rows`, `tables` and `delete_when`.
+    pub mapping: RowMapping,
 }
 
 /// The keys as they are written.
@@ -42,8 +47,18 @@ struct TableKeys {
     /// Example: `"orders"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     table: String,
-    /// The value of each column: a field path, or a table with `from` and options. Not set: jetsink
-    /// has a table of its own. See docs/guides/tables.md#a-table-of-your-own.
+    /// With this list, `table` is a template such as `"orders_{tokens[1]}"`, and must give one of
+    /// these names. See docs/guides/table-recipes.md#a-table-for-each-subject.
+    /// Example: `["orders_eu", "orders_us"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<String>,
+    /// An array: each of its items gets a row, and `columns` can read `item` and `item_index`. See
+    /// docs/guides/table-recipes.md#a-row-for-each-item.
+    /// Example: `"payload.items"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows: Option<RowExpression>,
+    /// The value of each column: a field path or expression, or a table with `from` and options.
+    /// Not set: jetsink has a table of its own. See docs/guides/tables.md#a-table-of-your-own.
     /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
@@ -52,6 +67,11 @@ struct TableKeys {
     /// Example: `["id"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     key: Vec<String>,
+    /// With `key`: a message for which this is true deletes the row of its key. A key-value bucket
+    /// needs none. See docs/guides/table-recipes.md#deletes.
+    /// Example: `'payload.op == "d"'`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delete_when: Option<RowExpression>,
     /// How the column of the payload contains a payload that is not JSON. With the default, a text or
     /// bytes column in `columns` gets the body as it came.
     payload_mode: PayloadMode,
@@ -63,17 +83,27 @@ impl From<TableKeys> for TableSettings {
             table: keys.table,
             key: keys.key,
             payload_mode: keys.payload_mode,
+            mapping: RowMapping {
+                rows: keys.rows,
+                tables: keys.tables,
+                delete_when: keys.delete_when,
+                ..RowMapping::default()
+            },
             ..Self::default()
         };
         for (name, column) in keys.columns {
-            let path = match column {
-                ColumnSetting::Short(path) => path,
+            let value = match column {
+                ColumnSetting::Short(value) => value,
                 ColumnSetting::Long { from, options } => {
                     settings.column_options.insert(name.clone(), options);
                     from
                 }
             };
-            settings.columns.insert(name, path);
+            if let Some(path) = value.as_path() {
+                settings.columns.insert(name, path.clone());
+            } else {
+                settings.mapping.computed.insert(name, value);
+            }
         }
         settings
     }
@@ -81,7 +111,7 @@ impl From<TableKeys> for TableSettings {
 
 impl From<TableSettings> for TableKeys {
     fn from(mut settings: TableSettings) -> Self {
-        let columns = settings.columns.into_iter().map(|(name, from)| {
+        let columns = settings.values().into_iter().map(|(name, from)| {
             let column = match settings.column_options.remove(&name) {
                 Some(options) => ColumnSetting::Long { from, options },
                 None => ColumnSetting::Short(from),
@@ -91,32 +121,55 @@ impl From<TableSettings> for TableKeys {
         Self {
             table: settings.table,
             columns: columns.collect(),
+            tables: settings.mapping.tables,
+            rows: settings.mapping.rows,
             key: settings.key,
+            delete_when: settings.mapping.delete_when,
             payload_mode: settings.payload_mode,
         }
     }
 }
 
 impl TableSettings {
+    /// The value of each configured column.
+    pub(in crate::sinks) fn values(&self) -> BTreeMap<String, RowExpression> {
+        let paths = self.columns.iter();
+        let mut values = self.mapping.computed.clone();
+        values.extend(paths.map(|(name, path)| (name.clone(), path.clone().into())));
+        values
+    }
+
     /// Checks the values, and notes the order in which the columns are written.
     pub(in crate::sinks) fn check(&mut self, checks: &mut Checks<'_>) {
         if self.table.is_empty() {
             checks.missing("table", "write the name of the table");
         }
+        self.check_routing(checks);
+        let values = self.values();
         let written = checks
             .written()
             .iter()
             .filter_map(|key| key.strip_prefix("columns."));
         self.column_order = written
-            .filter(|name| self.columns.contains_key(*name))
+            .filter(|name| values.contains_key(*name))
             .map(str::to_owned)
             .collect();
         for (name, options) in &self.column_options {
             options.check(name, self.key.contains(name), checks);
         }
         let layout = Layout::new(self);
-        for name in self.columns.keys() {
-            if layout.names().filter(|written| written == name).count() > 1 {
+        self.mapping.check(&layout, checks);
+        for name in values.keys() {
+            if layout.names().filter(|written| written == name).count() < 2 {
+                continue;
+            }
+            if name == ITEM_INDEX {
+                checks.refuse(
+                    "columns",
+                    format!("with rows, jetsink writes the column {ITEM_INDEX} itself"),
+                    "give your column another name",
+                );
+            } else {
                 checks.refuse(
                     "columns",
                     format!("jetsink needs the value of its field {name} too, and {name} is the name of your column"),
@@ -137,12 +190,20 @@ impl TableSettings {
 
     /// Why no table can have a row for this message, whatever the types of its columns.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.row(&Layout::new(self), &Record::new(envelope.clone()))
-            .err()
+        let record = Record::new(envelope.clone());
+        let layout = Layout::new(&self.for_stream(&record.source.stream));
+        let table = self.table_of(&record);
+        table.and_then(|_| self.rows(&layout, &record)).err()
+    }
+
+    /// The name of the table for one message.
+    pub(super) fn table_of(&self, record: &Record) -> Result<&String, Refusal> {
+        let position = Router::new(self).map_or(Ok(0), |router| router.route(record))?;
+        Ok(self.table_names().get(position).unwrap_or(&self.table))
     }
 
     /// The values of one message.
-    pub(super) fn row(&self, layout: &Layout, record: &Record) -> Result<Rows, Refusal> {
+    pub(super) fn rows(&self, layout: &Layout, record: &Record) -> Result<Rows, Refusal> {
         let mut rows = Rows::new(layout);
         RowEncoder::new(layout, self.payload_mode, &Epochs::default()).write(record, &mut rows)?;
         Ok(rows)

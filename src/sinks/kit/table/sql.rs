@@ -2,7 +2,8 @@
 
 use super::column_type::ColumnType;
 use super::convert::{TextRules, target_type};
-use super::layout::{Column, Layout, Source};
+use super::deletes::Replacement;
+use super::layout::{Column, ITEM_INDEX, Layout, Source};
 use crate::base::value::DataType;
 use crate::jetstream::preflight::{Code, Finding};
 
@@ -32,6 +33,7 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) can_change_types: bool,
     /// Whether the case of a quoted name matters.
     pub(in crate::sinks) is_case_sensitive: bool,
+    pub(in crate::sinks) replacement: Replacement,
 }
 
 /// A table as it is.
@@ -187,6 +189,7 @@ impl Dialect<'_> {
         if let Some(unfit) = self
             .unfit(name, table, layout)
             .or_else(|| unfit_option(name, table, layout))
+            .or_else(|| index_without_item(name, table, layout))
         {
             return Some(unfit);
         }
@@ -266,9 +269,13 @@ impl Dialect<'_> {
             let is_fit = match column.source {
                 Source::StreamSequence => self.is_number,
                 Source::Timestamp | Source::StreamCreated => self.is_time,
-                Source::Stream | Source::Headers | Source::Payload | Source::Other(_) => {
-                    return None;
-                }
+                Source::ItemIndex => is_whole_number,
+                Source::Stream
+                | Source::Headers
+                | Source::Payload
+                | Source::Other(_)
+                | Source::Computed(_)
+                | Source::Deleted => return None,
             };
             let kind = table.type_of(&column.name).filter(|kind| !is_fit(kind))?;
             let needed = self.type_for(column, false);
@@ -305,11 +312,13 @@ impl Dialect<'_> {
             .collect();
         let columns = layout.columns.iter().map(|column| {
             let is_needed = needed.contains(&column.name.as_str());
-            let known = old.filter(|_| matches!(column.source, Source::Other(_)));
+            let known =
+                old.filter(|_| matches!(column.source, Source::Other(_) | Source::Computed(_)));
             let (kind, is_required) = match known.and_then(|old| old.type_of(&column.name)) {
                 Some(kind) => (kind.to_owned(), is_needed),
                 None => {
-                    let is_required = is_needed || column.options.required;
+                    let is_required =
+                        is_needed || (column.options.required && !layout.delete_clears(column));
                     (self.type_for(column, !is_required), is_required)
                 }
             };
@@ -329,13 +338,42 @@ impl Dialect<'_> {
     /// The type of a new column.
     pub(super) fn type_for(&self, column: &Column, nullable: bool) -> String {
         match (&column.source, column.options.declared_type()) {
-            (Source::StreamSequence, _) => self.number.to_owned(),
+            (Source::StreamSequence | Source::ItemIndex, _) => self.number.to_owned(),
+            (Source::Deleted, _) => (self.sql_type)(&DataType::Boolean, false),
             (Source::Timestamp | Source::StreamCreated, _) => self.time.to_owned(),
-            (Source::Stream, _) | (Source::Other(_), None) => "text".to_owned(),
+            (Source::Stream, _) | (Source::Other(_) | Source::Computed(_), None) => {
+                "text".to_owned()
+            }
             (Source::Headers | Source::Payload, None) => self.json.to_owned(),
             (_, Some(declared)) => (self.sql_type)(&declared, nullable),
         }
     }
+}
+
+/// Whether a type compares indexes as numbers. The conversion checks its range.
+fn is_whole_number(kind: &str) -> bool {
+    let kind = kind.to_lowercase();
+    kind.contains("int") || kind.contains("numeric")
+}
+
+/// A unique index on values that all items of a message share, which admits only one of them.
+fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    let is_shared = |column: &String| {
+        layout
+            .names()
+            .any(|written| written.eq_ignore_ascii_case(column))
+            && !layout.differs_by_item(column)
+    };
+    let mut indexes = table.unique.iter().filter(|_| layout.has_items());
+    let index = indexes.find(|index| !index.is_empty() && index.iter().all(is_shared))?;
+    Some(Missing {
+        what: format!(
+            "table {name} has a unique index on {}, which admits only one row of each message: \
+             drop it, or add {ITEM_INDEX} to it",
+            index.join(", ")
+        ),
+        sql: String::new(),
+    })
 }
 
 /// An option that would have no effect on its column, or would double rows.
@@ -430,7 +468,7 @@ impl Layout {
             .collect();
         let version = |row: &str| {
             let columns: Vec<_> = self
-                .version()
+                .precedence()
                 .into_iter()
                 .map(|own| format!("{row}.{}", quoted(own)))
                 .collect();
@@ -455,6 +493,16 @@ impl Layout {
             ),
         };
         format!("SELECT EXISTS (SELECT 1 FROM {name} WHERE {condition})")
+    }
+
+    /// The SQL question how many messages have rows in the table `name` that match the condition.
+    pub(in crate::sinks) fn count_messages(&self, name: &str, condition: &str) -> String {
+        let counted = if self.has_items() {
+            format!("DISTINCT {}", list(self.column_of(&Source::StreamSequence)))
+        } else {
+            "*".to_owned()
+        };
+        format!("SELECT count({counted}) FROM {name} WHERE {condition}")
     }
 
     /// The columns, as SQL lists them.

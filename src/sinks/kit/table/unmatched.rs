@@ -4,27 +4,58 @@
 use tracing::warn;
 
 use super::encoder::has_values;
+use super::encoder::items::array_of;
 use super::layout::{Layout, Source};
-use crate::message::record::{self, FieldPath, Record, WatchedPath};
+use crate::base::json::Members;
+use crate::message::expression::{Item, ItemPath, RowExpression};
+use crate::message::record::{self, FieldPath, JsonBody, Record, WatchedPath};
 
 /// Watches the paths of the configured columns.
 pub(super) struct UnmatchedPaths {
-    paths: Vec<FieldPath>,
+    paths: Vec<Path>,
     watch: record::UnmatchedPaths,
+}
+
+enum Path {
+    OfMessage(FieldPath),
+    OfItem { rows: RowExpression, path: ItemPath },
+}
+
+impl Path {
+    /// The bare path of a column, and how a warning writes it. An expression fails by itself.
+    fn of(source: &Source, layout: &Layout) -> Option<(Self, String)> {
+        if let Source::Other(path) = source {
+            return Some((Self::OfMessage(path.clone()), path.to_string()));
+        }
+        let Source::Computed(value) = source else {
+            return None;
+        };
+        let (rows, path) = (layout.rows.clone()?, value.as_item_path()?.clone());
+        let text = format!("{rows}[*]{}", path.steps_text()?);
+        Some((Self::OfItem { rows, path }, text))
+    }
+
+    fn matches<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> bool {
+        match self {
+            Self::OfMessage(path) => path.find(record, body).is_some(),
+            Self::OfItem { rows, path } => array_of(rows, record, body).is_ok_and(|array| {
+                let mut items = Members::of(&array).map(|member| member.value).enumerate();
+                items.any(|(index, json)| path.find(Item { index, json }).is_some())
+            }),
+        }
+    }
 }
 
 impl UnmatchedPaths {
     pub(super) fn new(layout: &Layout) -> Self {
         let configured = layout.columns.iter().filter(|_| !layout.is_builtin);
         let columns = configured.filter_map(|column| {
-            let Source::Other(path) = &column.source else {
-                return None;
-            };
+            let (path, text) = Path::of(&column.source, layout)?;
             let watched = WatchedPath {
-                path: path.to_string(),
+                path: text,
                 consequence: format!("column {} has no value in any row", column.name),
             };
-            Some((path.clone(), watched))
+            Some((path, watched))
         });
         let (paths, watched): (Vec<_>, Vec<_>) = columns.unzip();
         Self {
@@ -46,7 +77,7 @@ impl UnmatchedPaths {
         for record in messages.filter(|record| has_values(record)) {
             let body = record.json_body().skipping_byte_order_mark();
             for (index, path) in self.paths.iter().enumerate() {
-                if self.watch.is_watched(index) && path.find(record, &body).is_some() {
+                if self.watch.is_watched(index) && path.matches(record, &body) {
                     self.watch.note_match(index);
                 }
             }

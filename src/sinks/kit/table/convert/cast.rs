@@ -9,6 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use super::number::Number;
 use super::{Mismatch, Repertoire, TextRules, Value, time};
 use crate::base::json;
+use crate::base::text::is_uuid;
 use crate::message::record::JsonBody;
 use crate::message::record::PayloadMode;
 use crate::message::record::payload::PayloadWriter;
@@ -79,7 +80,7 @@ impl Cast<'_> {
             ColumnType::Date(limits) => {
                 self.checked(time::date(text, is_json, limits, self.options)?)
             }
-            ColumnType::Uuid if is_uuid(text) => Ok(Value::Text(text.into())),
+            ColumnType::Uuid if is_uuid_spelling(text) => Ok(Value::Text(text.into())),
             ColumnType::Uuid => self.unknown_spelling(text, Mismatch::NotUuid),
             ColumnType::Array(elements) => match as_json().and_then(json::items) {
                 Some(items) => self.array(&items, elements),
@@ -294,13 +295,9 @@ fn is_not_finite(text: &str) -> bool {
         .any(|word| word.eq_ignore_ascii_case(unsigned))
 }
 
-/// 32 hexadecimal digits, alone or in the usual five groups.
-fn is_uuid(text: &str) -> bool {
-    let groups = || text.split('-').map(str::len);
-    (groups().eq([8, 4, 4, 4, 12]) || groups().eq([32]))
-        && text
-            .bytes()
-            .all(|sign| sign == b'-' || sign.is_ascii_hexdigit())
+/// The databases also read the 32 digits without their groups.
+fn is_uuid_spelling(text: &str) -> bool {
+    is_uuid(text) || (text.len() == 32 && text.bytes().all(|sign| sign.is_ascii_hexdigit()))
 }
 
 /// Either alphabet, with or without padding, as the JSON of Protobuf allows.

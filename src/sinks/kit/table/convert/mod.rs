@@ -13,9 +13,9 @@ use self::number::Number;
 use super::column_type::ColumnType;
 use super::layout::{Column, Layout};
 use super::options::ColumnOptions;
+use super::refusal;
 use super::rows::{Field, Rows};
 use super::sql::Table;
-use crate::base::reason::ReasonCode;
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 
@@ -124,12 +124,10 @@ impl Converter {
     ) -> Result<(), Refusal> {
         values.clear();
         for (field, column) in rows.row(row).zip(&self.columns) {
-            let value = column
-                .convert(field, self.rules)
-                .map_err(|mismatch| Refusal {
-                    reason: ReasonCode::SinkRefused,
-                    detail: format!("column {} ({}): {mismatch}", column.name, column.type_name),
-                })?;
+            let value = column.convert(field, self.rules).map_err(|mismatch| {
+                let detail = format!("column {} ({}): {mismatch}", column.name, column.type_name);
+                rows.refusal_of(row, refusal(detail))
+            })?;
             values.push(value);
         }
         Ok(())

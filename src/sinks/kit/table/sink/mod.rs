@@ -1,17 +1,21 @@
 //! The sink around a database.
 
+mod batch;
+
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use super::encoder::RowEncoder;
+use self::batch::BatchWriter;
 use super::epochs::{Epoch, EpochQuery, Epochs};
 use super::layout::{Layout, Scope};
+use super::routing::Router;
 use super::rows::Rows;
 use super::settings::TableSettings;
 use super::sql::literal;
@@ -23,9 +27,9 @@ use crate::delivery::{
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+use crate::sinks::kit::driver::{self, Call};
 
-/// A database with the table of the settings.
+/// A database with one table of the settings.
 pub(in crate::sinks) trait Database: Send + Sync {
     /// The name of the sink.
     const NAME: &'static str;
@@ -33,7 +37,8 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// How many transactions or inserts can run at once.
     const CONCURRENCY: usize = 1;
 
-    /// Stores the rows at the positions of the call, as [`Writer::store`] does. A row that is there already stays as it is.
+    /// Stores the messages at the positions of the call, as [`driver::Writer::store`] does: all rows of a
+    /// message or none. A row that is there already stays as it is.
     fn store<'a>(
         &'a self,
         rows: &'a Arc<Rows>,
@@ -57,7 +62,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// The rows of this query. `None` is NULL.
     fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
 
-    /// How many rows match the SQL condition.
+    /// How many messages have rows that match the SQL condition.
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>>;
 
     /// Checks that the table is there and that jetsink can write.
@@ -67,16 +72,24 @@ pub(in crate::sinks) trait Database: Send + Sync {
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// Writes each message into a row of a table.
+/// Writes each message into the rows of a table.
 pub(in crate::sinks) struct TableSink<D> {
-    database: D,
+    tables: Vec<Target<D>>,
+    /// `None` if there is one table.
+    router: Option<Router>,
     layout: Layout,
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
     stream: Mutex<Arc<Stream>>,
-    /// A row like one that the database has stored.
-    known_good: Mutex<Option<Arc<Rows>>>,
     unmatched: UnmatchedPaths,
+}
+
+/// One table.
+struct Target<D> {
+    database: D,
+    destination: Destination,
+    /// A row like one that the table has stored.
+    known_good: Mutex<Option<Arc<Rows>>>,
 }
 
 /// What the last bind has found out about the stream.
@@ -86,24 +99,39 @@ struct Stream {
     created: Timestamp,
     /// Set if that time is wrong.
     correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
-    epochs: OnceCell<Epochs>,
+    /// For each table.
+    epochs: OnceCell<Vec<Epochs>>,
 }
 
 impl<D: Database> TableSink<D> {
+    /// `databases` has one for each of [`TableSettings::each_table`].
     pub(in crate::sinks) fn new(
-        database: D,
+        databases: Vec<D>,
         settings: &TableSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
-        let layout = Layout::new(settings);
-        Self {
+        let layout = Layout::new(&settings.for_stream(&source.stream));
+        let router = Router::new(settings);
+        let target = |(database, name): (D, &String)| Target {
             database,
+            destination: router
+                .as_ref()
+                .map(|_| Destination::named(name))
+                .unwrap_or_default(),
+            known_good: Mutex::default(),
+        };
+        Self {
+            tables: databases
+                .into_iter()
+                .zip(settings.table_names())
+                .map(target)
+                .collect(),
+            router,
             unmatched: UnmatchedPaths::new(&layout),
             layout,
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),
             stream: Mutex::default(),
-            known_good: Mutex::default(),
         }
     }
 
@@ -111,94 +139,45 @@ impl<D: Database> TableSink<D> {
         Arc::clone(&self.stream.lock())
     }
 
-    /// The creation times in the rows of the stream. If the server's time is wrong, the first call reads the whole table.
-    async fn epochs<'a>(&self, stream: &'a Stream) -> Result<&'a Epochs, Fault> {
+    /// The creation times in the rows of the stream, for each table. If the server's time is wrong,
+    /// the first call reads the whole tables.
+    async fn epochs<'a>(&self, stream: &'a Stream) -> Result<&'a Vec<Epochs>, Fault> {
         let read = async || {
-            let Some((age, end)) = stream
-                .correction
-                .as_ref()
-                .filter(|_| !self.layout.key.is_empty())
-            else {
-                return Ok(Epochs::since(stream.created));
-            };
-            let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
-            let rows = self
-                .database
-                .epochs(query)
-                .await
-                .map_err(|fault| Fault::sink_down(fault.detail()))?;
-            let last_sequence = end.last_sequence().await.ok_or_else(|| {
-                Fault::sink_down(
-                    "jetsink cannot read the stream, so it cannot tell which rows are from it",
-                )
-            })?;
-            let in_table = rows.iter().filter_map(|row| Epoch::read(row)).collect();
-            Ok(Epochs::recover(in_table, *age, last_sequence))
+            let mut epochs = Vec::new();
+            for table in &self.tables {
+                epochs.push(self.read_epochs(&table.database, stream).await?);
+            }
+            Ok(epochs)
         };
         stream.epochs.get_or_try_init(read).await
     }
-}
 
-/// Writes one batch.
-struct BatchWriter<'a, D> {
-    sink: &'a TableSink<D>,
-    epochs: &'a Epochs,
-}
-
-/// The rows of one batch.
-pub(in crate::sinks) struct Insert<'a> {
-    encoder: RowEncoder<'a>,
-    rows: Rows,
-    /// The rows once they are complete, so that another thread can store them.
-    shared: Option<Arc<Rows>>,
-}
-
-impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
-    type Request = Insert<'sink>;
-
-    fn grouping(&self) -> Grouping {
-        Grouping::Batch
+    async fn read_epochs(&self, database: &D, stream: &Stream) -> Result<Epochs, Fault> {
+        let Some((age, end)) = stream
+            .correction
+            .as_ref()
+            .filter(|_| !self.layout.key.is_empty())
+        else {
+            return Ok(Epochs::since(stream.created));
+        };
+        let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
+        let rows = database
+            .epochs(query)
+            .await
+            .map_err(|fault| Fault::sink_down(fault.detail()))?;
+        let last_sequence = end.last_sequence().await.ok_or_else(|| {
+            Fault::sink_down(
+                "jetsink cannot read the stream, so it cannot tell which rows are from it",
+            )
+        })?;
+        let in_table = rows.iter().filter_map(|row| Epoch::read(row)).collect();
+        Ok(Epochs::recover(in_table, *age, last_sequence))
     }
 
-    fn concurrency(&self) -> usize {
-        D::CONCURRENCY
-    }
-
-    fn begin(&self, messages: &[&Record]) -> Self::Request {
-        self.sink.unmatched.observe(messages);
-        let encoder = RowEncoder::new(&self.sink.layout, self.sink.payload_mode, self.epochs);
-        Insert {
-            encoder,
-            rows: Rows::new(&self.sink.layout),
-            shared: None,
-        }
-    }
-
-    fn encode(&self, insert: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
-        insert
-            .encoder
-            .write(record, &mut insert.rows)
-            .map(|()| Destination::default())
-    }
-
-    fn store<'a>(
-        &'a self,
-        insert: &'a mut Self::Request,
-        call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
-        let Insert { rows, shared, .. } = insert;
-        let rows = &*shared
-            .get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(&self.sink.layout))));
-        Box::pin(async move {
-            self.sink.database.store(rows, call).await?;
-            let stored = call
-                .positions()
-                .find(|position| !call.has_failed(*position));
-            if let Some(row) = stored.and_then(|row| rows.as_new_message(row, &self.sink.layout)) {
-                *self.sink.known_good.lock() = Some(Arc::new(row));
-            }
-            Ok(())
-        })
+    /// The position of the table for this message.
+    fn route(&self, record: &Record) -> Result<usize, Refusal> {
+        let router = self.router.as_ref();
+        router.map_or(Ok(0), |router| router.route(record))
     }
 }
 
@@ -215,6 +194,10 @@ impl<D: Database> Sink for TableSink<D> {
         Guarantee::EffectivelyOnce
     }
 
+    fn takes_markers(&self) -> bool {
+        self.layout.takes_markers()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
             let stream = self.stream();
@@ -227,19 +210,34 @@ impl<D: Database> Sink for TableSink<D> {
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
             match self.epochs(&stream).await {
-                Ok(epochs) => driver::write(&BatchWriter { sink: self, epochs }, batch, turn).await,
+                Ok(epochs) => {
+                    driver::write(&BatchWriter::new(self, epochs, batch), batch, turn).await
+                }
                 Err(fault) => WriteReport::all(batch, &fault),
             }
         })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        self.database.probe()
+        Box::pin(async move {
+            for table in &self.tables {
+                table.database.probe().await?;
+            }
+            Ok(())
+        })
     }
 
     fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        let row = self.known_good.lock().clone();
-        Box::pin(async move { self.database.accepts(&row?).await })
+        // The question does not say which table is in doubt, so each must pass.
+        Box::pin(async move {
+            for table in &self.tables {
+                let row = table.known_good.lock().clone()?;
+                if !table.database.accepts(&row).await? {
+                    return Some(false);
+                }
+            }
+            Some(true)
+        })
     }
 
     fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
@@ -271,17 +269,18 @@ impl<D: Database> Sink for TableSink<D> {
         Box::pin(async move {
             let stream = self.stream();
             let epochs = self.epochs(&stream).await.ok()?;
-            let created = epochs.created_for(*sequences.start())..=epochs.current;
-            let scope = Scope {
-                stream: &self.source.stream,
-                created,
-                sequences,
-                stored_at,
-            };
-            self.database
-                .count(self.layout.condition(&scope, D::time))
-                .await
-                .ok()
+            let mut count = 0;
+            for (table, epochs) in self.tables.iter().zip(epochs) {
+                let scope = Scope {
+                    stream: &self.source.stream,
+                    created: epochs.created_for(*sequences.start())..=epochs.current,
+                    sequences: sequences.clone(),
+                    stored_at: stored_at.clone(),
+                };
+                let condition = self.layout.condition(&scope, D::time);
+                count += table.database.count(condition).await.ok()?;
+            }
+            Some(count)
         })
     }
 
@@ -304,7 +303,12 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let closed = timeout(deadline, self.database.close()).await;
+            let closing: Vec<_> = self
+                .tables
+                .iter()
+                .map(|table| table.database.close())
+                .collect();
+            let closed = timeout(deadline, join_all(closing)).await.map(drop);
             closed.map_err(|_| Fault::transient("the database did not answer in time"))
         })
     }

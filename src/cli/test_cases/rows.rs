@@ -1,0 +1,106 @@
+//! Compares the table and the rows of a message with those that its case expects.
+
+use serde_json::Value;
+
+use super::cases::{Case, ExpectedRow};
+use super::evaluator::Difference;
+use crate::base::reason::ReasonCode;
+use crate::delivery::{Effect, Judgement, Verdict};
+use crate::message::envelope::Envelope;
+use crate::message::record::Record;
+use crate::sinks::{RowValue, SinkSettings, TableRows};
+
+/// Asks the sink, if the case expects something of it. A refusal becomes the verdict.
+pub(super) fn differences(
+    case: &Case,
+    sink: &dyn SinkSettings,
+    envelope: &Envelope,
+    judgement: &mut Judgement,
+) -> Vec<Difference> {
+    let asks_sink = case.rows.is_some()
+        || case.table.is_some()
+        || case.expect == ReasonCode::SinkRefused.as_str();
+    let reaches_sink =
+        !matches!(judgement.verdict, Verdict::Rejected(_)) && judgement.effect != Effect::Skipped;
+    if !(asks_sink && reaches_sink) {
+        return Vec::new();
+    }
+    let mut record = Record::new(envelope.clone());
+    record.set_metadata(judgement.metadata.clone());
+    if let Effect::Changed(content) = &judgement.effect {
+        record.transform(&mut content.clone());
+    }
+    match sink
+        .refuses(&record)
+        .map_or_else(|| sink.rows(&record), Err)
+    {
+        Ok(found) => compare(case, &found.unwrap_or_default()),
+        Err(refusal) => {
+            judgement.verdict = Verdict::Rejected(refusal.into());
+            Vec::new()
+        }
+    }
+}
+
+fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
+    let mut differences = Vec::new();
+    if case.table.is_some() && case.table != found.table {
+        differences.push(Difference {
+            field: "table".into(),
+            expected: case.table.clone().into(),
+            found: found.table.clone().into(),
+        });
+    }
+    let Some(expected) = &case.rows else {
+        return differences;
+    };
+    if expected.len() != found.rows.len() {
+        differences.push(Difference {
+            field: "rows".into(),
+            expected: expected.len().into(),
+            found: found.rows.len().into(),
+        });
+    }
+    for (index, (expected, found)) in expected.iter().zip(&found.rows).enumerate() {
+        differences.extend(compare_row(index, expected, found));
+    }
+    differences
+}
+
+fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Difference> {
+    let differences = expected.iter().filter_map(|(column, expected)| {
+        let found = match row.iter().find(|cell| cell.column == *column) {
+            Some(cell) if is_equal(expected, cell.value.as_deref().unwrap_or_default()) => {
+                return None;
+            }
+            Some(cell) => cell.value.clone().into(),
+            None => "no such column".into(),
+        };
+        Some(Difference {
+            field: format!("rows[{index}].{column}"),
+            expected: as_text(expected).into(),
+            found,
+        })
+    });
+    differences.collect()
+}
+
+/// TOML has no null, so an empty text stands for NULL too.
+fn is_equal(expected: &toml::Value, found: &str) -> bool {
+    match expected {
+        toml::Value::Float(number) => found.parse() == Ok(*number),
+        toml::Value::Array(_) | toml::Value::Table(_) => {
+            serde_json::from_str::<Value>(found).ok() == serde_json::to_value(expected).ok()
+        }
+        toml::Value::String(_)
+        | toml::Value::Integer(_)
+        | toml::Value::Boolean(_)
+        | toml::Value::Datetime(_) => as_text(expected) == found,
+    }
+}
+
+fn as_text(value: &toml::Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}

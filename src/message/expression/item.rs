@@ -1,0 +1,69 @@
+//! `item` and `item_index`: the paths that only the expressions of a table with `rows` have.
+
+use std::borrow::Cow;
+
+use crate::message::record::{PathStep, follow, parse_step};
+
+const ITEM: &str = "item";
+const ITEM_INDEX: &str = "item_index";
+
+/// One item of an array.
+#[derive(Clone, Copy)]
+pub(crate) struct Item<'a> {
+    /// From 0.
+    pub(crate) index: usize,
+    /// Strict JSON, as it is written.
+    pub(crate) json: &'a str,
+}
+
+/// A path such as `item.sku`, or `item_index`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ItemPath {
+    pub(super) text: String,
+    target: Target,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Target {
+    Index,
+    Within(Vec<PathStep>),
+}
+
+impl ItemPath {
+    /// `None` if the text is anything else.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let target = if text == ITEM_INDEX {
+            Target::Index
+        } else {
+            let mut rest = text.strip_prefix(ITEM)?;
+            let mut steps = Vec::new();
+            while !rest.is_empty() {
+                let (step, after) = parse_step(rest).ok()??;
+                steps.push(step);
+                rest = after;
+            }
+            Target::Within(steps)
+        };
+        Some(Self {
+            text: text.to_owned(),
+            target,
+        })
+    }
+
+    pub(crate) fn is_index(&self) -> bool {
+        self.target == Target::Index
+    }
+
+    /// What follows `item`, such as `.sku`; `None` for the index.
+    pub(crate) fn steps_text(&self) -> Option<&str> {
+        self.text.strip_prefix(ITEM).filter(|_| !self.is_index())
+    }
+
+    /// The JSON at this path, if the item has it.
+    pub(crate) fn find<'a>(&self, item: Item<'a>) -> Option<Cow<'a, str>> {
+        match &self.target {
+            Target::Index => Some(item.index.to_string().into()),
+            Target::Within(steps) => follow(item.json, steps).map(Cow::from),
+        }
+    }
+}

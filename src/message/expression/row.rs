@@ -1,0 +1,173 @@
+//! The expressions of a table, which can also read the present item of its `rows`.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::compile::{Names, compile};
+use super::item::{Item, ItemPath};
+use super::program::{Program, Scope};
+use super::{ExpressionError, Failure, find, values};
+use crate::message::record::{FieldPath, JsonBody, Record};
+
+/// A checked expression for one row.
+#[derive(Clone)]
+pub(crate) struct RowExpression {
+    text: String,
+    form: Form,
+}
+
+#[derive(Clone)]
+enum Form {
+    Path(FieldPath),
+    Item(ItemPath),
+    Program(Arc<Program>),
+}
+
+/// An expression that has read what it needs of one message, so that an item costs no further scan
+/// of the body. All items share the limit of steps.
+pub(crate) struct Evaluation<'expression>(Prepared<'expression>);
+
+enum Prepared<'expression> {
+    Value(Result<Option<String>, Failure>),
+    Item(&'expression ItemPath),
+    Program(Scope<'expression>),
+}
+
+impl RowExpression {
+    /// Checks and compiles an expression.
+    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+        let form = if let Ok(path) = FieldPath::parse(text.trim()) {
+            Form::Path(path)
+        } else if let Some(path) = ItemPath::parse(text.trim()) {
+            Form::Item(path)
+        } else {
+            Form::Program(Arc::new(compile(text, Names::WithItem)?))
+        };
+        Ok(Self {
+            text: text.to_owned(),
+            form,
+        })
+    }
+
+    /// The field path, if the expression is nothing else.
+    pub(crate) const fn as_path(&self) -> Option<&FieldPath> {
+        match &self.form {
+            Form::Path(path) => Some(path),
+            Form::Item(_) | Form::Program(_) => None,
+        }
+    }
+
+    /// The path into the item, if the expression is nothing else.
+    pub(crate) const fn as_item_path(&self) -> Option<&ItemPath> {
+        match &self.form {
+            Form::Item(path) => Some(path),
+            Form::Path(_) | Form::Program(_) => None,
+        }
+    }
+
+    /// Whether it reads `item` or `item_index`.
+    pub(crate) fn reads_item(&self) -> bool {
+        match &self.form {
+            Form::Path(_) => false,
+            Form::Item(_) => true,
+            Form::Program(program) => program.reads_item(),
+        }
+    }
+
+    /// Whether it reads a field path for which `test` holds.
+    pub(crate) fn reads(&self, test: impl Fn(&FieldPath) -> bool) -> bool {
+        match &self.form {
+            Form::Path(path) => test(path),
+            Form::Item(_) => false,
+            Form::Program(program) => program.paths().any(test),
+        }
+    }
+
+    /// Reads the values that the items of this message share.
+    pub(crate) fn prepare<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Evaluation<'_> {
+        Evaluation(match &self.form {
+            Form::Path(path) => Prepared::Value(find(path, record, body).map(|found| {
+                found.map(|value| values::path_to_json(value, path.text_type()).into_owned())
+            })),
+            Form::Item(path) => Prepared::Item(path),
+            Form::Program(program) => Prepared::Program(program.bind(record, body)),
+        })
+    }
+}
+
+impl Evaluation<'_> {
+    /// The result as JSON. A bare path keeps the spelling of its value, and gives `None` if the
+    /// value is missing.
+    pub(crate) fn json<'a>(
+        &mut self,
+        item: Option<Item<'a>>,
+    ) -> Result<Option<Cow<'a, str>>, Failure> {
+        match &mut self.0 {
+            Prepared::Value(value) => value.clone().map(|json| json.map(Cow::from)),
+            Prepared::Item(path) => Ok(item.and_then(|item| path.find(item))),
+            Prepared::Program(scope) => {
+                scope.bind_item(item);
+                scope.run(values::to_json).map(|json| Some(json.into()))
+            }
+        }
+    }
+}
+
+impl From<FieldPath> for RowExpression {
+    fn from(path: FieldPath) -> Self {
+        Self {
+            text: path.to_string(),
+            form: Form::Path(path),
+        }
+    }
+}
+
+impl PartialEq for RowExpression {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for RowExpression {}
+
+impl fmt::Debug for RowExpression {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(formatter)
+    }
+}
+
+impl fmt::Display for RowExpression {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl Serialize for RowExpression {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for RowExpression {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+impl JsonSchema for RowExpression {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "RowExpression".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "format": "jetsink-row-expression" })
+    }
+}

@@ -1,0 +1,209 @@
+//! Deletes in a table with `key`. A delete is a row without values: after a real `DELETE`, an old
+//! message that is delivered again would bring the row back.
+
+use super::column_type::ColumnType;
+use super::layout::{DELETED, Layout, Source};
+use super::settings::TableSettings;
+use super::sql::{Dialect, Table, TableColumn, list, quoted};
+use crate::base::value::DataType;
+use crate::jetstream::preflight::{Code, Finding};
+use crate::message::record::FieldPath;
+
+/// The printed SQL keeps the deleted rows of this many messages, which is far more than can be in
+/// flight.
+const KEPT_SEQUENCES: u64 = 1_000_000;
+
+/// What a database needs in the SQL about deleted rows.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sinks) enum Replacement {
+    /// A new row of a key replaces the old one at once.
+    Immediate,
+    /// Old rows stay until parts are merged, and would show again when the deleted one is removed.
+    OnMerge,
+}
+
+impl TableSettings {
+    /// Whether the deletion markers of this stream end rows.
+    pub(in crate::sinks) fn takes_markers(&self, stream: &str) -> bool {
+        Layout::new(&self.for_stream(stream)).takes_markers()
+    }
+}
+
+impl Layout {
+    /// Whether the subject alone gives the key. A marker has nothing else.
+    pub(super) fn has_key_in_subject(&self) -> bool {
+        let needs_more = |path: &FieldPath| !path.follows_from_subject();
+        !self.key.is_empty()
+            && self.key_columns().all(|column| match &column.source {
+                Source::Stream => true,
+                Source::Other(path) => !needs_more(path),
+                Source::Computed(value) => !value.reads_item() && !value.reads(needs_more),
+                Source::StreamSequence
+                | Source::Timestamp
+                | Source::StreamCreated
+                | Source::ItemIndex
+                | Source::Deleted
+                | Source::Headers
+                | Source::Payload => false,
+            })
+    }
+
+    pub(super) fn takes_markers(&self) -> bool {
+        self.has_deletes && self.has_key_in_subject()
+    }
+
+    /// Whether jetsink writes the column `deleted`.
+    pub(super) fn marks_deleted(&self) -> bool {
+        self.column_of(&Source::Deleted).is_some()
+    }
+
+    /// The layout without `deleted`, if the table exists and lacks it. That column is the last, so
+    /// rows of the whole layout still fit.
+    pub(in crate::sinks) fn for_table(mut self, table: Option<&Table>) -> Self {
+        if table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag)) {
+            self.columns
+                .pop_if(|column| column.source == Source::Deleted);
+        }
+        self
+    }
+}
+
+/// Another column of this name, such as a time or one that the database computes, is left alone.
+fn is_deleted_flag(column: &TableColumn) -> bool {
+    let holds_flag =
+        |kind: &ColumnType| matches!(kind, ColumnType::Boolean | ColumnType::Integer(_));
+    let has_type = holds_flag(&column.column_type)
+        || matches!(&column.column_type, ColumnType::Flexible(preferred) if holds_flag(preferred));
+    let default = column.default.as_deref().unwrap_or_default().to_lowercase();
+    let default = default.trim_start_matches("cast(").split(" as ").next();
+    column.name == DELETED && has_type && matches!(default, Some("" | "false" | "0"))
+}
+
+impl Dialect<'_> {
+    /// What the operator should know about deletes in the table `name`, which is quoted already.
+    /// `layout` is [for this table](Layout::for_table).
+    pub(in crate::sinks) fn delete_findings(
+        &self,
+        name: &str,
+        table: Option<&Table>,
+        layout: &Layout,
+    ) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(bucket_key(layout));
+        if layout.has_deletes {
+            findings.extend(table.and_then(|table| self.not_null(name, table, layout)));
+            findings.extend(if layout.marks_deleted() {
+                self.view_and_cleanup(name, layout).into()
+            } else {
+                vec![self.without_flag(name, table)]
+            });
+        }
+        findings
+    }
+
+    /// Columns that would make the database refuse each delete.
+    fn not_null(&self, name: &str, table: &Table, layout: &Layout) -> Option<Finding> {
+        let cleared = layout
+            .columns
+            .iter()
+            .filter(|column| layout.delete_clears(column));
+        let columns: Vec<_> = cleared
+            .filter_map(|column| table.column(&column.name))
+            .filter(|column| column.needs_value)
+            .map(|column| column.name.as_str())
+            .collect();
+        let seen = format!(
+            "column {} of table {name} is NOT NULL, and a delete has no value for it: each delete \
+             becomes a dead letter",
+            columns.join(", ")
+        );
+        let remedy = if self.can_change_types {
+            let changes = columns
+                .iter()
+                .map(|column| format!("ALTER COLUMN {} DROP NOT NULL", quoted(column)));
+            format!(
+                "run: ALTER TABLE {name} {};",
+                changes.collect::<Vec<_>>().join(", ")
+            )
+        } else {
+            "let the column take NULL".to_owned()
+        };
+        (!columns.is_empty()).then(|| Finding::warning(Code::SinkTable, seen, remedy))
+    }
+
+    fn without_flag(&self, name: &str, table: Option<&Table>) -> Finding {
+        let seen = format!(
+            "table {name} has no boolean column {DELETED} for jetsink, so a delete only sets the \
+             values of its row to NULL"
+        );
+        if table.is_some_and(|table| table.column(DELETED).is_some()) {
+            return Finding::info(Code::SinkTable, seen);
+        }
+        let kind = (self.sql_type)(&DataType::Boolean, false);
+        let column = quoted(DELETED);
+        advice(
+            seen,
+            format!("to mark deleted rows, run: ALTER TABLE {name} ADD COLUMN {column} {kind};"),
+        )
+    }
+
+    fn view_and_cleanup(&self, name: &str, layout: &Layout) -> [Finding; 2] {
+        let (modifier, merge) = match self.replacement {
+            Replacement::Immediate => ("", String::new()),
+            Replacement::OnMerge => (" FINAL", format!("OPTIMIZE TABLE {name} FINAL; ")),
+        };
+        let view = format!("{}_current\"", name.strip_suffix('"').unwrap_or(name));
+        // All three databases compare a boolean or an integer with these texts.
+        let deleted = quoted(DELETED);
+        let is_alive = format!("{deleted} IS NULL OR {deleted} = '0'");
+        let version = list(layout.version());
+        let newest_first = layout
+            .version()
+            .into_iter()
+            .map(|column| format!("{} DESC", quoted(column)));
+        let newest_first = newest_first.collect::<Vec<_>>().join(", ");
+        let oldest_kept = format!(
+            "SELECT {version} - {KEPT_SEQUENCES} FROM {name} WHERE {deleted} = '1' ORDER BY {newest_first} LIMIT 1"
+        );
+        [
+            advice(
+                format!("a deleted key stays in table {name} as a row with {DELETED} set"),
+                format!(
+                    "for a view without these rows, run: CREATE VIEW {view} AS SELECT * FROM {name}{modifier} WHERE {is_alive};"
+                ),
+            ),
+            advice(
+                format!("jetsink never removes the deleted rows of table {name}"),
+                format!(
+                    "to remove those that are {KEPT_SEQUENCES} messages older than the last delete, run: \
+                     {merge}DELETE FROM {name} WHERE {deleted} = '1' AND ({version}) < ({oldest_kept});"
+                ),
+            ),
+        ]
+    }
+}
+
+/// A key with which the table cannot follow its bucket.
+fn bucket_key(layout: &Layout) -> Option<Finding> {
+    if !layout.is_of_bucket || layout.key.is_empty() {
+        return None;
+    }
+    let remedy = "take the key from the field path kv_key";
+    if !layout.has_key_in_subject() {
+        let seen = "the key of the table does not come from the subject, so a key that is deleted \
+                    from the bucket or expires keeps its row";
+        return Some(Finding::warning(Code::SinkTable, seen, remedy));
+    }
+    let seen = "the key of the table is made of single tokens, so keys of the bucket that have \
+                further dots share a row, and the delete of one ends it";
+    let is_whole = layout
+        .key_columns()
+        .any(|column| column.source.reads(FieldPath::identifies_subject));
+    (!is_whole).then(|| advice(seen.to_owned(), remedy.to_owned()))
+}
+
+fn advice(seen: String, remedy: String) -> Finding {
+    Finding {
+        remedy,
+        ..Finding::info(Code::SinkTable, seen)
+    }
+}

@@ -1,0 +1,94 @@
+//! One row for each item of an array: the setting `rows`.
+
+use std::borrow::Cow;
+
+use super::{Message, Row, RowEncoder};
+use crate::base::json::{Members, strict};
+use crate::disposition::Refusal;
+use crate::message::expression::{Failure, Item, RowExpression};
+use crate::message::record::{JsonBody, PathValue, Record};
+use crate::sinks::kit::table::refusal;
+use crate::sinks::kit::table::rows::Rows;
+
+const MAX_ITEMS: usize = 10_000;
+/// Each row repeats the values of its message, so their size is not bounded by that of the message.
+const MAX_MIB: usize = 16;
+
+/// The JSON that `rows` gives for a message.
+pub(in crate::sinks::kit::table) fn array_of<'a>(
+    rows: &RowExpression,
+    record: &'a Record,
+    body: &JsonBody<'a>,
+) -> Result<Cow<'a, str>, Failure> {
+    let found = match rows.as_path() {
+        Some(path) if path.reads_body() && !body.is_json() => return Err(Failure::NotJson),
+        // In an expression, `payload` alone would be text.
+        Some(path) if path.reads_body() && !path.is_within_payload() => body.text().map(Cow::from),
+        Some(path) => path
+            .find(record, body)
+            .map(|(PathValue::Text(json) | PathValue::Json(json))| json)
+            // Text, such as a header, has not been validated yet.
+            .filter(|json| path.is_within_payload() || strict(json.as_bytes()).is_some()),
+        None => rows.prepare(record, body).json(None)?,
+    };
+    found.ok_or_else(|| Failure::Missing(rows.to_string()))
+}
+
+impl RowEncoder<'_> {
+    pub(super) fn write_items(
+        &mut self,
+        array: &RowExpression,
+        message: &Message<'_>,
+        rows: &mut Rows,
+    ) -> Result<(), Refusal> {
+        let json = array_of(array, message.record, &message.body)
+            .map_err(|failure| message.failed("rows", &failure))?;
+        if !json.starts_with('[') {
+            return Err(refusal(format!("rows: {array} is not an array")));
+        }
+        let layout = self.layout;
+        let max_size = rows.size() + (MAX_MIB << 20);
+        let mut condition = None;
+        let mut evaluations: Vec<_> = layout.columns.iter().map(|_| None).collect();
+        // The first row of each kind has the values that do not depend on the item.
+        let (mut first_upsert, mut first_delete) = (None, None);
+        for (index, member) in Members::of(&json).enumerate() {
+            if index == MAX_ITEMS {
+                return Err(refusal(format!(
+                    "rows: {array} has more than {MAX_ITEMS} items"
+                )));
+            }
+            let of_item = |cause: Refusal| refusal(format!("item {index}: {}", cause.detail));
+            let item = Some(Item {
+                index,
+                json: member.value,
+            });
+            let is_delete = layout.has_deletes
+                && self
+                    .is_delete(message, item, &mut condition)
+                    .map_err(of_item)?;
+            let first = if is_delete {
+                &mut first_delete
+            } else {
+                &mut first_upsert
+            };
+            let number = rows.len();
+            for (column, evaluation) in layout.columns.iter().zip(&mut evaluations) {
+                match *first {
+                    Some(first) if !column.source.differs_by_item() => rows.repeat_value(first),
+                    Some(_) | None => self
+                        .write_cell(column, message, Row { item, is_delete }, evaluation, rows)
+                        .map_err(of_item)?,
+                }
+            }
+            first.get_or_insert(number);
+            if rows.size() > max_size {
+                return Err(refusal(format!(
+                    "rows: the rows of the message take more than {MAX_MIB} MiB; leave out large \
+                     columns that each row repeats"
+                )));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,348 @@
+//! Takes the values for its rows out of a message.
+
+pub(super) mod items;
+
+use super::epochs::Epochs;
+use super::layout::{Column, Layout, Source, write_time};
+use super::refusal;
+use super::rows::{Kind, Rows};
+use super::storable::{replace_escaped_nul, write_storable_payload};
+use crate::base::clock::Timestamp;
+use crate::base::json;
+use crate::disposition::Refusal;
+use crate::message::envelope::{Body, Envelope};
+use crate::message::expression::{Evaluation, Failure, Item};
+use crate::message::record::payload::PayloadWriter;
+use crate::message::record::time_text::TimeText;
+use crate::message::record::{
+    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder,
+};
+
+const TOMBSTONE_HINT: &str =
+    "; if an empty body deletes its row, set delete_when = 'payload == \"\"'";
+
+/// Turns messages into rows.
+pub(super) struct RowEncoder<'a> {
+    layout: &'a Layout,
+    epochs: &'a Epochs,
+    /// `None`: the type of its column decides how a body is stored.
+    payload: Option<PayloadWriter>,
+    headers: RecordEncoder,
+    time: TimeText,
+    /// Whether a column takes a value from within the body.
+    reads_json: bool,
+    /// Whether the columns take from the body only fields of an object.
+    needs_object: bool,
+}
+
+/// A message, with what all its columns share.
+struct Message<'a> {
+    record: &'a Record,
+    body: JsonBody<'a>,
+    stream_created: Timestamp,
+    sequence: u64,
+}
+
+/// One of the rows of a message.
+#[derive(Clone, Copy)]
+struct Row<'a> {
+    item: Option<Item<'a>>,
+    is_delete: bool,
+}
+
+impl<'a> RowEncoder<'a> {
+    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, epochs: &'a Epochs) -> Self {
+        let is_always_json = layout.is_builtin || mode != PayloadMode::default();
+        Self {
+            layout,
+            epochs,
+            payload: is_always_json.then(|| PayloadWriter::new(mode)),
+            headers: RecordEncoder::new(RecordContent::Full, mode),
+            time: TimeText::default(),
+            reads_json: layout.columns.iter().any(reads_json),
+            needs_object: needs_object(layout),
+        }
+    }
+
+    /// Appends the rows of a message.
+    ///
+    /// # Errors
+    /// The message lacks a value that is required or belongs to the key, or its body is not what
+    /// `payload_mode` or a value needs. There is no new row.
+    pub(super) fn write(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
+        self.write_rows(record, rows)
+            .inspect_err(|_| rows.drop_incomplete_message())?;
+        rows.end_message();
+        rows.may_be_stored |= record.delivery_count > 1;
+        Ok(())
+    }
+
+    fn write_rows(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
+        let (stream_created, sequence) = self.layout.version_of(record, self.epochs)?;
+        let body = record.json_body().skipping_byte_order_mark();
+        let message = Message {
+            record,
+            body,
+            stream_created,
+            sequence,
+        };
+        let layout = self.layout;
+        let is_delete = match &layout.rows {
+            Some(array) if !self.is_bare_delete(record) => {
+                return self.write_items(array, &message, rows);
+            }
+            // It has no items, and no row to end.
+            Some(_) if layout.key.is_empty() => return Ok(()),
+            Some(_) => {
+                return Err(refusal(
+                    "the delete has no items, so jetsink cannot tell which rows it ends".into(),
+                ));
+            }
+            None => layout.has_deletes && self.is_delete(&message, None, &mut None)?,
+        };
+        let row = Row {
+            item: None,
+            is_delete,
+        };
+        for column in &layout.columns {
+            self.write_cell(column, &message, row, &mut None, rows)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the message is a delete without a body, in which there is no array to look for.
+    fn is_bare_delete(&self, record: &Record) -> bool {
+        let is_empty = record.body == Body::Present && record.payload.is_empty();
+        record.is_delete() || (is_empty && self.layout.delete_when.is_some())
+    }
+
+    /// Whether a row ends its key. `evaluation` keeps that of `delete_when` for the next item.
+    fn is_delete(
+        &self,
+        message: &Message<'_>,
+        item: Option<Item<'_>>,
+        evaluation: &mut Option<Evaluation<'a>>,
+    ) -> Result<bool, Refusal> {
+        let record = message.record;
+        let layout = self.layout;
+        if record.is_delete() {
+            return Ok(true);
+        }
+        let Some(condition) = &layout.delete_when else {
+            return Ok(false);
+        };
+        let evaluation = evaluation.get_or_insert_with(|| condition.prepare(record, &message.body));
+        let holds = match evaluation.json(item) {
+            Ok(Some(json)) => json.parse().map_err(|_| Failure::NotBoolean),
+            Ok(None) => Err(Failure::Missing(condition.to_string())),
+            // A tombstone, as Kafka's tools write them.
+            Err(Failure::NotJson) if self.is_bare_delete(record) => Ok(true),
+            Err(failure) => Err(failure),
+        };
+        holds.map_err(|failure| message.failed("delete_when", &failure))
+    }
+
+    /// Appends one value. `evaluation` keeps that of the column's expression for the next item.
+    fn write_cell(
+        &mut self,
+        column: &'a Column,
+        message: &Message<'_>,
+        row: Row<'_>,
+        evaluation: &mut Option<Evaluation<'a>>,
+        rows: &mut Rows,
+    ) -> Result<(), Refusal> {
+        if row.is_delete && self.layout.delete_clears(column) {
+            rows.end_value(Kind::Missing);
+            return Ok(());
+        }
+        let start = rows.bytes.len();
+        let mut kind = self.write_value(column, message, row, evaluation, &mut rows.bytes)?;
+        if column.options.empty_is_null && rows.bytes.len() == start {
+            kind = Kind::Missing;
+        }
+        if kind == Kind::Missing {
+            self.check_may_be_missing(column, message, row)?;
+        }
+        rows.end_value(kind);
+        Ok(())
+    }
+
+    fn write_value(
+        &mut self,
+        column: &'a Column,
+        message: &Message<'_>,
+        row: Row<'_>,
+        evaluation: &mut Option<Evaluation<'a>>,
+        out: &mut Vec<u8>,
+    ) -> Result<Kind, Refusal> {
+        let record = message.record;
+        Ok(match &column.source {
+            Source::Stream => {
+                out.extend_from_slice(record.source.stream.as_bytes());
+                Kind::Text
+            }
+            Source::StreamSequence => {
+                json::write_number(message.sequence, out);
+                Kind::Text
+            }
+            Source::Timestamp => {
+                write_time(&mut self.time, record.stored_at, out);
+                Kind::Text
+            }
+            Source::StreamCreated => {
+                write_time(&mut self.time, message.stream_created, out);
+                Kind::Text
+            }
+            Source::Headers => {
+                let start = out.len();
+                self.headers.write_headers(&record.headers, out);
+                replace_escaped_nul(out, start);
+                Kind::Json
+            }
+            Source::Payload if record.body != Body::Present => Kind::Missing,
+            Source::Payload => match &mut self.payload {
+                Some(writer) => {
+                    write_storable_payload(writer, &record.json_body(), out)?;
+                    Kind::Json
+                }
+                None => {
+                    out.extend_from_slice(&record.payload);
+                    // The conversion must not parse what a later column parses anyway.
+                    let is_json = if self.reads_json {
+                        Some(message.body.is_json())
+                    } else {
+                        message.body.validity()
+                    };
+                    Kind::Body { is_json }
+                }
+            },
+            Source::Other(path) => self.write_path(path, message, out),
+            Source::Computed(value) => {
+                let evaluation =
+                    evaluation.get_or_insert_with(|| value.prepare(record, &message.body));
+                match evaluation.json(row.item) {
+                    Ok(Some(json)) => write_json(&json, out),
+                    Ok(None) => Kind::Missing,
+                    // A delete is not expected to have more than its key.
+                    Err(_) if row.is_delete && !self.layout.key.contains(&column.name) => {
+                        Kind::Missing
+                    }
+                    Err(Failure::NotJson) if row.is_delete || !has_values(record) => Kind::Missing,
+                    Err(failure) => {
+                        return Err(message.failed(&format!("column {}", column.name), &failure));
+                    }
+                }
+            }
+            Source::ItemIndex => {
+                let index = row.item.map_or(0, |item| item.index);
+                json::write_number(index.try_into().unwrap_or(u64::MAX), out);
+                Kind::Text
+            }
+            Source::Deleted => write_json(if row.is_delete { "true" } else { "false" }, out),
+        })
+    }
+
+    fn write_path(&self, path: &FieldPath, message: &Message<'_>, out: &mut Vec<u8>) -> Kind {
+        let mut write = |text: &str, kind| {
+            out.extend_from_slice(text.as_bytes());
+            kind
+        };
+        match path.find(message.record, &message.body) {
+            None => Kind::Missing,
+            // jetsink's own table takes every message.
+            Some(PathValue::Text(text)) if self.layout.is_builtin && text.contains('\0') => {
+                write(&text.replace('\0', "\u{fffd}"), Kind::Text)
+            }
+            Some(PathValue::Text(text)) => write(&text, Kind::Text),
+            Some(PathValue::Json(json)) => write_json(&json, out),
+        }
+    }
+
+    fn check_may_be_missing(
+        &self,
+        column: &Column,
+        message: &Message<'_>,
+        row: Row<'_>,
+    ) -> Result<(), Refusal> {
+        let name = &column.name;
+        let (record, body) = (message.record, &message.body);
+        let is_key = self.layout.key.contains(name);
+        let detail = if row.is_delete || (is_key && record.is_delete()) {
+            if !is_key {
+                return Ok(());
+            }
+            format!(
+                "the message has no value for {name}, a column of the key, so jetsink cannot tell \
+                 which row it deletes; take the key from the subject, or skip the message with keep"
+            )
+        } else if reads_json(column) && !body.is_json() && has_values(record) {
+            let cause = body.why_not_json();
+            let is_tombstone = record.payload.is_empty() && !self.layout.key.is_empty();
+            let hint = if is_tombstone { TOMBSTONE_HINT } else { "" };
+            format!("column {name} reads from the body, which is not JSON: {cause}{hint}")
+        } else if self.needs_object && reads_json(column) && message.is_array() {
+            format!(
+                "column {name} reads a field of the body, which is an array; for a row of each \
+                 item, set rows = \"payload\" and read item in the columns"
+            )
+        } else if is_key {
+            format!("the message has no value for {name}, a column of the key")
+        } else if column.options.required {
+            format!("the message has no value for column {name}, which is required")
+        } else {
+            return Ok(());
+        };
+        Err(refusal(detail))
+    }
+}
+
+impl Message<'_> {
+    fn is_array(&self) -> bool {
+        self.body.bytes().trim_ascii_start().starts_with(b"[")
+    }
+
+    /// The refusal for an expression without a result. `setting` says which.
+    fn failed(&self, setting: &str, failure: &Failure) -> Refusal {
+        refusal(if *failure == Failure::NotJson {
+            format!("{setting}: {failure}: {}", self.body.why_not_json())
+        } else {
+            format!("{setting}: {failure}")
+        })
+    }
+}
+
+fn write_json(json: &str, out: &mut Vec<u8>) -> Kind {
+    if json == "null" {
+        return Kind::Missing;
+    }
+    match json::string(json) {
+        Some(content) => {
+            out.extend_from_slice(content.as_bytes());
+            Kind::String
+        }
+        None => {
+            out.extend_from_slice(json.as_bytes());
+            Kind::Json
+        }
+    }
+}
+
+fn reads_json(column: &Column) -> bool {
+    column.source.reads(FieldPath::is_within_payload)
+}
+
+/// Whether no column would keep anything of a body that is an array.
+fn needs_object(layout: &Layout) -> bool {
+    let takes_array = |column: &Column| {
+        column.source == Source::Payload
+            || column
+                .source
+                .reads(|path| path.reads_body() && !path.needs_object())
+    };
+    !layout.has_items() && !layout.columns.iter().any(takes_array)
+}
+
+/// Whether the message should have values.
+pub(super) fn has_values(envelope: &Envelope) -> bool {
+    envelope.body == Body::Present && !envelope.is_delete()
+}

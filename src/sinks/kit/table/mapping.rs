@@ -1,0 +1,79 @@
+//! The settings with which a message becomes more than one plain row, and their checks.
+
+use std::collections::BTreeMap;
+
+use super::layout::{DELETED, ITEM_INDEX, Layout};
+use crate::base::value::Checks;
+use crate::message::expression::RowExpression;
+
+/// The keys `rows`, `tables` and `delete_when`, and the columns whose value is no bare field path.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RowMapping {
+    pub(super) computed: BTreeMap<String, RowExpression>,
+    pub(super) rows: Option<RowExpression>,
+    pub(super) tables: Vec<String>,
+    pub(super) delete_when: Option<RowExpression>,
+    /// The stream is a key-value bucket. Set by `TableSettings::for_stream`.
+    pub(super) is_bucket: bool,
+}
+
+impl RowMapping {
+    /// Finds settings that contradict each other, or that would drop items.
+    pub(super) fn check(&self, layout: &Layout, checks: &mut Checks<'_>) {
+        match &self.rows {
+            Some(rows) => check_rows(rows, layout, checks),
+            None => self.refuse_items(checks),
+        }
+        if self.delete_when.is_some() {
+            checks.require(
+                !layout.key.is_empty(),
+                &["delete_when"],
+                "a delete needs a key that says which row it ends",
+                "set key",
+            );
+            checks.require(
+                layout.key.is_empty() || layout.marks_deleted(),
+                &["columns"],
+                &format!("with delete_when, jetsink writes the column {DELETED} itself"),
+                "remove it from columns",
+            );
+        }
+    }
+
+    fn refuse_items(&self, checks: &mut Checks<'_>) {
+        let columns = self.computed.iter();
+        let columns = columns.map(|(name, value)| (format!("columns.{name}"), value));
+        let condition = self.delete_when.iter();
+        for (key, value) in columns.chain(condition.map(|value| ("delete_when".into(), value))) {
+            checks.require(
+                !value.reads_item(),
+                &[&key],
+                "reads an item, and rows is not set",
+                "name the array, like rows = \"payload.items\"",
+            );
+        }
+    }
+}
+
+fn check_rows(rows: &RowExpression, layout: &Layout, checks: &mut Checks<'_>) {
+    checks.require(
+        !rows.reads_item(),
+        &["rows"],
+        "reads an item, but must give the array of all items",
+        "write it like rows = \"payload.items\"",
+    );
+    let mut configured = layout.names().filter(|name| *name != ITEM_INDEX);
+    checks.require(
+        configured.any(|name| layout.differs_by_item(name)),
+        &["rows"],
+        "no column reads item, so the rows of a message would be equal",
+        "add a line such as sku = \"item.sku\" to columns",
+    );
+    checks.require(
+        layout.key.is_empty() || layout.key.iter().any(|name| layout.differs_by_item(name)),
+        &["key"],
+        "no column of the key reads item, so only the last item of a message would be kept",
+        &format!("add a column that reads item to key, or {ITEM_INDEX}"),
+    );
+}

@@ -1,0 +1,130 @@
+//! Picks the table of a message, for the setting `tables`.
+
+use futures_util::future::join_all;
+
+use super::refusal;
+use super::settings::TableSettings;
+use crate::base::value::Checks;
+use crate::disposition::Refusal;
+use crate::jetstream::preflight::Past;
+use crate::message::envelope::bucket_of;
+use crate::message::record::{Record, Template};
+use crate::sinks::DestinationCheck;
+
+/// Each table has its own connection.
+const MAX_TABLES: usize = 32;
+
+/// The template of `table`, and the names that it may give.
+#[derive(Debug)]
+pub(super) struct Router {
+    template: Template,
+    tables: Vec<String>,
+}
+
+impl Router {
+    /// `None` without `tables`: braces in the name of the one table are then text.
+    pub(super) fn new(settings: &TableSettings) -> Option<Self> {
+        let tables = &settings.mapping.tables;
+        (!tables.is_empty()).then(|| Self {
+            // The checks refuse a wrong template. The empty one names no table.
+            template: Template::parse(&settings.table).unwrap_or_default(),
+            tables: tables.clone(),
+        })
+    }
+
+    /// The position in `tables` of the table for this message.
+    ///
+    /// # Errors
+    /// The message lacks a value of the template, or names another table.
+    pub(super) fn route(&self, record: &Record) -> Result<usize, Refusal> {
+        let mut name = String::new();
+        self.template
+            .write_record(record, &mut name)
+            .map_err(|missing| refusal(format!("table: {missing}")))?;
+        let position = self.tables.iter().position(|table| *table == name);
+        // The name has values of the message, so it is not shown.
+        position.ok_or_else(|| {
+            refusal(format!(
+                "{} gives a name that is not in the setting tables",
+                self.template
+            ))
+        })
+    }
+}
+
+impl TableSettings {
+    /// The name of each table, in the order of [`Router::route`].
+    pub(in crate::sinks) fn table_names(&self) -> &[String] {
+        match self.mapping.tables.as_slice() {
+            [] => std::slice::from_ref(&self.table),
+            tables => tables,
+        }
+    }
+
+    /// The settings with what follows from the name of the stream.
+    pub(super) fn for_stream(&self, stream: &str) -> Self {
+        let mut settings = self.clone();
+        settings.mapping.is_bucket = bucket_of(stream).is_some();
+        settings
+    }
+
+    /// For each table, the settings of a sink that writes this stream only there.
+    pub(in crate::sinks) fn each_table(&self, stream: &str) -> Vec<Self> {
+        let mut shared = self.for_stream(stream);
+        shared.mapping.tables.clear();
+        let alone = |name: &String| Self {
+            table: name.clone(),
+            ..shared.clone()
+        };
+        self.table_names().iter().map(alone).collect()
+    }
+
+    pub(super) fn check_routing(&self, checks: &mut Checks<'_>) {
+        let tables = &self.mapping.tables;
+        match Template::parse(&self.table) {
+            Ok(template) if tables.is_empty() && !template.is_fixed() => checks.warn(format!(
+                "{}: without tables, the braces are part of the name; list the tables that it may give",
+                checks.path_of("table")
+            )),
+            _ if tables.is_empty() => {}
+            Ok(template) if template.is_fixed() => checks.refuse(
+                "tables",
+                "has no effect, since table is the same for every message",
+                "write a template, like table = \"orders_{tokens[1]}\"",
+            ),
+            Ok(template) => checks.require(
+                tables.iter().all(|name| name.starts_with(template.prefix())),
+                &["tables"],
+                "has a name that the template in table cannot give",
+                &format!("write whole names, which begin with {}", template.prefix()),
+            ),
+            Err(error) => checks.refuse("table", error.to_string(), error.remedy()),
+        }
+        checks.require(
+            tables.len() <= MAX_TABLES,
+            &["tables"],
+            &format!("has more than {MAX_TABLES} tables, and each takes a connection"),
+            "divide them among several pipelines, or use one table with a column for the value",
+        );
+    }
+}
+
+/// Runs the checks of all tables at once, and joins their results.
+pub(in crate::sinks) async fn check_tables(
+    checks: Vec<impl Future<Output = DestinationCheck>>,
+) -> DestinationCheck {
+    let mut checks = join_all(checks).await.into_iter();
+    let mut joined = checks.next().unwrap_or_default();
+    for check in checks {
+        if check.past != joined.past {
+            joined.past = Past::Unknown;
+        }
+        for finding in check.findings {
+            // What is wrong with the server is found with each table.
+            if !joined.findings.contains(&finding) {
+                joined.findings.push(finding);
+            }
+        }
+    }
+    joined
+}

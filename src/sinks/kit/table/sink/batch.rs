@@ -1,0 +1,153 @@
+//! Encodes one batch, and gives each table its rows.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::{Database, TableSink, Target};
+use crate::delivery::{BoxFuture, WriteBatch};
+use crate::disposition::{Destination, Fault, Refusal};
+use crate::message::record::Record;
+use crate::sinks::kit::driver::{Call, Grouping, Writer};
+use crate::sinks::kit::table::encoder::RowEncoder;
+use crate::sinks::kit::table::epochs::Epochs;
+use crate::sinks::kit::table::refusal;
+use crate::sinks::kit::table::rows::Rows;
+
+/// The rows of a batch take about this much memory at most, where they can be larger than their
+/// messages. The messages that do not fit are written next.
+const MAX_BATCH_BYTES: usize = 32 << 20;
+
+/// Writes one batch.
+pub(super) struct BatchWriter<'a, D> {
+    sink: &'a TableSink<D>,
+    epochs: &'a [Epochs],
+    is_strict: bool,
+    /// The size of the rows so far, if it needs a limit.
+    expanded: Option<AtomicUsize>,
+}
+
+/// The rows of one batch for one table.
+pub(super) struct Insert<'a, D> {
+    table: &'a Target<D>,
+    encoder: RowEncoder<'a>,
+    rows: Rows,
+    /// How many messages are encoded. The deferred ones follow them, without rows.
+    encoded: usize,
+    /// The rows once they are complete, so that another thread can store them.
+    shared: Option<Arc<Rows>>,
+}
+
+impl<'a, D> BatchWriter<'a, D> {
+    /// `epochs` has those of each table.
+    pub(super) fn new(sink: &'a TableSink<D>, epochs: &'a [Epochs], batch: &WriteBatch) -> Self {
+        Self {
+            sink,
+            epochs,
+            is_strict: batch.stops_at_first_failure(),
+            expanded: sink.layout.can_expand().then(AtomicUsize::default),
+        }
+    }
+}
+
+impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
+    /// `None` for messages without a table, which [`partition`](Self::partition) refuses.
+    type Request = Option<Insert<'sink, D>>;
+
+    fn grouping(&self) -> Grouping {
+        match self.sink.router {
+            Some(_) => Grouping::Partition,
+            None => Grouping::Batch,
+        }
+    }
+
+    fn concurrency(&self) -> usize {
+        D::CONCURRENCY
+    }
+
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        let table = self.sink.route(record)?;
+        // With `strict` no message may overtake one for another table, so only neighbours share a
+        // request.
+        let run = if self.is_strict {
+            record.stream_sequence
+        } else {
+            0
+        };
+        Ok(format!("{table}.{run}").into())
+    }
+
+    fn share_partition(&self, one: &Record, next: &Record) -> bool {
+        self.is_strict && self.sink.route(one) == self.sink.route(next)
+    }
+
+    fn begin(&self, messages: &[&Record]) -> Self::Request {
+        let TableSink { tables, layout, .. } = self.sink;
+        let table = self.sink.route(messages.first()?).ok()?;
+        self.sink.unmatched.observe(messages);
+        Some(Insert {
+            table: tables.get(table)?,
+            encoder: RowEncoder::new(layout, self.sink.payload_mode, self.epochs.get(table)?),
+            rows: Rows::new(layout),
+            encoded: 0,
+            shared: None,
+        })
+    }
+
+    fn encode(&self, insert: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
+        let insert = insert.as_mut().ok_or_else(no_table)?;
+        if self
+            .expanded
+            .as_ref()
+            .is_some_and(|size| size.load(Relaxed) >= MAX_BATCH_BYTES)
+        {
+            insert.rows.end_message();
+            return Ok(insert.table.destination);
+        }
+        let before = insert.rows.size();
+        insert.encoder.write(record, &mut insert.rows)?;
+        insert.encoded += 1;
+        if let Some(size) = &self.expanded {
+            size.fetch_add(insert.rows.size() - before, Relaxed);
+        }
+        Ok(insert.table.destination)
+    }
+
+    fn store<'a>(
+        &'a self,
+        insert: &'a mut Self::Request,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let Insert {
+                table,
+                rows,
+                encoded,
+                shared,
+                ..
+            } = insert.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
+            let layout = &self.sink.layout;
+            let rows = &*shared
+                .get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(layout))));
+            for deferred in *encoded..call.positions().end {
+                call.report(deferred, Err(Fault::Deferred));
+            }
+            if rows.of_messages(call.positions()).is_empty() {
+                return Ok(());
+            }
+            table.database.store(rows, call).await?;
+            let stored = call.positions().find_map(|position| {
+                let first = rows.of_message(position).next();
+                first.filter(|_| !call.has_failed(position))
+            });
+            if let Some(row) = stored.and_then(|row| rows.as_new_message(row, layout)) {
+                *table.known_good.lock() = Some(Arc::new(row));
+            }
+            Ok(())
+        })
+    }
+}
+
+fn no_table() -> Refusal {
+    refusal("the message has no table".into())
+}

@@ -1,0 +1,137 @@
+//! Any of the three databases, for recipes that are written for PostgreSQL.
+
+use std::sync::Arc;
+
+use jetsink::delivery::Sink;
+use jetsink::disposition::Fault;
+use jetsink::jetstream::preflight::Finding;
+use jetsink::message::envelope::{Envelope, SourceNames};
+use jetsink::sinks::SinkTable;
+use jetsink::testing::conformance::{message, write_now};
+use rusqlite::types::Value;
+use tempfile::TempDir;
+
+use crate::harness::{Clickhouse, Postgres, Settings};
+
+pub(super) enum Database {
+    Postgres(Postgres),
+    Sqlite(TempDir),
+    Clickhouse(Clickhouse),
+}
+
+impl Database {
+    pub(super) fn sqlite() -> Self {
+        Self::Sqlite(tempfile::tempdir().unwrap())
+    }
+
+    /// The recipe, with this database in place of its own.
+    pub(super) fn settings(&self, recipe: &str) -> Settings {
+        let (name, key, value) = match self {
+            Self::Postgres(server) => ("postgres", "url", server.url()),
+            Self::Sqlite(folder) => ("sqlite", "path", format!("{}/db", folder.path().display())),
+            Self::Clickhouse(server) => ("clickhouse", "url", server.url()),
+        };
+        let mut settings = Settings::parse(&recipe.replace("postgres", name));
+        settings
+            .unset(&format!("sink.{name}.url"))
+            .set(&format!("sink.{name}.{key}"), value)
+            .set("sink.type", name);
+        settings
+    }
+
+    fn sink(&self, recipe: &str) -> SinkTable {
+        let mut root: toml::Table = self.settings(recipe).text().parse().unwrap();
+        root.remove("sink").unwrap().try_into().unwrap()
+    }
+
+    pub(super) async fn open(&self, recipe: &str, stream: &str) -> Arc<dyn Sink> {
+        let source = SourceNames::shared(stream, "sink");
+        let sink = self.sink(recipe).chosen().open(&source).await.unwrap();
+        sink.note_stream(1).await;
+        sink
+    }
+
+    /// The finding of `check --connect` that has these words.
+    pub(super) async fn finding(&self, recipe: &str, stream: &str, words: &str) -> Finding {
+        let source = SourceNames::shared(stream, "sink");
+        let check = self.sink(recipe).chosen().check_destination(&source).await;
+        let found = check
+            .findings
+            .iter()
+            .find(|finding| finding.text().contains(words));
+        found
+            .unwrap_or_else(|| panic!("{words}: {:#?}", check.findings))
+            .clone()
+    }
+
+    /// Runs the statements that a finding has.
+    pub(super) async fn apply(&self, finding: &Finding) {
+        let (_, statements) = finding.remedy.split_once(": ").unwrap();
+        for statement in statements.split_terminator(';') {
+            self.sql(statement).await;
+        }
+    }
+
+    /// What must follow the name of a table with `key` to show only the newest rows.
+    pub(super) const fn newest(&self) -> &'static str {
+        if matches!(self, Self::Clickhouse(_)) {
+            "FINAL"
+        } else {
+            ""
+        }
+    }
+
+    /// Runs one statement. Returns its rows, with `|` between the values and nothing for NULL.
+    pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
+        match self {
+            Self::Postgres(server) => server.sql(sql).await,
+            Self::Sqlite(folder) => {
+                let connection = rusqlite::Connection::open(folder.path().join("db")).unwrap();
+                let mut statement = connection.prepare(sql).unwrap();
+                let columns = statement.column_count();
+                let rows = statement.query_map([], |row| {
+                    let values = (0..columns).map(|column| text(row.get_unwrap(column)));
+                    Ok(values.collect::<Vec<_>>().join("|"))
+                });
+                rows.unwrap().map(Result::unwrap).collect()
+            }
+            Self::Clickhouse(server) => {
+                let rows = server.sql(sql).await.into_iter();
+                rows.map(|row| row.replace('\t', "|").replace("\\N", ""))
+                    .collect()
+            }
+        }
+    }
+}
+
+fn text(value: Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::Integer(number) => number.to_string(),
+        Value::Real(number) => number.to_string(),
+        Value::Text(text) => text,
+        Value::Blob(bytes) => String::from_utf8(bytes).unwrap(),
+    }
+}
+
+/// Messages of the stream ORDERS with these bodies, from this sequence on.
+pub(super) fn messages(first: u64, bodies: &[&str]) -> Vec<Envelope> {
+    let message = |(sequence, body): (u64, &&str)| Envelope {
+        payload: body.as_bytes().to_vec().into(),
+        ..message(sequence)
+    };
+    (first..).zip(bodies).map(message).collect()
+}
+
+/// Writes a batch, and asserts that exactly these messages are refused, each with these words.
+pub(super) async fn write(sink: &dyn Sink, batch: Vec<Envelope>, refused: &[(u64, &str)]) {
+    let mut failed = write_now(sink, batch).await;
+    failed.sort_by_key(|(sequence, _)| *sequence);
+    let matches = |((sequence, fault), (wanted, words)): (&(u64, Fault), &(u64, &str))| {
+        sequence == wanted && matches!(fault, Fault::Refused(_)) && fault.detail().contains(words)
+    };
+    assert!(
+        failed.len() == refused.len() && failed.iter().zip(refused).all(matches),
+        "{failed:#?}"
+    );
+}

@@ -1,0 +1,99 @@
+//! `delete_when`, and the SQL for deleted rows.
+
+use super::database::{Database, messages, write};
+use super::recipe;
+
+pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
+    let recipe = recipe("table = \"customers\"");
+    let sink = database.open(recipe, "ORDERS").await;
+    assert!(
+        !sink.takes_markers(),
+        "a marker has no body to take the key from"
+    );
+    let changes = messages(
+        1,
+        &[
+            r#"{"op":"c","before":null,"after":{"id":1,"name":"Ada"}}"#,
+            r#"{"op":"c","before":null,"after":{"id":2,"name":"Bo"}}"#,
+            r#"{"op":"d","before":{"id":1},"after":null}"#,
+            "",
+            r#"{"op":"d","before":{"id":2},"after":null}"#,
+            r#"{"op":"c","before":null,"after":{"id":2,"name":"Cy"}}"#,
+            r#"{"op":"t"}"#,
+            r#"{"after":{"id":2}}"#,
+        ],
+    );
+    let refused = [
+        (4, "cannot tell which row it deletes"),
+        (7, "column id: the message has no payload.after.id"),
+        (8, "delete_when: the message has no payload.op"),
+    ];
+    write(&*sink, changes.clone(), &refused).await;
+    write(&*sink, changes[..2].to_vec(), &[]).await;
+    let newest = database.newest();
+    let all = format!("SELECT id, name, stream_sequence FROM customers {newest} ORDER BY id");
+    assert_eq!(database.sql(&all).await, ["1||3", "2|Cy|6"]);
+    database
+        .apply(&database.finding(recipe, "ORDERS", "CREATE VIEW").await)
+        .await;
+    assert_eq!(
+        database.sql("SELECT name FROM customers_current").await,
+        ["Cy"]
+    );
+
+    let late = messages(2_000_000, &[r#"{"op":"d","before":{"id":3}}"#]);
+    write(&*sink, late, &[]).await;
+    database
+        .apply(&database.finding(recipe, "ORDERS", "DELETE FROM").await)
+        .await;
+    assert_eq!(database.sql(&all).await, ["2|Cy|6", "3||2000000"]);
+}
+
+pub(super) async fn an_earlier_table_of_a_bucket_gets_nulls(database: &Database) {
+    let recipe = r#"
+        [sink.postgres]
+        table = "earlier"
+        key = ["name"]
+        [sink.postgres.columns]
+        name = "subject"
+        value = { from = "payload", type = "bytes" }
+        operation = 'headers["KV-Operation"]'
+    "#;
+    // For another stream jetsink creates the table as it did before it knew deletes.
+    assert!(!database.open(recipe, "ORDERS").await.takes_markers());
+    let sink = database.open(recipe, "KV_b").await;
+    assert!(sink.takes_markers());
+    let mut batch = messages(1, &["text", "", ""]);
+    batch[1].headers.append("KV-Operation", "DEL");
+    for (message, subject) in batch
+        .iter_mut()
+        .zip(["$KV.b.gone", "$KV.b.gone", "$KV.b.empty"])
+    {
+        message.subject = subject.into();
+    }
+    write(&*sink, batch.clone(), &[]).await;
+    let newest = database.newest();
+    let rows = |test: &str| format!("SELECT name, operation FROM earlier {newest} WHERE {test}");
+    assert_eq!(
+        database.sql(&rows("value IS NULL")).await,
+        ["$KV.b.gone|DEL"]
+    );
+
+    database
+        .apply(
+            &database
+                .finding(recipe, "KV_b", "ADD COLUMN \"deleted\"")
+                .await,
+        )
+        .await;
+    batch[1].stream_sequence = 4;
+    write(&*sink, vec![batch[1].clone()], &[]).await;
+    assert_eq!(database.sql(&rows("deleted")).await, ["$KV.b.gone|DEL"]);
+
+    // Where the key is not in the body, an empty body can be the delete.
+    let recipe = recipe.replace("key =", "delete_when = 'payload.gone'\nkey =");
+    let sink = database.open(&recipe, "ORDERS").await;
+    batch[2].stream_sequence = 5;
+    write(&*sink, vec![batch[2].clone()], &[]).await;
+    assert_eq!(database.sql(&rows("deleted")).await.len(), 2);
+}
