@@ -128,7 +128,7 @@ impl Inspection<'_> {
             self.warn(path, &warning);
         }
         if let (Kind::Text(form), Value::String(text)) = (kind, &*value)
-            && let Some(warning) = suspicious::warning(path, text, *form)
+            && let Some(warning) = suspicious::warning(path, text, self.form_of(path, *form))
         {
             self.warn(path, warning);
         }
@@ -159,6 +159,18 @@ impl Inspection<'_> {
                 let checked = no_secret(value, kind).and_then(|()| leaf(value, kind));
                 checked.map_err(|wrong| self.refuse(path, wrong)).is_ok()
             }
+        }
+    }
+
+    /// The name of a table is a template if `tables` stands beside it.
+    fn form_of(&self, path: &str, declared: Form) -> Form {
+        let is_template = path
+            .strip_suffix(".table")
+            .is_some_and(|sink| self.places.contains_key(&join(sink, "tables")));
+        if is_template {
+            Form::Template
+        } else {
+            declared
         }
     }
 

@@ -119,7 +119,10 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             "file storage, if every message counts",
         ));
     }
-    per_subject(stream, findings);
+    // A table that mirrors its stream keeps only the newest message of a subject anyway.
+    if !plan.takes_markers {
+        per_subject(stream, findings);
+    }
     findings.extend(gaps(stream));
 }
 

@@ -81,19 +81,19 @@ impl TableSettings {
 
     pub(super) fn check_routing(&self, checks: &mut Checks<'_>) {
         let tables = &self.mapping.tables;
+        if tables.is_empty() {
+            return;
+        }
         match Template::parse(&self.table) {
-            Ok(template) if tables.is_empty() && !template.is_fixed() => checks.warn(format!(
-                "{}: without tables, the braces are part of the name; list the tables that it may give",
-                checks.path_of("table")
-            )),
-            _ if tables.is_empty() => {}
             Ok(template) if template.is_fixed() => checks.refuse(
                 "tables",
                 "has no effect, since table is the same for every message",
                 "write a template, like table = \"orders_{tokens[1]}\"",
             ),
             Ok(template) => checks.require(
-                tables.iter().all(|name| name.starts_with(template.prefix())),
+                tables
+                    .iter()
+                    .all(|name| name.starts_with(template.prefix())),
                 &["tables"],
                 "has a name that the template in table cannot give",
                 &format!("write whole names, which begin with {}", template.prefix()),

@@ -5,12 +5,15 @@ use super::items::order;
 use super::recipe;
 use crate::guides::transform::jetsink;
 
+const SOURCE: &str = "[nats]\nservers = ['nats://127.0.0.1:4222']\n\
+                      [consumer]\nstream = 'ORDERS'\ndurable = 'lines'\n";
+
 #[tokio::test]
 async fn explain_and_test_show_the_table_and_the_rows() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
-    let consumer = "[consumer]\nstream = 'ORDERS'\ndurable = 'lines'\n[sink]\ntype = 'postgres'\n";
+    let consumer = format!("{SOURCE}[sink]\ntype = 'postgres'\n");
     write(
         "jetsink.toml",
         &format!("{consumer}{}", recipe("rows = \"payload.items\"")),
@@ -59,12 +62,23 @@ async fn check_refuses_settings_that_would_drop_items_or_deletes() {
         ),
         ("tables = ['t']", "write a template"),
     ] {
-        let recipe = format!(
-            "[consumer]\nstream = 'S'\ndurable = 'd'\n[sink.postgres]\ntable = 't'\n{lines}"
-        );
+        let recipe = format!("{SOURCE}[sink.postgres]\ntable = 't'\n{lines}");
         let text = Database::sqlite().settings(&recipe).text();
         std::fs::write(folder.path().join("jetsink.toml"), text).unwrap();
         let (is_valid, report) = jetsink(folder.path(), "check").await;
         assert!(!is_valid && report.contains(words), "{lines}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn braces_in_the_table_are_a_template_only_with_tables() {
+    let folder = tempfile::tempdir().unwrap();
+    let routed = recipe("tables = ");
+    let (literal, _) = routed.split_once("tables = ").unwrap();
+    for (recipe, warns) in [(routed, false), (literal, true)] {
+        let text = format!("{SOURCE}[sink]\ntype = 'postgres'\n{recipe}");
+        std::fs::write(folder.path().join("jetsink.toml"), text).unwrap();
+        let (is_valid, report) = jetsink(folder.path(), "check").await;
+        assert!(is_valid && report.contains("braces") == warns, "{report}");
     }
 }

@@ -84,7 +84,10 @@ impl Database {
     /// Runs one statement. Returns its rows, with `|` between the values and nothing for NULL.
     pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
         match self {
-            Self::Postgres(server) => server.sql(sql).await,
+            Self::Postgres(server) => {
+                let rows = server.sql(sql).await.into_iter();
+                rows.map(|row| row.replace("NULL", "")).collect()
+            }
             Self::Sqlite(folder) => {
                 let connection = rusqlite::Connection::open(folder.path().join("db")).unwrap();
                 let mut statement = connection.prepare(sql).unwrap();
