@@ -8,8 +8,8 @@ use crate::harness::{Daemon, Postgres, RigPlan, SOON, eventually};
 const BACKLOG: u64 = 200;
 const SKUS: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 
-const fn item_count(id: u64) -> usize {
-    (id % 8) as usize
+fn item_count(id: u64) -> usize {
+    usize::try_from(id % 8).unwrap()
 }
 
 /// `JETSINK_KILLS` sets how many kills must leave unacknowledged messages.
