@@ -14,7 +14,7 @@ use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
 use crate::base::secret::kind_of;
 use crate::base::value::{Form, Wrong, size};
-use crate::message::expression::Expression;
+use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
 
 /// Checks what is written. `file` is named in messages about values without a place.
@@ -128,7 +128,7 @@ impl Inspection<'_> {
             self.warn(path, &warning);
         }
         if let (Kind::Text(form), Value::String(text)) = (kind, &*value)
-            && let Some(warning) = suspicious::warning(path, text, *form)
+            && let Some(warning) = suspicious::warning(path, text, self.form_of(path, *form))
         {
             self.warn(path, warning);
         }
@@ -159,6 +159,18 @@ impl Inspection<'_> {
                 let checked = no_secret(value, kind).and_then(|()| leaf(value, kind));
                 checked.map_err(|wrong| self.refuse(path, wrong)).is_ok()
             }
+        }
+    }
+
+    /// The name of a table is a template if `tables` stands beside it.
+    fn form_of(&self, path: &str, declared: Form) -> Form {
+        let is_template = path
+            .strip_suffix(".table")
+            .is_some_and(|sink| self.places.contains_key(&join(sink, "tables")));
+        if is_template {
+            Form::Template
+        } else {
+            declared
         }
     }
 
@@ -205,6 +217,9 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
             .map(drop)
             .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
         (Kind::Text(Form::Expression), Value::String(text)) => Expression::parse(text)
+            .map(drop)
+            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+        (Kind::Text(Form::RowExpression), Value::String(text)) => RowExpression::parse(text)
             .map(drop)
             .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
@@ -293,7 +308,7 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
             "a JSON object as text",
             "text such as '{\"key\": \"value\"}'",
         ),
-        Kind::Text(Form::Expression) => (
+        Kind::Text(Form::Expression | Form::RowExpression) => (
             "an expression as text",
             "text such as \"payload.total\" or \"2\"",
         ),
