@@ -17,18 +17,20 @@ use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
+use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::history::History;
 use super::page::page;
 use super::status::{Pipeline, Status};
 use super::trends;
-use crate::telemetry::{Health, Metrics};
+use crate::telemetry::{Health, Metrics, MetricsError};
 
 /// Log filters name this target, so it does not follow the module path.
 const LOG_TARGET: &str = "jetsink::telemetry::admin";
@@ -37,6 +39,9 @@ const LOG_TARGET: &str = "jetsink::telemetry::admin";
 const MAX_CONNECTIONS: usize = 32;
 /// The listener closes a connection after this time, whatever the client does.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(10);
+
+/// The response of `/livez` when it fails.
+pub(super) const STANDS_STILL: &str = "the main loop has made no progress for 30 seconds\n";
 
 /// Why the listener could not start.
 #[derive(Debug, thiserror::Error)]
@@ -75,12 +80,22 @@ impl Admin {
     }
 }
 
+/// What the listener shows of one pipeline.
 #[derive(Clone, Debug)]
-struct Shown {
-    metrics: Arc<Metrics>,
-    health: Health,
+pub(super) struct Shown {
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) health: Health,
     history: Arc<History>,
     pipeline: Arc<Pipeline>,
+    _sampler: Arc<AbortOnDropHandle<()>>,
+}
+
+/// The routes of a listener.
+pub(super) struct Routes {
+    /// For people. They refuse requests by a host name.
+    pub(super) pages: Router,
+    /// For probes and scrapers.
+    pub(super) probes: Router,
 }
 
 /// Starts the listener; it ends when `shutdown` is cancelled.
@@ -94,6 +109,25 @@ pub async fn serve(
     pipeline: Pipeline,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
+    let shown = Shown::new(metrics, health, pipeline);
+    let pages = Router::new()
+        .route("/", get(show_page))
+        .route("/status", get(show_status))
+        .with_state(shown.clone());
+    let probes = Router::new()
+        .route("/metrics", get(show_metrics))
+        .route("/livez", get(show_liveness))
+        .route("/readyz", get(show_readiness))
+        .with_state(shown);
+    start(listen, Routes { pages, probes }, shutdown).await
+}
+
+/// Binds the address, and serves these routes until `shutdown` is cancelled.
+pub(super) async fn start(
+    listen: SocketAddr,
+    routes: Routes,
+    shutdown: CancellationToken,
+) -> Result<Admin, AdminError> {
     let bind_error = |source| AdminError::Bind { listen, source };
     let tcp = TcpListener::bind(listen).await.map_err(bind_error)?;
     let address = tcp.local_addr().map_err(bind_error)?;
@@ -103,74 +137,81 @@ pub async fn serve(
         permits,
         open: VecDeque::new(),
     };
-    let (history, pipeline) = (Arc::new(History::default()), Arc::new(pipeline));
-    let routes = Router::new()
-        .route("/", get(show_page))
-        .route("/status", get(show_status))
-        .layer(from_fn(only_by_address))
-        .route("/metrics", get(show_metrics))
-        .route("/livez", get(show_liveness))
-        .route("/readyz", get(show_readiness))
-        .layer(map_response(close_after))
-        .with_state(Shown {
-            metrics: Arc::clone(&metrics),
-            health,
-            history: Arc::clone(&history),
-            pipeline,
-        });
+    let pages = routes.pages.layer(from_fn(only_by_address));
+    // Unknown paths get the fallback of the second router, and with it the check of the host.
+    let routes = routes.probes.merge(pages).layer(map_response(close_after));
     let serving = axum::serve(listener, routes).with_graceful_shutdown(shutdown.cancelled_owned());
-    let task = tokio::spawn(async move {
-        tokio::select! {
-            ended = serving.into_future() => ended,
-            () = history.keep(metrics) => Ok(()),
-        }
-    });
+    let task = tokio::spawn(serving.into_future());
     tracing::info!(target: LOG_TARGET, %address, "admin listener started");
     Ok(Admin { address, task })
 }
 
 async fn show_metrics(State(shown): State<Shown>) -> Response {
     shown.look();
-    match shown.metrics.encode(&shown.health) {
-        Ok(text) => answer(StatusCode::OK, prometheus::TEXT_FORMAT, text),
-        Err(error) => {
-            tracing::error!(target: LOG_TARGET, %error, "the metrics cannot be shown; jetsink still stores messages");
-            plain(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "the metrics cannot be shown\n",
-            )
-        }
-    }
+    metrics_response(shown.metrics.encode(&shown.health))
 }
 
-/// Also for browsers: no other site may show the page in a frame, and the page loads and runs nothing.
 async fn show_page(State(shown): State<Shown>) -> Response {
-    let mut response = answer(
-        StatusCode::OK,
-        "text/html; charset=utf-8",
-        page(&shown.status()),
-    );
-    let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
-    response
-        .headers_mut()
-        .insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
-    response
+    html(page(&shown.status()))
 }
 
 async fn show_status(State(shown): State<Shown>) -> Response {
-    let text = serde_json::to_string(&shown.status()).unwrap_or_default();
-    answer(StatusCode::OK, "application/json", text + "\n")
+    json(&shown.status())
 }
 
 impl Shown {
-    fn status(&self) -> Status {
+    /// Begins to sample the history, until the last clone is dropped.
+    pub(super) fn new(metrics: Arc<Metrics>, health: Health, pipeline: Pipeline) -> Self {
+        let history = Arc::new(History::default());
+        let sampler = tokio::spawn(Arc::clone(&history).keep(Arc::clone(&metrics)));
+        Self {
+            metrics,
+            health,
+            history,
+            pipeline: Arc::new(pipeline),
+            _sampler: Arc::new(AbortOnDropHandle::new(sampler)),
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
         self.look();
         Status::now(&self.metrics, &self.health, &self.history, &self.pipeline)
     }
 
     /// Every answer shows the warnings of this moment, so that all answers agree.
-    fn look(&self) {
+    pub(super) fn look(&self) {
         trends::update_warnings(&self.metrics, &self.history.samples(), &self.health);
+    }
+
+    /// The response of `/readyz`. A probe may compare the whole body of a 200, so only `?verbose`
+    /// adds the warnings to it.
+    pub(super) fn readiness(&self, query: Option<&str>) -> (StatusCode, String) {
+        self.look();
+        let reasons = self.health.reasons();
+        let (status, mut text) = if reasons.is_empty() {
+            (StatusCode::OK, "ready\n".to_owned())
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, String::new())
+        };
+        let is_verbose = |parameter: &str| parameter.split('=').next() == Some("verbose");
+        if status == StatusCode::OK && !query.is_some_and(|query| query.split('&').any(is_verbose))
+        {
+            return (status, text);
+        }
+        let reasons = reasons
+            .into_iter()
+            .map(|(reason, detail)| (reason.as_str().to_owned(), detail));
+        let warnings = self.health.warnings().into_iter();
+        let warnings = warnings.map(|(warning, why)| (format!("warning {warning}"), why.detail));
+        for (name, detail) in reasons.chain(warnings) {
+            text.push_str(&name);
+            if !detail.is_empty() {
+                text.push_str(": ");
+                text.push_str(&detail.replace(char::is_control, " "));
+            }
+            text.push('\n');
+        }
+        (status, text)
     }
 }
 
@@ -205,43 +246,12 @@ async fn show_liveness(State(shown): State<Shown>) -> Response {
     if shown.health.is_alive() {
         plain(StatusCode::OK, "alive\n")
     } else {
-        plain(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the main loop has made no progress for 30 seconds\n",
-        )
+        plain(StatusCode::SERVICE_UNAVAILABLE, STANDS_STILL)
     }
 }
 
-/// A probe may compare the whole body of a 200, so only `?verbose` adds the warnings to it.
 async fn show_readiness(State(shown): State<Shown>, RawQuery(query): RawQuery) -> Response {
-    shown.look();
-    let reasons = shown.health.reasons();
-    let (status, mut text) = if reasons.is_empty() {
-        (StatusCode::OK, "ready\n".to_owned())
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, String::new())
-    };
-    let is_verbose = |parameter: &str| parameter.split('=').next() == Some("verbose");
-    if status == StatusCode::OK && !query.is_some_and(|query| query.split('&').any(is_verbose)) {
-        return plain(status, text);
-    }
-    let reasons = reasons
-        .into_iter()
-        .map(|(reason, detail)| (reason.as_str().to_owned(), detail));
-    let warnings = shown.health.warnings().into_iter();
-    let warnings = warnings.map(|(warning, why)| (format!("warning {warning}"), why.detail));
-    for (name, detail) in reasons.chain(warnings) {
-        text.push_str(&name);
-        if !detail.is_empty() {
-            text.push_str(": ");
-            text.extend(
-                detail
-                    .chars()
-                    .map(|own| if own.is_control() { ' ' } else { own }),
-            );
-        }
-        text.push('\n');
-    }
+    let (status, text) = shown.readiness(query.as_deref());
     plain(status, text)
 }
 
@@ -253,7 +263,35 @@ async fn close_after(mut response: Response) -> Response {
     response
 }
 
-fn plain(status: StatusCode, text: impl Into<String>) -> Response {
+pub(super) fn metrics_response(encoded: Result<String, MetricsError>) -> Response {
+    match encoded {
+        Ok(text) => answer(StatusCode::OK, prometheus::TEXT_FORMAT, text),
+        Err(error) => {
+            tracing::error!(target: LOG_TARGET, %error, "the metrics cannot be shown; jetsink still stores messages");
+            plain(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the metrics cannot be shown\n",
+            )
+        }
+    }
+}
+
+/// For browsers: no other site may show the page in a frame, and the page loads and runs nothing.
+pub(super) fn html(page: String) -> Response {
+    let mut response = answer(StatusCode::OK, "text/html; charset=utf-8", page);
+    let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
+    response
+        .headers_mut()
+        .insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
+    response
+}
+
+pub(super) fn json(status: &impl Serialize) -> Response {
+    let text = serde_json::to_string(status).unwrap_or_default();
+    answer(StatusCode::OK, "application/json", text + "\n")
+}
+
+pub(super) fn plain(status: StatusCode, text: impl Into<String>) -> Response {
     answer(status, "text/plain; charset=utf-8", text.into())
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::folder_status::FolderStatus;
 use super::status::{Series, Status};
 use crate::base::text::counted;
 
@@ -90,6 +91,23 @@ pub(super) fn page(status: &Status) -> String {
     }
     write_changes(status, &mut page);
     page
+}
+
+/// The page of a folder, with a link to the page of each pipeline.
+pub(super) fn overview(folder: &FolderStatus) -> String {
+    let mut page = format!(
+        "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta http-equiv=\"refresh\" content=\"10\">\
+         <title>jetsink</title><style>{STYLE}</style><h1>{}</h1><table>",
+        text(&folder.verdict)
+    );
+    for (name, status) in &folder.pipelines {
+        let (link, verdict) = (name.replace('%', "%25"), text(&status.verdict));
+        push(
+            &mut page,
+            format_args!("<tr><td><a href=\"pipelines/{link}\">{name}</a><td>{verdict}"),
+        );
+    }
+    page + "</table>"
 }
 
 fn write_changes(status: &Status, page: &mut String) {

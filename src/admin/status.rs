@@ -199,6 +199,7 @@ impl Reason {
             NotReady::Disconnected,
             NotReady::ConsumerUnbound,
             NotReady::ConsumerGone,
+            NotReady::Stopped,
         ];
         blind.iter().any(|reason| self.reason == reason.as_str())
     }

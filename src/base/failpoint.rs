@@ -1,7 +1,8 @@
 //! Named crash points, for the crash tests only: no release build has the feature.
 //!
 //! `JETSINK_FAILPOINT=name` ends the process at once at the first pass through that point, `name:3` at the third. With
-//! `name:hang` the thread stops there and never continues.
+//! `name:hang` the thread stops there and never continues. With `name:panic` the first
+//! pass panics.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +11,7 @@ struct Armed {
     name: String,
     /// Passes until the end; 0 = the point blocks.
     left: AtomicU64,
+    panics: bool,
 }
 
 static ARMED: OnceLock<Option<Armed>> = OnceLock::new();
@@ -24,6 +26,7 @@ pub fn hit(name: &str) {
         0 => loop {
             std::thread::park();
         },
+        1 if armed.panics => std::panic::resume_unwind(Box::new("a crash point")),
         1 => std::process::abort(),
         _ => {}
     }
@@ -32,12 +35,14 @@ pub fn hit(name: &str) {
 fn parse(text: &str) -> Option<Armed> {
     let (name, count) = match text.split_once(':') {
         Some((name, "hang")) => (name, 0),
+        Some((name, "panic")) => (name, 1),
         Some((name, count)) => (name, count.parse().ok().filter(|count| *count > 0)?),
         None => (text, 1),
     };
     Some(Armed {
         name: name.into(),
         left: AtomicU64::new(count),
+        panics: text.ends_with(":panic"),
     })
 }
 

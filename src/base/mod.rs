@@ -10,6 +10,7 @@
 //! | [`json`] | strict parsing and writing of JSON |
 //! | [`error`] | an error and its causes as one line |
 //! | `input` | bounded reads of the files that a user names |
+//! | `pipeline_name` | the pipeline for which a thread works, for log lines |
 //! | `closed_set`, `text` | enums with stable names; plurals |
 //! | `failpoint` | crash points, in test builds only |
 
@@ -20,6 +21,7 @@ pub mod error;
 pub mod failpoint;
 pub(crate) mod input;
 pub mod json;
+pub(crate) mod pipeline_name;
 pub mod reason;
 pub mod secret;
 pub mod subject;

@@ -11,6 +11,7 @@ mod config_import;
 mod consumer;
 mod dlq;
 mod explain;
+mod folder;
 mod keygen;
 mod message;
 mod output;
@@ -161,8 +162,15 @@ impl ConfigFile {
         }
     }
 
+    fn is_folder(&self) -> bool {
+        config::folder::is_folder(&self.config)
+    }
+
     /// Loads the configuration with the environment of this process. Reports all problems on standard error.
     fn load(&self) -> Result<Loaded, ExitCode> {
+        if self.is_folder() {
+            return Err(folder::refuse(&self.config));
+        }
         config::load(&self.config, &Environment::of_process()).map_err(|error| {
             report(&error);
             ExitCode::from(EXIT_CONFIG)

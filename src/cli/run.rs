@@ -15,6 +15,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
+    if arguments.file.is_folder() {
+        return super::folder::run(&arguments.file.config, arguments.apply);
+    }
     let mut loaded = arguments.file.load()?;
     if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
         return Err(fail(

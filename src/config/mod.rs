@@ -1,6 +1,7 @@
 //! Configuration: loads the file and the environment, finds mistakes, and gives the settings. No effects but reading the file.
 //!
-//! 1. `document` reads the file and `environment` the variables: values with their places.
+//! 1. `document` reads the file, `extends` the files that it extends, and `environment` the
+//!    variables: values with their places.
 //! 2. `inspect` rewrites each value in its usual `spelling` and warns of `suspicious` ones. It reports every unknown key and wrong
 //!    value, and removes it.
 //! 3. figment adds the defaults of the sink for keys that are not written, and serde reads the sections. `defaults` changes
@@ -10,12 +11,14 @@
 //!
 //! The result is either settings or a list of everything that is wrong. Each key is declared once, in the
 //! `settings.rs` of the module that uses it: with its type, default and documentation. The table of keys, the JSON Schema and
-//! `show-config` are made from that.
+//! `show-config` are made from that. `folder` loads a folder of such files.
 
 mod defaults;
 mod document;
 mod effective;
 mod environment;
+mod extends;
+pub(crate) mod folder;
 mod inspect;
 mod keys;
 mod nearest;
@@ -44,6 +47,7 @@ pub(crate) use written::insert;
 
 use crate::base::input::Input;
 use crate::base::secret::Secret;
+use extends::{Chain, Layers};
 use settings::Sections;
 use written::{Findings, Written};
 
@@ -51,7 +55,7 @@ pub use crate::base::value::duration::parse as parse_duration;
 pub use crate::base::value::size::parse as parse_size;
 
 /// A configuration that is valid.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Loaded {
     /// The settings of the components.
     pub settings: Settings,
@@ -86,18 +90,21 @@ pub(crate) fn reload(
 }
 
 /// Loads a configuration from a text that is not in a file yet. Errors name the text by this path, and its extension says the
-/// language.
+/// language. `extends` is relative to its folder.
 ///
 /// # Errors
 /// [`ConfigError::Invalid`] contains everything that is wrong.
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
+    check(Layers::parse(text, path), path, environment)
+}
+
+/// Adds the environment to the values of the files, and checks the result.
+fn check(layers: Layers, path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
     let table = keys::table();
-    let mut findings = Findings::default();
-    let mut written = document::parse(text, path, &mut findings);
-    let unreadable = !findings.problems.is_empty() && written.tree.is_empty();
+    let (mut written, mut findings) = (layers.written, layers.findings);
     environment.apply(&mut written, table, &mut findings);
-    if unreadable {
-        // jetsink could not parse the file. More checks would report every required key as missing.
+    if layers.chain != Chain::Complete {
+        // jetsink could not parse a file. More checks would report every required key as missing.
         return Err(invalid(findings));
     }
     inspect::inspect(&mut written, table, path, &mut findings);
@@ -123,7 +130,9 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
 /// The JSON Schema of the configuration.
 #[must_use]
 pub fn schema() -> serde_json::Value {
-    keys::schema()
+    let mut schema = keys::schema();
+    extends::describe_in(&mut schema);
+    schema
 }
 
 /// The sections. The chosen sink declares defaults for keys that are not written.

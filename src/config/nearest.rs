@@ -47,6 +47,9 @@ pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
     if name == "<<" {
         return "jetsink does not read merge keys of YAML: write the keys out".into();
     }
+    if let Some(remedy) = super::extends::remedy_for(parent, name) {
+        return remedy.into();
+    }
     let mut paths = known_paths(root);
     // A key of a sink that is not in use would be a false lead.
     let in_use = sink_of(path).unwrap_or(sink);

@@ -96,6 +96,22 @@ pub enum ConfigError {
     Invalid(Vec<Problem>),
 }
 
+impl ConfigError {
+    /// The first few problems on one line, for a log line or a status.
+    pub(crate) fn brief(&self) -> String {
+        const MOST: usize = 3;
+        let Self::Invalid(problems) = self else {
+            return self.to_string();
+        };
+        let mut texts: Vec<_> = problems.iter().take(MOST).map(Problem::to_string).collect();
+        if problems.len() > MOST {
+            let rest = problems.len() - MOST;
+            texts.push(format!("`jetsink check` shows {rest} more"));
+        }
+        texts.join(". ")
+    }
+}
+
 fn list(problems: &[Problem]) -> String {
     problems
         .iter()

@@ -51,6 +51,25 @@ impl Written {
         paths
     }
 
+    /// Takes each section that is missing here from `base`, with its places, except `left_out`.
+    pub(super) fn inherit(&mut self, base: Self, left_out: &str) {
+        let is_inherited = |path: &String| {
+            let section = path.split(['.', '[']).next().unwrap_or_default();
+            section != left_out && !self.tree.contains_key(section)
+        };
+        let places = base.places.into_iter();
+        self.places
+            .extend(places.filter(|(path, _)| is_inherited(path)));
+        let first = self.order.values().max().map_or(0, |last| last + 1);
+        let order = base.order.into_iter();
+        let order = order.filter(|(path, _)| is_inherited(path));
+        self.order
+            .extend(order.map(|(path, position)| (path, first + position)));
+        for (section, values) in base.tree {
+            self.tree.entry(section).or_insert(values);
+        }
+    }
+
     /// Sets a value. An earlier value of the same path goes, with the places of its list members.
     pub(super) fn replace(&mut self, path: String, value: Value, place: Place) {
         let is_member = |old: &String| {

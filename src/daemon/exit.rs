@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use crate::pipeline::PipelineError;
 
-/// How the daemon ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How the daemon ends, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Exit {
     /// After a graceful stop.
     Success,
@@ -17,6 +17,19 @@ pub(super) enum Exit {
     Configuration,
     /// `EX_SOFTWARE`: a bug in jetsink.
     Software,
+}
+
+impl Exit {
+    /// Why a pipeline has stopped, if it has not said more.
+    pub(super) const fn meaning(self) -> &'static str {
+        match self {
+            Self::Success => "it has finished",
+            Self::Unfinished => "its stop timed out",
+            Self::Unavailable => "a stream or the durable does not exist",
+            Self::Configuration => "the configuration does not fit the server or the destination",
+            Self::Software => "internal error; the log has the details",
+        }
+    }
 }
 
 impl From<Result<(), PipelineError>> for Exit {

@@ -1,9 +1,10 @@
-//! The daemon: the process around a [`Pipeline`].
+//! The daemon: the process around a [`Pipeline`], or around a `folder` of them.
 //!
 //! It sets up threads, logs, the admin listener and traces, and supervises the pipeline. Only this
 //! module knows signals, systemd and the exit codes of `jetsink run`.
 
 mod exit;
+pub(crate) mod folder;
 mod process;
 mod reload;
 mod signals;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -32,7 +34,7 @@ use crate::admin::{self, Admin, AdminError};
 use crate::base::error::chain;
 use crate::config::{Loaded, Settings};
 use crate::pipeline::{Pipeline, longest_stop};
-use crate::telemetry::{Health, Metrics, VERSION, logs};
+use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, VERSION, logs};
 
 /// How long the daemon waits for the last spans to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,30 +42,30 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
+    run_pipeline(Some(file), loaded)
+}
+
+/// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
+/// nothing.
+pub(crate) fn run_pipeline(file: Option<PathBuf>, loaded: Loaded) -> ExitCode {
     let Loaded {
         settings,
         effective,
     } = loaded;
+    let effective = Arc::new(effective);
     let source = ConfigSource { file, effective };
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
     let runtimes = match Runtimes::new() {
         Ok(runtimes) => runtimes,
-        Err(error) => {
-            // There are no logs yet.
-            let text = format!(
-                "jetsink cannot start: {error}; is the limit on open files (ulimit -n) high enough?\n"
-            );
-            let _nobody_may_listen = std::io::stderr().write_all(text.as_bytes());
-            return Exit::Software.into();
-        }
+        Err(error) => return cannot_create_threads(&error),
     };
     let exit = runtimes.control.block_on(async {
         let stop = CancellationToken::new();
         let longest_stop = longest_stop(&settings).saturating_add(FLUSH_TIMEOUT);
         tokio::select! {
             biased;
-            () = second_signal(&stop, longest_stop) => Exit::Unfinished,
+            () = second_signal(&stop, Some(longest_stop)) => Exit::Unfinished,
             exit = serve(settings, source, &stop, runtimes.workers.handle()) => exit,
         }
     });
@@ -71,13 +73,16 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
     exit.into()
 }
 
-/// Begins the graceful stop at the first SIGTERM or SIGINT, and returns at the second.
-async fn second_signal(stop: &CancellationToken, longest_stop: Duration) {
+/// Begins the graceful stop at the first SIGTERM or SIGINT, and returns at the second. Tells systemd
+/// how long the stop can take, if that is known in advance.
+async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>) {
     let _file_size_limit = Listener::file_size_limit();
     let mut signals = StopSignals::listen();
     signals.received().await;
     info!("jetsink received a signal to stop");
-    systemd::notify_stopping(longest_stop);
+    if let Some(longest_stop) = longest_stop {
+        systemd::notify_stopping(longest_stop);
+    }
     stop.cancel();
     signals.received().await;
     warn!(
@@ -92,14 +97,10 @@ async fn serve(
     stop: &CancellationToken,
     workers: &Handle,
 ) -> Exit {
-    // This fails only by a bug in jetsink, and there are no logs yet.
-    let Ok(metrics) = Metrics::new().map(Arc::new) else {
-        return Exit::Software;
+    let metrics = match start_logs(&settings.logging) {
+        Ok(metrics) => metrics,
+        Err(exit) => return exit,
     };
-    if let Err(error) = logs::init(&settings.logging, metrics.log_lines_left_out.clone()) {
-        return cannot_start(&error);
-    }
-    info!(version = %*VERSION, "jetsink starts");
     let health = Health::new();
     for warning in &settings.warnings {
         warn!("{warning}");
@@ -109,10 +110,7 @@ async fn serve(
         Ok(admin) => admin,
         Err(error) => return cannot_start(&error),
     };
-    #[cfg(feature = "otlp")]
-    let (spans, export) = traces::start(&metrics).unzip();
-    #[cfg(not(feature = "otlp"))]
-    let spans = None;
+    let (spans, export) = start_traces(&metrics);
 
     let exit = match Pipeline::new(settings, Arc::clone(&metrics), health.clone(), spans) {
         Ok(pipeline) => {
@@ -121,7 +119,37 @@ async fn serve(
         Err(error) => cannot_start(&error),
     };
 
-    #[cfg(feature = "otlp")]
+    finish(export, admin, &admin_stop).await;
+    exit
+}
+
+/// Starts the log. Returns the metrics in which it counts dropped lines.
+fn start_logs(settings: &LoggingSettings) -> Result<Arc<Metrics>, Exit> {
+    // This fails only by a bug in jetsink, and there are no logs yet.
+    let metrics = Metrics::new().map_err(|_| Exit::Software)?;
+    logs::init(settings, metrics.log_lines_left_out.clone())
+        .map_err(|error| cannot_start(&error))?;
+    info!(version = %*VERSION, "jetsink starts");
+    Ok(Arc::new(metrics))
+}
+
+/// The spans and the task that exports them, if a collector is named.
+#[cfg(feature = "otlp")]
+fn start_traces(metrics: &Metrics) -> (Option<Spans>, Option<JoinHandle<()>>) {
+    traces::start(metrics).unzip()
+}
+
+#[cfg(not(feature = "otlp"))]
+const fn start_traces(_: &Metrics) -> (Option<Spans>, Option<JoinHandle<()>>) {
+    (None, None)
+}
+
+/// Sends the last spans, and closes the admin listener.
+async fn finish(
+    export: Option<JoinHandle<()>>,
+    admin: Option<Admin>,
+    admin_stop: &CancellationToken,
+) {
     if let Some(export) = export {
         let _may_time_out = tokio::time::timeout(FLUSH_TIMEOUT, export).await;
     }
@@ -129,7 +157,6 @@ async fn serve(
     if let Some(admin) = admin {
         admin.closed().await;
     }
-    exit
 }
 
 /// Starts the admin listener, if the settings ask for one.
@@ -142,14 +169,27 @@ async fn start_admin(
     let Some(address) = settings.admin.listen else {
         return Ok(None);
     };
-    let pipeline = PipelineStatus {
-        stream: settings.consumer.stream.to_string(),
-        durable: settings.consumer.durable.to_string(),
-        destination: settings.sink.chosen().destination(),
-    };
+    let pipeline = pipeline_status(settings);
     let metrics = Arc::clone(metrics);
     let admin = admin::serve(address, metrics, health.clone(), pipeline, stop.clone()).await?;
     Ok(Some(admin))
+}
+
+fn pipeline_status(settings: &Settings) -> PipelineStatus {
+    PipelineStatus {
+        stream: settings.consumer.stream.to_string(),
+        durable: settings.consumer.durable.to_string(),
+        destination: settings.sink.chosen().destination(),
+    }
+}
+
+/// There are no logs yet.
+fn cannot_create_threads(error: &std::io::Error) -> ExitCode {
+    let text = format!(
+        "jetsink cannot start: {error}; is the limit on open files (ulimit -n) high enough?\n"
+    );
+    let _nobody_may_listen = std::io::stderr().write_all(text.as_bytes());
+    Exit::Software.into()
 }
 
 fn cannot_start(error: &dyn std::error::Error) -> Exit {

@@ -17,15 +17,11 @@ pub(super) struct Runtimes {
 }
 
 impl Runtimes {
-    /// There is one worker fewer than cores, but at least one: the threads that write files or run
-    /// slow checks need a core too (docs/internals/performance.md#threads-and-batches).
     pub(super) fn new() -> std::io::Result<Self> {
-        let workers =
-            std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
         Ok(Self {
-            control: Builder::new_current_thread().enable_all().build()?,
+            control: control_runtime()?,
             workers: Builder::new_multi_thread()
-                .worker_threads(workers)
+                .worker_threads(workers())
                 .enable_all()
                 .build()?,
         })
@@ -37,6 +33,17 @@ impl Runtimes {
         self.workers.shutdown_timeout(Duration::from_millis(500));
         self.control.shutdown_timeout(Duration::from_millis(100));
     }
+}
+
+/// See [`Runtimes::control`].
+pub(super) fn control_runtime() -> std::io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
+}
+
+/// There is one worker fewer than cores, but at least one: the threads that write files or run slow
+/// checks need a core too (docs/internals/performance.md#threads-and-batches).
+pub(super) fn workers() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1))
 }
 
 /// jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::reload::{ConfigSource, reload};
+use super::reload::ConfigSource;
 use super::signals::Listener;
 use super::systemd;
 use crate::pipeline::{Pipeline, PipelineError, State};
@@ -29,30 +29,30 @@ pub(super) async fn supervise(
     let mut hangup = Listener::hangup();
     pipeline.start(workers);
     let pipeline = Arc::new(pipeline);
-    let source = Arc::new(source);
     let reloads = async {
         loop {
             hangup.received().await;
-            reload(&pipeline, &source, metrics, health).await;
+            source.reload(&pipeline, metrics, health).await;
         }
     };
+    let is_alive = || async { pipeline.ping().await && health.is_alive() };
     tokio::select! {
         biased;
         result = pipeline.stopped() => result,
         never = forward_stop(&pipeline, stop) => match never {},
         never = report_start(&pipeline) => match never {},
-        never = systemd::feed_watchdog(&pipeline, health) => match never {},
+        never = systemd::feed_watchdog(is_alive) => match never {},
         never = reloads => never,
     }
 }
 
-async fn forward_stop(pipeline: &Pipeline, stop: &CancellationToken) -> Infallible {
+pub(super) async fn forward_stop(pipeline: &Pipeline, stop: &CancellationToken) -> Infallible {
     stop.cancelled().await;
     pipeline.stop();
     pending().await
 }
 
-async fn report_start(pipeline: &Pipeline) -> Infallible {
+pub(super) async fn report_start(pipeline: &Pipeline) -> Infallible {
     if pipeline.started().await == State::Running {
         systemd::notify_ready();
     }

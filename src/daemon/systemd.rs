@@ -9,9 +9,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::warn;
 
-use crate::pipeline::Pipeline;
-use crate::telemetry::Health;
-
 /// Reports that the start is complete.
 pub(super) fn notify_ready() {
     drop(notify(vec![NotifyState::Ready]));
@@ -27,8 +24,10 @@ pub(super) fn notify_stopping(longest_stop: Duration) {
     ]));
 }
 
-/// Feeds the watchdog while the pipeline responds and `/livez` is good.
-pub(super) async fn feed_watchdog(pipeline: &Pipeline, health: &Health) -> Infallible {
+/// Feeds the watchdog while `is_alive` returns true in time.
+pub(super) async fn feed_watchdog<F: Future<Output = bool>>(
+    is_alive: impl Fn() -> F,
+) -> Infallible {
     let Some(limit) = sd_notify::watchdog_enabled().filter(|limit| !limit.is_zero()) else {
         return pending().await;
     };
@@ -36,7 +35,7 @@ pub(super) async fn feed_watchdog(pipeline: &Pipeline, health: &Health) -> Infal
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        if pipeline.ping().await && health.is_alive() {
+        if is_alive().await {
             let _logs_its_errors = notify(vec![NotifyState::Watchdog]).await;
         }
     }

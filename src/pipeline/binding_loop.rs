@@ -217,7 +217,10 @@ impl BindingLoop<'_> {
                     NotReady::ConsumerGone,
                     format!("{error}{}", self.last_position()),
                 );
-                return self.fatal_if_gone();
+                let detail = format!("{error}{}", self.last_position());
+                return self
+                    .fatal_if_gone()
+                    .inspect(|_| self.health.note_fatal(detail));
             }
             SourceError::Disconnected { .. } => {
                 error!(%error, "jetsink connects again with a new client; nothing is lost");
@@ -252,6 +255,7 @@ impl BindingLoop<'_> {
             _ => (error.is_configuration() && !was_bound).then_some(PipelineError::Configuration),
         };
         let then = if fatal.is_some() {
+            self.health.note_fatal(text.clone());
             "exits"
         } else {
             "tries again"

@@ -27,6 +27,7 @@ pub use self::state::{PipelineError, State};
 use self::task::Task;
 use crate::config::Settings;
 use crate::nats::{NatsError, apply_context};
+use crate::runner::Turns;
 use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
 
@@ -98,6 +99,7 @@ impl Pipeline {
             metrics,
             health,
             spans,
+            turns: None,
             dead_letter_sequences: dead_letter_sequences.subscribe(),
             state: state.clone(),
             stop: stop.clone(),
@@ -111,6 +113,14 @@ impl Pipeline {
             pings,
             task: Some(Box::new(task)),
         })
+    }
+
+    /// Makes the pipeline take turns with the others of its process while it is on probation. Call
+    /// it before [`start`](Self::start).
+    pub(crate) fn take_turns(&mut self, turns: Turns) {
+        if let Some(task) = &mut self.task {
+            task.turns = Some(turns);
+        }
     }
 
     /// Runs the pipeline as a task of `runtime`. Does nothing if it was started or stopped before.

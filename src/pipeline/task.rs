@@ -21,7 +21,7 @@ use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::disposition::Rng;
-use crate::runner::{Ports, Runner};
+use crate::runner::{Ports, Runner, Turns};
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics, Spans};
 
@@ -33,6 +33,7 @@ pub(super) struct Task {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Health,
     pub(super) spans: Option<Spans>,
+    pub(super) turns: Option<Turns>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
@@ -59,6 +60,7 @@ impl Task {
             metrics,
             health,
             spans,
+            turns,
             dead_letter_sequences,
             state,
             stop,
@@ -70,6 +72,7 @@ impl Task {
                 Err(OpenSinkError::Stopped) => return Ok(()),
                 Err(OpenSinkError::Refused(error)) => {
                     error!(error = chain(&*error), "jetsink cannot start");
+                    health.note_fatal(chain(&*error));
                     return Err(PipelineError::Configuration);
                 }
             };
@@ -83,6 +86,9 @@ impl Task {
             let seed = Rng::random().next_u64();
             let mut runner = Runner::new(ports, settings.delivery.clone(), telemetry, seed);
             runner.follow_dead_letter_sequences(dead_letter_sequences);
+            if let Some(turns) = turns {
+                runner.take_turns(turns);
+            }
             let binding_loop = BindingLoop {
                 runner,
                 binder: Binder::new(&settings, &gate, Arc::clone(&sink), &metrics, &health),

@@ -23,6 +23,7 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::standstill::Position;
+use super::turns::{Turn, Turns};
 use super::unfinished::Unfinished;
 use crate::delivery::{Budget, ConsumerFacts, Received, Sink, SourceError};
 use crate::telemetry::{Health, Metrics};
@@ -41,6 +42,7 @@ pub struct Runner {
     settler: Arc<Settler>,
     monitor: Monitor,
     flow_control: FlowControl,
+    turn: Turn,
     /// What the background tasks need; `None` once they run.
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
@@ -80,6 +82,7 @@ impl Runner {
             settler: parts.settler,
             monitor: Monitor::new(&settings, &parts.binding, &metrics),
             flow_control: FlowControl::new(settings.batch_bytes, &metrics, health),
+            turn: Turn::default(),
             unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
             background: JoinSet::new(),
             binding: parts.binding,
@@ -93,6 +96,11 @@ impl Runner {
     /// Follows the changes of `delivery.dead_letter_sequences`.
     pub(crate) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
         self.output.follow_dead_letter_sequences(sequences);
+    }
+
+    /// On probation after crashes, pulls only when it is this pipeline's turn.
+    pub(crate) fn take_turns(&mut self, turns: Turns) {
+        self.turn = Turn::among(turns);
     }
 
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
@@ -225,6 +233,7 @@ impl Runner {
     /// Cancel-safe: its only await point is the select.
     async fn handle_next_event(&mut self) -> Result<(), RunError> {
         let budget = self.update_flow();
+        let budget = self.wait_for_turn(budget);
         let wake = self.next_wake();
         let output = &self.output;
         let can_write = output.is_routine_probe() || !(output.is_held() || output.is_narrowed());
@@ -246,6 +255,7 @@ impl Runner {
                 return Err(RunError::Bug("a background task ended".into()));
             }
             () = self.wake_loop.notified() => {}
+            () = self.turn.begins() => {}
             event = self.intake.next_event(budget) => match event? {
                 IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
                 IntakeEvent::SinkUnresponsive => {
@@ -269,6 +279,25 @@ impl Runner {
             monitor: &self.monitor,
             in_hand: &self.in_hand,
         })
+    }
+
+    /// Empties the budget while another pipeline on probation has its turn.
+    fn wait_for_turn(&mut self, budget: Budget) -> Budget {
+        if !self.intake.is_on_probation() {
+            self.turn.leave();
+            return budget;
+        }
+        let has_untried = self.in_hand.usage().batches.messages > self.output.tried();
+        let is_exposed = self.intake.has_open_pulls() || (has_untried && !self.output.is_held());
+        let wants_to_pull = budget.messages > 0;
+        if self
+            .turn
+            .may_pull(wants_to_pull, is_exposed, Instant::now())
+        {
+            budget
+        } else {
+            Budget::default()
+        }
     }
 
     /// When the loop must wake without an event.
@@ -326,6 +355,7 @@ impl Runner {
             waits: self.flow_control.is_held_up()
                 || self.dead_letters.is_breaker_open()
                 || waits_for_dead_letter
+                || self.turn.is_waiting()
                 || self.output.waits_for_destination(),
             open_pulls: self.intake.open_pulls(),
         }

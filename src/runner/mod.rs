@@ -33,6 +33,7 @@ mod replay;
 mod settings;
 mod settlement;
 mod standstill;
+mod turns;
 mod unfinished;
 mod waiting;
 mod work;
@@ -46,3 +47,4 @@ pub use self::settings::{
     AckConfirmation, BreakerSettings, DeliverySettings, Order, RejectionSettings,
     TemporaryFailureAction,
 };
+pub(crate) use self::turns::Turns;

@@ -34,7 +34,9 @@ mod version_0_1;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
-pub use settings::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+pub use settings::{
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RowValue, SinkSettings,
+};
 
 #[doc(hidden)]
 pub use crate::old_paths::sinks::*;

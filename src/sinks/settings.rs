@@ -1,6 +1,7 @@
 //! The settings of a sink: its table in the configuration, the documentation of its keys, and the code that opens the sink.
 
 use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,12 @@ pub trait SinkSettings: Send + Sync {
         false
     }
 
+    /// What the sink cannot share with the sink of another pipeline. jetsink refuses two pipelines
+    /// of a folder that name the same resource. The method does no I/O.
+    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
+        None
+    }
+
     /// Why the sink would refuse this message, whatever the state of the destination. `jetsink explain` and dry runs call
     /// this method. It opens and writes nothing.
     fn refuses(&self, _envelope: &Envelope) -> Option<Refusal> {
@@ -78,6 +85,43 @@ pub trait SinkSettings: Send + Sync {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
+}
+
+/// The result of [`SinkSettings::exclusive_use`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExclusiveUse {
+    /// The key of the sink that names the resource.
+    pub key: &'static str,
+    /// The resource in words, without secrets: `the directory /data/orders`.
+    pub resource: String,
+    /// What to do if two pipelines name it.
+    pub remedy: &'static str,
+}
+
+impl ExclusiveUse {
+    /// The use of this resource.
+    #[must_use]
+    pub const fn new(key: &'static str, resource: String, remedy: &'static str) -> Self {
+        Self {
+            key,
+            resource,
+            remedy,
+        }
+    }
+
+    /// The use of the directory that the key `directory` names.
+    #[must_use]
+    pub fn of_directory(directory: &Path) -> Self {
+        let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.into());
+        let normalized: PathBuf = absolute.components().collect();
+        let resource = format!("the directory {}", normalized.display());
+        Self::new(
+            "directory",
+            resource,
+            "give each pipeline its own directory",
+        )
+    }
 }
 
 /// One column of [`SinkSettings::row`].

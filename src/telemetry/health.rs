@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -58,6 +58,8 @@ closed_set! {
         NoProgress = "no_progress",
         /// The daemon is stopping.
         Draining = "draining",
+        /// A pipeline of a folder has ended or could not start, while the others go on.
+        Stopped = "stopped",
     }
 }
 
@@ -97,6 +99,7 @@ impl NotReady {
                 "Look at the figures in the line: another client has the messages, or the sink hangs."
             }
             Self::Draining => "Wait until it has stopped.",
+            Self::Stopped => "Fix what the line names, and send SIGHUP.",
         }
     }
 }
@@ -126,6 +129,10 @@ struct Shared {
     born: Instant,
     /// Milliseconds from `born` to the last progress of the loop.
     progressed: AtomicU64,
+    /// The loop has ended, so no progress is expected.
+    has_ended: AtomicBool,
+    /// Why the pipeline has to end.
+    fatal: Mutex<Option<String>>,
 }
 
 impl Health {
@@ -145,6 +152,8 @@ impl Health {
                 warnings: Mutex::default(),
                 born: Instant::now(),
                 progressed: AtomicU64::new(0),
+                has_ended: AtomicBool::new(false),
+                fatal: Mutex::default(),
             }),
         }
     }
@@ -202,6 +211,29 @@ impl Health {
                 tracing::info!("ready");
             }
         }
+    }
+
+    /// Notes why the pipeline has to end, for a process that goes on without it.
+    pub(crate) fn note_fatal(&self, detail: String) {
+        *self.shared.fatal.lock() = Some(detail);
+    }
+
+    /// See [`note_fatal`](Self::note_fatal).
+    pub(crate) fn fatal(&self) -> Option<String> {
+        self.shared.fatal.lock().clone()
+    }
+
+    /// Replaces all reasons by [`NotReady::Stopped`].
+    pub(crate) fn stopped(&self, detail: String) {
+        self.end_liveness();
+        self.not_ready(NotReady::Stopped, detail);
+        self.lock().retain(|reason, _| *reason == NotReady::Stopped);
+        self.end_warning(Warning::ReloadFailed);
+    }
+
+    /// Notes that the loop has ended, so that it does not count as standing still.
+    pub(crate) fn end_liveness(&self) {
+        self.shared.has_ended.store(true, Ordering::Relaxed);
     }
 
     /// Notes a change for `/status`, without payloads, header values or secrets.
@@ -305,6 +337,9 @@ impl Health {
     }
 
     fn stands_still_since(&self) -> Option<Timestamp> {
+        if self.shared.has_ended.load(Ordering::Relaxed) {
+            return None;
+        }
         let last = Duration::from_millis(self.shared.progressed.load(Ordering::Relaxed));
         let still = self.shared.born.elapsed().saturating_sub(last);
         let Timestamp(now) = SystemClock.now();

@@ -11,6 +11,7 @@ use tracing_subscriber::filter::LevelFilter;
 use super::Counter;
 use super::log_writer::LogWriter;
 use super::moved_targets;
+use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
 
 /// Why logging could not be set up.
@@ -39,8 +40,13 @@ pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsErr
     let done = match settings.format {
         LogFormat::Text => builder
             .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .map_fmt_fields(InText)
             .try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+        LogFormat::Json => builder
+            .json()
+            .flatten_event(true)
+            .map_event_format(InJson)
+            .try_init(),
     };
     done.map_err(|_| LogsError::AlreadySetUp)?;
     std::panic::set_hook(Box::new(move |panic| log_panic(panic, writer.clone())));

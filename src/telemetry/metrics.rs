@@ -1,6 +1,10 @@
 //! All metrics of the daemon. They are registered once, at start.
 
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+
 use prometheus::process_collector::ProcessCollector;
+use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, Opts, Registry, TextEncoder};
 
 use super::build::COMMIT;
@@ -9,7 +13,7 @@ use super::labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
 use super::measures::{
-    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram,
+    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label as _, SecondsBy, SizeHistogram,
 };
 use super::warning::Warning;
 use crate::base::reason::{ReasonCode, Stage};
@@ -18,6 +22,13 @@ use crate::base::reason::{ReasonCode, Stage};
 #[derive(Debug, thiserror::Error)]
 #[error("the metrics cannot be set up or shown")]
 pub struct MetricsError(#[from] prometheus::Error);
+
+/// The metrics that belong to the process, beside those that begin with `process_`.
+const OF_PROCESS: [&str; 3] = [
+    "jetsink_build_info",
+    "jetsink_log_lines_left_out_total",
+    "jetsink_spans_left_out_total",
+];
 
 /// Declares the metrics. The documentation of a field is also the help text of its metric.
 macro_rules! metrics {
@@ -234,31 +245,68 @@ impl Metrics {
         Self::register(registry)
     }
 
+    /// The metrics of one pipeline of a folder. Each has the label `pipeline`.
+    pub(crate) fn of_pipeline(name: &str) -> Result<Self, MetricsError> {
+        let labels = HashMap::from([("pipeline".to_owned(), name.to_owned())]);
+        Self::register(Registry::new_custom(None, Some(labels))?)
+    }
+
     /// The metrics in the text format of Prometheus, readiness included.
     ///
     /// # Errors
     /// The registry cannot be encoded, which is a mistake in this file.
     pub fn encode(&self, health: &Health) -> Result<String, MetricsError> {
-        let reasons = health.reasons();
-        self.ready.set(i32::from(reasons.is_empty()));
-        for reason in NotReady::ALL {
-            self.not_ready.set(
-                *reason,
-                i32::from(reasons.iter().any(|(own, _)| own == reason)),
-            );
-        }
-        let warnings = health.warnings();
-        for warning in Warning::ALL {
-            self.warning
-                .set(*warning, i32::from(warnings.contains_key(warning)));
-        }
+        self.show_health(health, NotReady::all(), Warning::all());
         Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?)
+    }
+
+    /// The metrics of the process from `self`, and all others from the pipelines of a folder.
+    pub(crate) fn encode_with_pipelines<'a>(
+        &self,
+        pipelines: impl Iterator<Item = (&'a Self, &'a Health)>,
+    ) -> Result<String, MetricsError> {
+        let is_of_process = |family: &MetricFamily| {
+            family.name().starts_with("process_") || OF_PROCESS.contains(&family.name())
+        };
+        let of_process = self.registry.gather().into_iter().filter(is_of_process);
+        let of_pipelines = pipelines.flat_map(|(metrics, health)| {
+            metrics.show_health(health, NotReady::ALL.to_vec(), Warning::ALL.to_vec());
+            metrics.registry.gather()
+        });
+        // The format wants all series of a metric together.
+        let mut families = BTreeMap::new();
+        for mut family in of_process.chain(of_pipelines.filter(|family| !is_of_process(family))) {
+            match families.entry(family.name().to_owned()) {
+                Entry::Vacant(first) => {
+                    first.insert(family);
+                }
+                Entry::Occupied(known) => {
+                    known.into_mut().mut_metric().extend(family.take_metric());
+                }
+            }
+        }
+        let families: Vec<_> = families.into_values().collect();
+        Ok(TextEncoder::new().encode_to_string(&families)?)
+    }
+
+    /// Sets the gauges of readiness, and those of these reasons and warnings.
+    fn show_health(&self, health: &Health, reasons: Vec<NotReady>, warnings: Vec<Warning>) {
+        let standing = health.standing();
+        self.ready.set(i32::from(standing.is_empty()));
+        for reason in reasons {
+            self.not_ready
+                .set(reason, i32::from(standing.contains_key(&reason)));
+        }
+        let standing = health.warnings();
+        for warning in warnings {
+            self.warning
+                .set(warning, i32::from(standing.contains_key(&warning)));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::measures::Label as _;
     use super::*;
 
     #[tokio::test]

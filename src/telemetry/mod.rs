@@ -9,6 +9,7 @@ pub mod logs;
 mod measures;
 mod metrics;
 mod moved_targets;
+mod pipeline_field;
 mod settings;
 mod spans;
 mod warning;

@@ -34,6 +34,8 @@ closed_set! {
         DurableReset = "durable_reset",
         /// The state of stream and durable cannot be read.
         StreamUnseen = "stream_unseen",
+        /// The file of a running pipeline of a folder is wrong. The pipeline would not start again.
+        ReloadFailed = "reload_failed",
     }
 }
 
@@ -69,6 +71,9 @@ impl Warning {
                 "Nothing, if it was on purpose. A sink that deduplicates recognizes repeated messages."
             }
             Self::StreamUnseen => "Grant the permission that the line names.",
+            Self::ReloadFailed => {
+                "Correct the file and send SIGHUP. Until then the pipeline runs as before, but would not start again."
+            }
         }
     }
 
@@ -80,7 +85,8 @@ impl Warning {
             | Self::RemovedUnread
             | Self::DeletedInFlight
             | Self::DurableReset
-            | Self::StreamUnseen => NEWS,
+            | Self::StreamUnseen
+            | Self::ReloadFailed => NEWS,
             Self::MessagesLost
             | Self::LimitFill
             | Self::DeadLettersFill

@@ -32,7 +32,8 @@ pub(crate) struct Configuration {
 impl Configuration {
     pub(crate) fn from_schema(schema: &Value) -> Self {
         let mut sections = keys_of(schema);
-        sections.retain(|section| section.name != "sink");
+        // The prose of the page describes `extends`, the only key outside a section.
+        sections.retain(|section| section.is_section() && section.name != "sink");
         sections.sort_by_key(|section| {
             let position = SECTION_ORDER.iter().position(|name| *name == section.name);
             position.unwrap_or(usize::MAX)

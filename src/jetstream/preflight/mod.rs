@@ -40,6 +40,7 @@ pub(crate) use only_copy::assess_skips;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub use plan::{LeftOut, LetterPlan, Past, Plan};
 pub use retention::removed_schedule;
+pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
 
 #[doc(hidden)]

@@ -211,32 +211,39 @@ pub(super) fn overlap(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if stream.config.retention != "workqueue" {
         return;
     }
-    let or_all = |filters: Vec<String>| {
-        if filters.is_empty() {
-            vec![">".to_owned()]
-        } else {
-            filters
-        }
-    };
-    let Plan {
-        stream, durable, ..
-    } = plan;
-    let own = or_all(facts.filters(plan));
-    for other in consumers.iter().filter(|other| other.name != *durable) {
-        let filters = or_all(other.config.filters());
-        if let Some(own) = own
-            .iter()
-            .find(|own| filters.iter().any(|filter| overlaps(own, filter)))
-        {
-            let (name, filters) = (&other.name, filters.join(", "));
-            let seen = format!(
-                "filter {own} of durable {durable} overlaps with {filters} of consumer {name} on work-queue stream {stream}: the \
-                 server allows one reader of each subject"
-            );
-            let remedy = "give them filters that have no subject in common, or share one durable";
-            findings.push(Finding::refusal(Code::WorkQueueOverlap, seen, remedy));
-        }
-    }
+    let ours = facts.filters(plan);
+    let others = consumers.iter().filter(|other| other.name != plan.durable);
+    findings.extend(others.filter_map(|other| {
+        let theirs = other.config.filters();
+        overlap_on_work_queue(&plan.stream, (&plan.durable, &ours), (&other.name, &theirs))
+    }));
+}
+
+/// What to do if two durables of a work queue want the same messages.
+pub(crate) const OVERLAP_REMEDY: &str = "give them filters that have no subject in common, or \
+    share one durable. For several destinations use a stream with interest retention; a work queue \
+    cannot be changed into one, but the nats sink can copy it into one";
+
+/// The refusal for two consumers of a work queue, each a name and its filters, if these overlap.
+pub(crate) fn overlap_on_work_queue(
+    stream: &str,
+    (durable, ours): (&str, &[String]),
+    (name, theirs): (&str, &[String]),
+) -> Option<Finding> {
+    let all = [">".to_owned()];
+    let [ours, theirs] =
+        [ours, theirs].map(|filters| if filters.is_empty() { &all } else { filters });
+    let is_shared = |filter: &&String| theirs.iter().any(|other| overlaps(filter, other));
+    let (filter, theirs) = (ours.iter().find(is_shared)?, theirs.join(", "));
+    let seen = format!(
+        "filter {filter} of durable {durable} overlaps with {theirs} of consumer {name} on work-queue stream {stream}: the \
+         server allows one reader of each subject"
+    );
+    Some(Finding::refusal(
+        Code::WorkQueueOverlap,
+        seen,
+        OVERLAP_REMEDY,
+    ))
 }
 
 /// Subjects that no consumer filters.

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::jetstream::api::Failure;
+use crate::jetstream::preflight::OVERLAP_REMEDY;
 use crate::nats::client::api::Api;
 use crate::nats::durable::create::send_configuration;
 use crate::nats::durable::fields::new_configuration;
@@ -114,6 +115,10 @@ pub(super) fn name_keys(mut error: ApiError) -> ApiError {
         && let Some(keys) = keys_of(failure)
     {
         failure.description = format!("{keys}: {}", failure.description);
+        // The check before cannot see a durable that another pipeline creates at the same time.
+        if matches!(failure.err_code, 10099 | 10100) {
+            failure.description += &format!("; {OVERLAP_REMEDY}");
+        }
     }
     error
 }

@@ -290,6 +290,11 @@ impl Intake {
         self.suspicion.settled_up_to(ack_floor);
     }
 
+    /// Whether jetsink takes one message at a time after crashes.
+    pub(super) const fn is_on_probation(&self) -> bool {
+        self.suspicion.is_on_probation()
+    }
+
     /// How many messages the batches can have together.
     pub(super) const fn permits(&self) -> usize {
         self.permits

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use super::compare::holds_same;
 use super::segment::final_name;
 use super::settings::Compression;
+use crate::base::pipeline_name;
 use crate::sinks::kit::disk::{FileFailure, Folder, Lock, temporary_name};
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -103,10 +104,10 @@ impl Compressor {
         let path = work.base.path().to_path_buf();
         std::thread::Builder::new()
             .name("jetsink-compress".into())
-            .spawn(move || {
+            .spawn(pipeline_name::inherited(move || {
                 work.run();
                 drop(lock);
-            })
+            }))
             .map_err(|cause| FileFailure::new("start a thread for", &path, cause))?;
         Ok(Self { shared })
     }

@@ -14,7 +14,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, SinkSettings};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
@@ -121,6 +121,10 @@ impl SinkSettings for FileSettings {
 
     fn destination(&self) -> String {
         format!("below {}", self.directory.display())
+    }
+
+    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
+        Some(ExclusiveUse::of_directory(&self.directory))
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

@@ -13,7 +13,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{DestinationCheck, ExclusiveUse, OpenError, SinkSettings};
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,6 +60,10 @@ impl SinkSettings for FilesSettings {
 
     fn destination(&self) -> String {
         format!("below {}", self.directory.display())
+    }
+
+    fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
+        Some(ExclusiveUse::of_directory(&self.directory))
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

@@ -21,7 +21,7 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, SinkSettings};
 
 /// The default client id, without the instance at its end.
 const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
@@ -289,6 +289,15 @@ impl SinkSettings for MqttSettings {
 
     fn destination(&self) -> String {
         format!("to {}", self.shown_url())
+    }
+
+    fn exclusive_use(&self, durable: &str) -> Option<ExclusiveUse> {
+        let id = self.client_id.replace("{durable}", durable);
+        Some(ExclusiveUse::new(
+            "client_id",
+            format!("the MQTT client id {id:?} at {}", self.shown_url()),
+            "give each pipeline its own id, such as \"jetsink-{instance}-{durable}\"",
+        ))
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

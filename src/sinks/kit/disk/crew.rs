@@ -13,6 +13,7 @@ use std::thread::ScopedJoinHandle;
 use parking_lot::Mutex;
 
 use super::fault::FileFailure;
+use crate::base::pipeline_name::inherited;
 
 /// Something to do for one file.
 pub(in crate::sinks) type Job = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
@@ -37,7 +38,7 @@ impl Crew {
             let (queue, sender) = (Arc::clone(&queue), sender.clone());
             std::thread::Builder::new()
                 .name("jetsink-sync".into())
-                .spawn(move || work(&queue, &sender))
+                .spawn(inherited(move || work(&queue, &sender)))
                 .map_err(|cause| {
                     FileFailure::new("start a thread for", Path::new("the file sink"), cause)
                 })?;
@@ -96,7 +97,7 @@ pub(in crate::sinks) fn side_by_side<T: Sync, R: Send>(
             let thread = std::thread::Builder::new().name("jetsink-sync".into());
             (
                 items,
-                thread.spawn_scoped(scope, move || do_all(items, work)),
+                thread.spawn_scoped(scope, inherited(move || do_all(items, work))),
             )
         };
         let threads: Vec<_> = items.chunks(share).map(begin).collect();

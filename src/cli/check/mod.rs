@@ -4,12 +4,14 @@
 //! missing key is only a warning: people often check a configuration on a machine without its secrets. With `--connect` a missing
 //! key is an error, as it is for the daemon.
 
+mod folder;
+
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
@@ -46,15 +48,14 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn check(arguments: &Arguments) -> Done {
-    let loaded = arguments.file.load()?;
-    let gate = &loaded.settings.gate;
-    let mut policy = faults_of_policy(gate);
-    let mut keys = faults_of_keys(gate);
-    let schemas = faults_of_protobuf_schemas(gate);
-    if schemas.is_empty() {
-        keys.extend(faults_of_transform(gate));
+    if arguments.file.is_folder() {
+        return folder::check(&arguments.file.config, arguments.connect, arguments.format);
     }
-    policy.extend(schemas);
+    let loaded = arguments.file.load()?;
+    let Faults {
+        rules: policy,
+        keys,
+    } = Faults::of(&loaded.settings.gate);
     let mut text = String::new();
     for warning in &loaded.settings.warnings {
         text.push_str(&format!("warning: {warning}\n"));
@@ -78,6 +79,27 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         return connected(loaded.settings, keys, arguments.format);
     }
     Ok(output::to_stdout(&text))
+}
+
+/// What is wrong with the files that the checks and the transform name.
+struct Faults {
+    /// These make the configuration wrong.
+    rules: Vec<String>,
+    /// These can be missing on this machine only.
+    keys: Vec<String>,
+}
+
+impl Faults {
+    fn of(gate: &GateSettings) -> Self {
+        let mut rules = faults_of_policy(gate);
+        let mut keys = faults_of_keys(gate);
+        let schemas = faults_of_protobuf_schemas(gate);
+        if schemas.is_empty() {
+            keys.extend(faults_of_transform(gate));
+        }
+        rules.extend(schemas);
+        Self { rules, keys }
+    }
 }
 
 /// What is wrong with the rules of the policy. `Gate::open` reports only the first problem, so it gets one rule at a time. Empty
@@ -160,38 +182,55 @@ fn faults(gates: impl Iterator<Item = GateSettings>) -> Vec<String> {
         .collect()
 }
 
-/// Checks the configuration at the server. `keys` says what is wrong with the keys.
-fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
-    let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
-    let (of_destination, seen) = super::block_on(async {
-        let mut destination = check_destination(&settings).await;
-        (
-            std::mem::take(&mut destination.findings),
-            Box::pin(look(settings, destination)).await,
-        )
-    })?;
-    findings.extend(of_destination);
-    match seen {
-        Ok(seen) => {
-            findings.extend(seen);
-            Ok(print(&findings, format))
-        }
-        Err(error) => {
-            for finding in &findings {
-                output::to_stderr(&format!("{finding}\n"));
-            }
-            let is_unavailable = findings.iter().all(|finding| finding.level == Level::Info)
-                && matches!(error, NatsError::Connect(_));
-            Err(fail(
-                if is_unavailable {
-                    EXIT_UNAVAILABLE
-                } else {
-                    EXIT_CONFIG
-                },
-                &chain(&error),
-            ))
-        }
+/// The result of a check at the server.
+#[derive(Default)]
+struct AtServer {
+    findings: Vec<Finding>,
+    /// Why the server could not be asked. Then the findings are only of keys and destination.
+    error: Option<NatsError>,
+    /// The stream is a work queue, and the durable does not exist yet.
+    joins_work_queue: bool,
+}
+
+impl AtServer {
+    /// The exit code, if the server could not be asked.
+    fn failure(&self) -> Option<u8> {
+        let is_unavailable = matches!(self.error.as_ref()?, NatsError::Connect(_))
+            && self
+                .findings
+                .iter()
+                .all(|finding| finding.level == Level::Info);
+        Some(if is_unavailable {
+            EXIT_UNAVAILABLE
+        } else {
+            EXIT_CONFIG
+        })
     }
+}
+
+/// Checks the configuration at the server. `keys` says what is wrong with the keys.
+async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
+    let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
+    let mut destination = check_destination(&settings).await;
+    findings.append(&mut destination.findings);
+    let seen = Box::pin(look(settings, destination)).await;
+    let mut result = seen.unwrap_or_else(|error| AtServer {
+        error: Some(error),
+        ..AtServer::default()
+    });
+    result.findings.splice(..0, findings);
+    result
+}
+
+fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
+    let result = super::block_on(at_server(settings, keys))?;
+    let Some((code, error)) = result.failure().zip(result.error.as_ref()) else {
+        return Ok(print(&result.findings, format));
+    };
+    for finding in &result.findings {
+        output::to_stderr(&format!("{finding}\n"));
+    }
+    Err(fail(code, &chain(error)))
 }
 
 const fn cannot_start(seen: String) -> Finding {
@@ -206,7 +245,7 @@ const fn cannot_start(seen: String) -> Finding {
 async fn look(
     mut settings: Settings,
     destination: DestinationCheck,
-) -> Result<Vec<Finding>, NatsError> {
+) -> Result<AtServer, NatsError> {
     let connection = super::connect(&mut settings, "check", Arc::new(())).await?;
 
     let mut plan = plan(&settings);
@@ -236,7 +275,13 @@ async fn look(
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
     connection.close(CLOSE).await;
-    Ok(inspect(&plan, &facts))
+    let stream = facts.stream.found();
+    Ok(AtServer {
+        findings: inspect(&plan, &facts),
+        error: None,
+        joins_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue())
+            && facts.durable.found().is_none(),
+    })
 }
 
 /// The stream that captures a subject; `None` also where the server does not tell it.
@@ -248,48 +293,55 @@ async fn capturing(connection: &Connection, subject: &str) -> Option<String> {
 }
 
 fn print(findings: &[Finding], format: Format) -> ExitCode {
-    let worst = findings
-        .iter()
-        .map(|finding| finding.level)
-        .max()
-        .unwrap_or(Level::Info);
-    let count = |level| {
-        findings
-            .iter()
-            .filter(|finding| finding.level == level)
-            .count()
-    };
-    let (refusals, warnings) = (count(Level::Refusal), count(Level::Warning));
     let written = match format {
         Format::Text => {
-            let lines = findings
-                .iter()
-                .map(|finding| output::on_one_line(&finding.to_string()) + "\n");
-            let mut text: String = lines.collect();
-            text.push_str(&format!(
-                "{}, {}\n",
-                counted(refusals, "refusal"),
-                counted(warnings, "warning")
-            ));
-            output::to_stdout(&text)
+            let lines: String = in_lines(findings).collect();
+            output::to_stdout(&format!("{lines}{}\n", totals(findings)))
         }
-        Format::Json => {
-            let findings = findings.iter().map(|finding| {
-                json!({ "code": finding.code.as_str(), "level": finding.level.as_str(), "seen": finding.seen,
-                        "remedy": finding.remedy })
-            });
-            let findings: Vec<_> = findings.collect();
-            output::json_to_stdout(
-                &json!({ "findings": findings, "refusals": refusals, "warnings": warnings }),
-            )
-        }
+        Format::Json => output::json_to_stdout(&in_json(findings)),
     };
     if written != ExitCode::SUCCESS {
         return written;
     }
-    match worst {
-        Level::Info => ExitCode::SUCCESS,
-        Level::Warning => ExitCode::from(EXIT_WARNINGS),
-        Level::Refusal => ExitCode::from(EXIT_CONFIG),
+    ExitCode::from(exit_code(findings))
+}
+
+fn in_lines(findings: &[Finding]) -> impl Iterator<Item = String> {
+    let findings = findings.iter();
+    findings.map(|finding| output::on_one_line(&finding.to_string()) + "\n")
+}
+
+fn totals(findings: &[Finding]) -> String {
+    let refusals = counted(count(findings, Level::Refusal), "refusal");
+    let warnings = counted(count(findings, Level::Warning), "warning");
+    format!("{refusals}, {warnings}")
+}
+
+fn in_json(findings: &[Finding]) -> Map<String, Value> {
+    let list = findings.iter().map(|finding| {
+        json!({
+            "code": finding.code.as_str(),
+            "level": finding.level.as_str(),
+            "seen": finding.seen,
+            "remedy": finding.remedy,
+        })
+    });
+    Map::from_iter([
+        ("findings".into(), list.collect()),
+        ("refusals".into(), count(findings, Level::Refusal).into()),
+        ("warnings".into(), count(findings, Level::Warning).into()),
+    ])
+}
+
+fn count(findings: &[Finding], level: Level) -> usize {
+    let findings = findings.iter();
+    findings.filter(|finding| finding.level == level).count()
+}
+
+fn exit_code(findings: &[Finding]) -> u8 {
+    match findings.iter().map(|finding| finding.level).max() {
+        None | Some(Level::Info) => 0,
+        Some(Level::Warning) => EXIT_WARNINGS,
+        Some(Level::Refusal) => EXIT_CONFIG,
     }
 }

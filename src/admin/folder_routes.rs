@@ -1,0 +1,157 @@
+//! The routes of the admin listener when the daemon runs a folder of pipelines.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::get;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::folder_status::FolderStatus;
+use super::listener::{
+    Admin, AdminError, Routes, STANDS_STILL, Shown, html, json, metrics_response, plain, start,
+};
+use super::page::{overview, page};
+use super::status::Pipeline;
+use crate::telemetry::{Health, Metrics};
+
+/// The pipelines that the listener shows, by name. Clones share the list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pipelines(Arc<Mutex<BTreeMap<String, Shown>>>);
+
+impl Pipelines {
+    /// Shows a pipeline, in place of an earlier one of this name.
+    pub(crate) fn insert(
+        &self,
+        name: &str,
+        metrics: Arc<Metrics>,
+        health: Health,
+        pipeline: Pipeline,
+    ) {
+        let shown = Shown::new(metrics, health, pipeline);
+        self.0.lock().insert(name.to_owned(), shown);
+    }
+
+    pub(crate) fn remove(&self, name: &str) {
+        self.0.lock().remove(name);
+    }
+
+    /// The names of those whose loop makes no progress.
+    pub(crate) fn standing_still(&self) -> Vec<String> {
+        let pipelines = self.0.lock();
+        let still = pipelines.iter();
+        let still = still.filter(|(_, shown)| !shown.health.is_alive());
+        still.map(|(name, _)| name.clone()).collect()
+    }
+
+    fn all(&self) -> BTreeMap<String, Shown> {
+        self.0.lock().clone()
+    }
+
+    fn status(&self) -> FolderStatus {
+        let all = self.all().into_iter();
+        FolderStatus::new(all.map(|(name, shown)| (name, shown.status())).collect())
+    }
+
+    fn respond_for(&self, name: &str, respond: impl FnOnce(&Shown) -> Response) -> Response {
+        let shown = self.0.lock().get(name).cloned();
+        shown.as_ref().map_or_else(
+            || plain(StatusCode::NOT_FOUND, "no pipeline has this name\n"),
+            respond,
+        )
+    }
+}
+
+/// Starts the listener; it ends when `shutdown` is cancelled. `process` has the metrics that belong
+/// to no pipeline.
+///
+/// # Errors
+/// See [`AdminError`].
+pub(crate) async fn serve_folder(
+    listen: SocketAddr,
+    process: Arc<Metrics>,
+    pipelines: Pipelines,
+    shutdown: CancellationToken,
+) -> Result<Admin, AdminError> {
+    let pages = Router::new()
+        .route("/", get(show_overview))
+        .route("/pipelines/{name}", get(show_page))
+        .route("/status", get(show_all_statuses))
+        .route("/status/{name}", get(show_status))
+        .with_state(pipelines.clone());
+    let probes = Router::new()
+        .route("/livez", get(show_liveness))
+        .route("/readyz", get(show_all_readiness))
+        .route("/readyz/{name}", get(show_readiness))
+        .with_state(pipelines.clone())
+        .route("/metrics", get(show_metrics))
+        .with_state((process, pipelines));
+    start(listen, Routes { pages, probes }, shutdown).await
+}
+
+async fn show_overview(State(pipelines): State<Pipelines>) -> Response {
+    html(overview(&pipelines.status()))
+}
+
+async fn show_page(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
+    pipelines.respond_for(&name, |shown| html(page(&shown.status())))
+}
+
+async fn show_all_statuses(State(pipelines): State<Pipelines>) -> Response {
+    json(&pipelines.status())
+}
+
+async fn show_status(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
+    pipelines.respond_for(&name, |shown| json(&shown.status()))
+}
+
+async fn show_liveness(State(pipelines): State<Pipelines>) -> Response {
+    let still = pipelines.standing_still();
+    if still.is_empty() {
+        return plain(StatusCode::OK, "alive\n");
+    }
+    let lines = still.iter().map(|name| format!("{name}: {STANDS_STILL}"));
+    plain(StatusCode::SERVICE_UNAVAILABLE, lines.collect::<String>())
+}
+
+/// The lines of each pipeline's response, after its name.
+async fn show_all_readiness(
+    State(pipelines): State<Pipelines>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let all = pipelines.all();
+    if all.is_empty() {
+        return plain(StatusCode::SERVICE_UNAVAILABLE, "there is no pipeline\n");
+    }
+    let mut worst = StatusCode::OK;
+    let mut text = String::new();
+    for (name, shown) in all {
+        let (status, lines) = shown.readiness(query.as_deref());
+        worst = worst.max(status);
+        text.extend(lines.lines().map(|line| format!("{name}: {line}\n")));
+    }
+    plain(worst, text)
+}
+
+async fn show_readiness(
+    State(pipelines): State<Pipelines>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    pipelines.respond_for(&name, |shown| {
+        let (status, text) = shown.readiness(query.as_deref());
+        plain(status, text)
+    })
+}
+
+async fn show_metrics(State((process, pipelines)): State<(Arc<Metrics>, Pipelines)>) -> Response {
+    let all = pipelines.all();
+    all.values().for_each(Shown::look);
+    let all = all.values().map(|shown| (&*shown.metrics, &shown.health));
+    metrics_response(process.encode_with_pipelines(all))
+}

@@ -1,0 +1,180 @@
+//! `jetsink check -c FOLDER`: checks each file, and the files against each other.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::ExitCode;
+
+use futures_util::{StreamExt as _, stream};
+use serde_json::{Map, Value};
+
+use super::{AtServer, Faults, at_server, cannot_start, exit_code, in_json, in_lines, totals};
+use crate::base::error::chain;
+use crate::base::text::counted;
+use crate::cli::output::{self, Format};
+use crate::cli::{Done, EXIT_CONFIG, block_on, fail, folder};
+use crate::config::Settings;
+use crate::config::folder::{Folder, reads_same_stream};
+use crate::jetstream::preflight::{Finding, overlap_on_work_queue};
+
+/// How many pipelines are checked at the server at once.
+const CONCURRENCY: usize = 8;
+
+pub(super) fn check(path: &Path, connect: bool, format: Format) -> Done {
+    let folder = folder::load(path)?;
+    let faults = folder
+        .valid()
+        .map(|(name, file)| (name, Faults::of(&file.loaded.settings.gate)));
+    let faults: BTreeMap<_, _> = faults.collect();
+    let mut text = String::new();
+    for warning in &folder.warnings {
+        text.push_str(&format!("warning: {warning}\n"));
+    }
+    let mut problems = folder::problems(&folder);
+    for ((name, file), faults) in folder.valid().zip(faults.values()) {
+        let lines = describe(&file.loaded.settings, faults, connect);
+        text.extend(lines.iter().map(|line| format!("{name}: {line}\n")));
+        problems.extend(faults.rules.iter().map(|fault| format!("{name}: {fault}")));
+    }
+    text.push_str(&summary(&folder, &problems));
+    if connect {
+        // With `--connect`, standard output has only the findings, perhaps as JSON.
+        output::to_stderr(&format!("{text}\n"));
+        return connected(&folder, &faults, format);
+    }
+    if !problems.is_empty() {
+        return Err(fail(EXIT_CONFIG, &text));
+    }
+    Ok(output::to_stdout(&format!("{text}\n")))
+}
+
+/// What a pipeline does, and its warnings.
+fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> {
+    let mut lines = vec![format!(
+        "durable {} of stream {} {}; up to {}",
+        settings.consumer.durable,
+        settings.consumer.stream,
+        settings.sink.chosen().destination(),
+        in_mebibytes(memory(settings)),
+    )];
+    let warnings = settings.warnings.iter();
+    lines.extend(warnings.map(|warning| format!("warning: {warning}")));
+    let keys = faults.keys.iter().filter(|_| !connect);
+    lines.extend(keys.map(|key| format!("warning: the pipeline would not start here: {key}")));
+    lines
+}
+
+fn summary(folder: &Folder, problems: &[String]) -> String {
+    if !problems.is_empty() {
+        let (count, problems) = (counted(problems.len(), "problem"), problems.join("\n"));
+        return format!("{problems}\nthe configuration is not valid: {count}");
+    }
+    let each = folder
+        .valid()
+        .map(|(_, file)| memory(&file.loaded.settings));
+    format!(
+        "configuration is valid: {}, with up to {} of messages in memory",
+        counted(folder.pipelines.len(), "pipeline"),
+        in_mebibytes(each.fold(0, usize::saturating_add)),
+    )
+}
+
+/// The bytes of messages that a pipeline can have in memory (docs/internals/guarantees.md#sizing).
+const fn memory(settings: &Settings) -> usize {
+    let delivery = &settings.delivery;
+    let batches = delivery
+        .batch_bytes
+        .saturating_mul(delivery.max_in_flight_batches);
+    batches.saturating_add(delivery.parked_bytes)
+}
+
+fn in_mebibytes(bytes: usize) -> String {
+    format!("{} MiB", bytes.div_ceil(1 << 20))
+}
+
+/// Checks the valid pipelines at their servers. A wrong file is a refusal of its pipeline.
+fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, format: Format) -> Done {
+    let checks = folder.pipelines.iter().map(|(name, file)| async move {
+        let refused = |texts: Vec<String>| AtServer {
+            findings: texts.into_iter().map(cannot_start).collect(),
+            ..AtServer::default()
+        };
+        let result = match (file, faults.get(name)) {
+            (Ok(file), Some(faults)) if faults.rules.is_empty() => {
+                at_server(file.loaded.settings.clone(), faults.keys.clone()).await
+            }
+            (Ok(_), faults) => refused(faults.map(|all| all.rules.clone()).unwrap_or_default()),
+            (Err(error), _) => refused(vec![error.brief()]),
+        };
+        (name, result)
+    });
+    let mut results: BTreeMap<_, _> =
+        block_on(stream::iter(checks).buffer_unordered(CONCURRENCY).collect())?;
+    for (name, overlap) in overlaps_of_new_durables(folder, &results) {
+        if let Some(result) = results.get_mut(name) {
+            result.findings.insert(0, overlap);
+        }
+    }
+    Ok(print(&results, format))
+}
+
+/// The check of one pipeline sees only the durables that exist, not those that others will create.
+fn overlaps_of_new_durables<'a>(
+    folder: &'a Folder,
+    results: &BTreeMap<&String, AtServer>,
+) -> Vec<(&'a String, Finding)> {
+    let joins_work_queue = |name: &String| results.get(name).is_some_and(|at| at.joins_work_queue);
+    let joining = folder.valid().filter(|(name, _)| joins_work_queue(name));
+    let joining: Vec<_> = joining
+        .map(|(name, file)| (name, &file.loaded.settings))
+        .collect();
+    let first_overlap = |&(name, ours): &(&'a String, &Settings)| {
+        let others = joining.iter().filter(|(other, _)| *other != name);
+        let mut others = others.filter(|(_, theirs)| reads_same_stream(ours, theirs));
+        let overlap = others.find_map(|(_, theirs)| {
+            let (ours, theirs) = (&ours.consumer, &theirs.consumer);
+            overlap_on_work_queue(
+                &ours.stream,
+                (&ours.durable, &ours.filter_subjects),
+                (&theirs.durable, &theirs.filter_subjects),
+            )
+        });
+        Some((name, overlap?))
+    };
+    joining.iter().filter_map(first_overlap).collect()
+}
+
+fn print(results: &BTreeMap<&String, AtServer>, format: Format) -> ExitCode {
+    let all = results.values().flat_map(|result| result.findings.clone());
+    let all: Vec<_> = all.collect();
+    let mut text = String::new();
+    let mut pipelines = Map::new();
+    for (name, result) in results {
+        let lines = in_lines(&result.findings);
+        text.extend(lines.map(|line| format!("{name}: {line}")));
+        let mut of_pipeline = in_json(&result.findings);
+        if let Some(error) = &result.error {
+            output::to_stderr(&format!("{name}: {}\n", chain(error)));
+            of_pipeline.insert("error".into(), chain(error).into());
+        }
+        pipelines.insert((*name).clone(), Value::Object(of_pipeline));
+    }
+    let failures = results.values().filter_map(AtServer::failure);
+    let unchecked = match failures.clone().count() {
+        0 => String::new(),
+        count => format!("; {} could not be checked", counted(count, "pipeline")),
+    };
+    let written = match format {
+        Format::Text => output::to_stdout(&format!("{text}{}{unchecked}\n", totals(&all))),
+        Format::Json => {
+            let mut whole = in_json(&all);
+            whole.remove("findings");
+            whole.insert("pipelines".into(), pipelines.into());
+            output::json_to_stdout(&whole)
+        }
+    };
+    if written != ExitCode::SUCCESS {
+        return written;
+    }
+    // The worse of these codes is the higher one.
+    ExitCode::from(failures.fold(exit_code(&all), u8::max))
+}

@@ -1,0 +1,81 @@
+//! What the commands do when `-c` names a folder of pipelines.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::{Done, EXIT_CONFIG, fail, report};
+use crate::base::text::counted;
+use crate::config::folder::Folder;
+use crate::config::{ConfigError, Environment};
+
+/// A refusal names at most this many pipelines.
+const MOST_NAMED: usize = 10;
+
+/// Loads a folder that has a pipeline, valid or not. Reports why it cannot.
+pub(super) fn load(path: &Path) -> Result<Folder, ExitCode> {
+    let folder = Folder::load(path, &Environment::of_process(), None).map_err(|error| {
+        report(&error);
+        ExitCode::from(EXIT_CONFIG)
+    })?;
+    if folder.pipelines.is_empty() {
+        let text = format!(
+            "the folder {} has no pipeline; put a file NAME.toml there for each, or name one file with -c FILE",
+            path.display()
+        );
+        return Err(fail(EXIT_CONFIG, &text));
+    }
+    Ok(folder)
+}
+
+/// `jetsink run -c FOLDER`.
+pub(super) fn run(path: &Path, apply: bool) -> Done {
+    if apply {
+        let text = "jetsink run: --apply takes one file; in a folder, set consumer.apply = true in the files that need it";
+        return Err(fail(EXIT_CONFIG, text));
+    }
+    let folder = load(path)?;
+    if folder.valid().next().is_none() {
+        let problems = problems(&folder);
+        let count = counted(problems.len(), "problem");
+        let text = format!("{}\nno pipeline is valid: {count}", problems.join("\n"));
+        return Err(fail(EXIT_CONFIG, &text));
+    }
+    Ok(crate::daemon::folder::run(path, folder))
+}
+
+/// A line for each problem. That of a shared file stands once, however many files extend it.
+pub(super) fn problems(folder: &Folder) -> Vec<String> {
+    let errors = folder.pipelines.values();
+    let lines = errors
+        .filter_map(|file| file.as_ref().err())
+        .flat_map(|error| {
+            let ConfigError::Invalid(problems) = &**error else {
+                return vec![error.to_string()];
+            };
+            problems.iter().map(ToString::to_string).collect()
+        });
+    let mut seen = BTreeSet::new();
+    lines.filter(|line| seen.insert(line.clone())).collect()
+}
+
+/// Refuses a folder in a command that takes one file.
+pub(super) fn refuse(path: &Path) -> ExitCode {
+    let folder = match load(path) {
+        Ok(folder) => folder,
+        Err(reported) => return reported,
+    };
+    let mut text = format!(
+        "{} is a folder of pipelines, and this command works on one of them. Name its file:",
+        path.display()
+    );
+    for name in folder.pipelines.keys().take(MOST_NAMED) {
+        let file = path.join(format!("{name}.toml"));
+        text.push_str(&format!("\n  -c {}", file.display()));
+    }
+    if folder.pipelines.len() > MOST_NAMED {
+        let rest = folder.pipelines.len() - MOST_NAMED;
+        text.push_str(&format!("\n  and {rest} more"));
+    }
+    fail(EXIT_CONFIG, &text)
+}

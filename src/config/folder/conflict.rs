@@ -1,0 +1,64 @@
+//! What two pipelines cannot both use.
+
+use crate::base::value::Wrong;
+use crate::config::{Problem, Settings};
+
+use super::PipelineFile;
+
+/// Why `file` cannot run beside the pipeline `other`, if it cannot.
+pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> Option<Problem> {
+    let ours = &file.loaded.settings;
+    let (key, resource, remedy) = shared_durable(ours, theirs)
+        .or_else(|| shared_stdout(ours, theirs))
+        .or_else(|| shared_destination(ours, theirs))?;
+    let what = format!("the pipeline {other} uses {resource} too");
+    Some(file.problem(&key, Wrong::new(what, remedy)))
+}
+
+/// The key that names a resource, the resource in words, and the remedy.
+type Shared = (String, String, &'static str);
+
+/// Whether two pipelines certainly read one stream. With other credentials, the same name can be
+/// that of another account's stream.
+pub(crate) fn reads_same_stream(ours: &Settings, theirs: &Settings) -> bool {
+    let (our_server, their_server) = (&ours.connection, &theirs.connection);
+    let is_their_server = |server| their_server.servers.contains(server);
+    ours.consumer.stream == theirs.consumer.stream
+        && ours.context == theirs.context
+        && (ours.context.is_some() || our_server.servers.iter().any(is_their_server))
+        && our_server.api == their_server.api
+        && our_server.sign_in == their_server.sign_in
+        && our_server.tls.client_certificate == their_server.tls.client_certificate
+}
+
+fn shared_durable(ours: &Settings, theirs: &Settings) -> Option<Shared> {
+    let (stream, durable) = (&ours.consumer.stream, &ours.consumer.durable);
+    (*durable == theirs.consumer.durable && reads_same_stream(ours, theirs)).then(|| {
+        (
+            "consumer.durable".to_owned(),
+            format!("the durable {durable} of stream {stream}"),
+            "give each pipeline its own durable, or each sink would get only some of the messages",
+        )
+    })
+}
+
+fn shared_stdout(ours: &Settings, theirs: &Settings) -> Option<Shared> {
+    let uses_stdout = |settings: &Settings| settings.sink.chosen().writes_to_stdout();
+    (uses_stdout(ours) && uses_stdout(theirs)).then(|| {
+        (
+            "sink.type".to_owned(),
+            "standard output".to_owned(),
+            "choose another sink for one of them, or run it in a daemon of its own",
+        )
+    })
+}
+
+fn shared_destination(ours: &Settings, theirs: &Settings) -> Option<Shared> {
+    let exclusive_use = |settings: &Settings| {
+        let sink = settings.sink.chosen();
+        sink.exclusive_use(&settings.consumer.durable)
+    };
+    let used = exclusive_use(ours)?;
+    let key = format!("sink.{}.{}", ours.sink.name(), used.key);
+    (used.resource == exclusive_use(theirs)?.resource).then_some((key, used.resource, used.remedy))
+}

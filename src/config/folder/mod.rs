@@ -1,0 +1,238 @@
+//! A folder of pipelines: each `*.toml` is one, named after its file.
+//!
+//! Each file is valid or wrong by itself, so that a mistake holds no other pipeline up. `listing`
+//! finds the files, and `conflict` what two of them cannot share.
+
+mod conflict;
+mod listing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+pub(crate) use self::conflict::{conflict, reads_same_stream};
+use super::extends::{Chain, Layers, identity};
+use super::{ConfigError, Environment, Loaded, Origin, Place, Problem, Settings, document};
+use crate::base::input::{Input, expand_home};
+use crate::base::value::Wrong;
+use crate::telemetry::{AdminSettings, LoggingSettings};
+
+/// The configuration of a folder.
+#[derive(Debug)]
+pub(crate) struct Folder {
+    /// By name.
+    pub(crate) pipelines: BTreeMap<String, Checked>,
+    /// Files that others extend and that are no pipeline themselves, by name.
+    pub(crate) shared: BTreeMap<String, PathBuf>,
+    pub(crate) process: ProcessSettings,
+    /// Warnings about the folder. Those about a pipeline are in its settings.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A valid file, or what is wrong with it.
+pub(crate) type Checked = Result<PipelineFile, Arc<ConfigError>>;
+
+/// A valid file of a folder.
+#[derive(Clone, Debug)]
+pub(crate) struct PipelineFile {
+    path: PathBuf,
+    pub(crate) loaded: Loaded,
+}
+
+/// The sections that all pipelines of a process share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ProcessSettings {
+    pub(crate) admin: AdminSettings,
+    pub(crate) logging: LoggingSettings,
+}
+
+/// Whether `-c` names a folder.
+pub(crate) fn is_folder(path: &Path) -> bool {
+    Input::argument(path) != Input::Stdin && expand_home(path).is_dir()
+}
+
+impl Folder {
+    /// Loads every file of the folder. `in_use` is what a running daemon has started with.
+    ///
+    /// # Errors
+    /// The folder itself cannot be read.
+    pub(crate) fn load(
+        path: &Path,
+        environment: &Environment,
+        in_use: Option<&ProcessSettings>,
+    ) -> Result<Self, ConfigError> {
+        let listing = listing::list(&expand_home(path)).map_err(|source| {
+            let path = path.to_path_buf();
+            ConfigError::Unreadable { path, source }
+        })?;
+        let files = listing.files.into_iter();
+        let files: Vec<_> = files
+            .map(|(name, path)| (name, read(&path), path))
+            .collect();
+        let parsed = files.iter().filter_map(|(_, read, _)| read.as_ref().ok());
+        let extended: BTreeSet<_> = parsed.flat_map(|layers| layers.bases.clone()).collect();
+
+        let lookalikes = listing.lookalikes.iter();
+        let unused = lookalikes.filter(|path| !extended.contains(&identity(path)));
+        let warn = |path| format!("{path:?} is not run: only *.toml files are pipelines");
+        let mut folder = Self {
+            pipelines: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            process: ProcessSettings::default(),
+            warnings: unused.map(warn).collect(),
+        };
+        for (name, layers, path) in files {
+            if extended.contains(&identity(&path)) && layers.as_ref().is_ok_and(is_partial) {
+                folder.shared.insert(name, path);
+            } else {
+                let checked = check(&name, layers, path, environment);
+                folder.pipelines.insert(name, checked.map_err(Arc::new));
+            }
+        }
+        let admin = in_use.map(|process| &process.admin);
+        folder.process.admin = folder.agree_on("admin", |settings| &settings.admin, admin);
+        let logging = in_use.map(|process| &process.logging);
+        folder.process.logging = folder.agree_on("logging", |settings| &settings.logging, logging);
+        folder.refuse_conflicts();
+        Ok(folder)
+    }
+
+    /// The pipelines whose files are valid.
+    pub(crate) fn valid(&self) -> impl Iterator<Item = (&String, &PipelineFile)> + Clone {
+        let pipelines = self.pipelines.iter();
+        pipelines.filter_map(|(name, checked)| Some((name, checked.as_ref().ok()?)))
+    }
+
+    /// The value of a section of the process: the one that most files have. The files that differ
+    /// become wrong. In a tie the value in use wins, and then the first name.
+    fn agree_on<T: Clone + Default + PartialEq>(
+        &mut self,
+        section: &str,
+        value_of: fn(&Settings) -> &T,
+        in_use: Option<&T>,
+    ) -> T {
+        let mut written: Vec<_> = self
+            .valid()
+            .filter_map(|(name, file)| {
+                let place = file.place_of_section(section)?;
+                Some((name.clone(), place, value_of(&file.loaded.settings).clone()))
+            })
+            .collect();
+        // Of equal elements `max_by_key` takes the last.
+        written.reverse();
+        let votes = |value: &T| written.iter().filter(|(.., other)| other == value).count();
+        let chosen = written
+            .iter()
+            .max_by_key(|(.., value)| (votes(value), Some(value) == in_use));
+        let Some((_, chosen_place, chosen)) = chosen else {
+            // Variables can still set it, and they apply to all files.
+            let first = self.valid().next();
+            let first = first.map(|(_, file)| value_of(&file.loaded.settings));
+            return first.or(in_use).cloned().unwrap_or_default();
+        };
+        for (name, place, _) in written.iter().filter(|(.., value)| value != chosen) {
+            let problem = Problem {
+                place: place.clone(),
+                key: Some(section.to_owned()),
+                what: format!("differs from {chosen_place}, and all pipelines share one process"),
+                remedy: format!("write [{section}] once, in a file that the others extend"),
+            };
+            self.pipelines.insert(name.clone(), refusal(problem));
+        }
+        chosen.clone()
+    }
+
+    /// Both files of a conflict become wrong: jetsink cannot know which was meant, and the other
+    /// could take its messages.
+    fn refuse_conflicts(&mut self) {
+        let first_conflict = |(name, file): (&String, &PipelineFile)| {
+            let mut others = self.valid().filter(|(other, _)| *other != name);
+            let problem =
+                others.find_map(|(other, theirs)| conflict(file, other, &theirs.loaded.settings));
+            Some((name.clone(), refusal(problem?)))
+        };
+        let refused: Vec<_> = self.valid().filter_map(first_conflict).collect();
+        self.pipelines.extend(refused);
+    }
+}
+
+impl PipelineFile {
+    /// Where a file sets a key of this section. `None`: only variables do, or nothing.
+    fn place_of_section(&self, section: &str) -> Option<Place> {
+        let entries = self.loaded.effective.entries().iter();
+        entries
+            .filter(|entry| entry.path.split('.').next() == Some(section))
+            .filter_map(|entry| written_at(&entry.origin))
+            .find(|place| matches!(place, Place::File { .. }))
+    }
+
+    fn problem(&self, key: &str, Wrong { what, remedy }: Wrong) -> Problem {
+        let mut entries = self.loaded.effective.entries().iter();
+        let entry = entries.find(|entry| entry.path == key);
+        let place = entry.and_then(|entry| written_at(&entry.origin));
+        Problem {
+            place: place.unwrap_or_else(|| whole_file(&self.path)),
+            key: Some(key.to_owned()),
+            what,
+            remedy,
+        }
+    }
+}
+
+fn written_at(origin: &Origin) -> Option<Place> {
+    let Origin::Written(place) = origin else {
+        return None;
+    };
+    Some(place.clone())
+}
+
+fn read(path: &Path) -> Result<Layers, ConfigError> {
+    // Opening a pipe would wait for a writer.
+    if path.exists() && !path.is_file() {
+        return Err(wrong_file(path, "is not a regular file", "remove it"));
+    }
+    Ok(Layers::parse(&document::read(Input::File(path))?, path))
+}
+
+/// Whether a file lacks what a pipeline needs. In a cycle every file is extended by another, so
+/// none would report the cycle if they counted.
+fn is_partial(layers: &Layers) -> bool {
+    let has = |section: &str| layers.written.tree.contains_key(section);
+    layers.chain != Chain::Circular && !(has("consumer") && has("sink"))
+}
+
+fn check(
+    name: &str,
+    layers: Result<Layers, ConfigError>,
+    path: PathBuf,
+    environment: &Environment,
+) -> Result<PipelineFile, ConfigError> {
+    if !listing::is_valid_name(name) {
+        let remedy = "rename the file: use only a-z, A-Z, 0-9, '-', '_' and '.'";
+        return Err(wrong_file(&path, "cannot name a pipeline", remedy));
+    }
+    let loaded = super::check(layers?, &path, environment)?;
+    Ok(PipelineFile { path, loaded })
+}
+
+/// The result for a file that is wrong because of this problem.
+pub(crate) fn refusal(problem: Problem) -> Checked {
+    Err(Arc::new(ConfigError::Invalid(vec![problem])))
+}
+
+/// A problem of a file as a whole.
+pub(crate) fn wrong_file(path: &Path, what: &str, remedy: &str) -> ConfigError {
+    ConfigError::Invalid(vec![Problem {
+        place: whole_file(path),
+        key: None,
+        what: what.into(),
+        remedy: remedy.into(),
+    }])
+}
+
+fn whole_file(path: &Path) -> Place {
+    Place::File {
+        path: path.to_path_buf(),
+        line: None,
+    }
+}

@@ -1,0 +1,206 @@
+//! One running pipeline of a folder: its task, and the handle by which the supervisor controls it.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::threads::Threads;
+use crate::admin::{Pipeline as PipelineStatus, Pipelines};
+use crate::base::error::chain;
+use crate::config::folder::Checked;
+use crate::config::{Effective, Loaded, Settings};
+use crate::daemon::exit::Exit;
+use crate::daemon::reload::{ReloadError, reload};
+use crate::daemon::supervisor::{forward_stop, report_start};
+use crate::pipeline::Pipeline;
+use crate::runner::Turns;
+use crate::telemetry::{Health, Metrics, MetricsError, Spans, Warning};
+
+/// The warning of a failed reload lasts until a reload succeeds.
+const UNTIL_ENDED: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// What all pipelines of the folder use.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) shown: Pipelines,
+    pub(super) pings: Pings,
+    spans: Option<Spans>,
+    turns: Turns,
+}
+
+impl Shared {
+    pub(super) fn new(shown: Pipelines, spans: Option<Spans>) -> Self {
+        Self {
+            shown,
+            pings: Pings::default(),
+            spans,
+            turns: Turns::new(),
+        }
+    }
+
+    /// Makes new metrics and health for a pipeline, and shows them in place of earlier ones.
+    pub(super) fn show(
+        &self,
+        name: &str,
+        status: PipelineStatus,
+    ) -> Result<Telemetry, MetricsError> {
+        let metrics = Arc::new(Metrics::of_pipeline(name)?);
+        let health = Health::new();
+        self.shown
+            .insert(name, Arc::clone(&metrics), health.clone(), status);
+        Ok(Telemetry { metrics, health })
+    }
+}
+
+/// The running pipelines, for the watchdog.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pings(Arc<Mutex<Vec<Weak<Pipeline>>>>);
+
+impl Pings {
+    fn add(&self, pipeline: &Arc<Pipeline>) {
+        let mut pipelines = self.0.lock();
+        pipelines.retain(|pipeline| pipeline.strong_count() > 0);
+        pipelines.push(Arc::downgrade(pipeline));
+    }
+
+    /// Hangs as long as the task of any pipeline does.
+    pub(super) async fn ping_all(&self) {
+        let pipelines: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        for pipeline in pipelines {
+            pipeline.ping().await;
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Telemetry {
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) health: Health,
+}
+
+/// A pipeline that was started and has not ended yet.
+#[derive(Debug)]
+pub(super) struct Member {
+    /// As at its start.
+    pub(super) settings: Box<Settings>,
+    stop: CancellationToken,
+    reloads: watch::Sender<Option<Checked>>,
+}
+
+impl Member {
+    /// Starts the pipeline on `threads`. The future ends when the pipeline and its threads have.
+    pub(super) fn start(
+        loaded: Loaded,
+        threads: Threads,
+        telemetry: &Telemetry,
+        shared: &Shared,
+    ) -> (Self, impl Future<Output = Exit> + use<>) {
+        let member = Self {
+            settings: Box::new(loaded.settings.clone()),
+            stop: CancellationToken::new(),
+            reloads: watch::Sender::new(None),
+        };
+        let task = Task {
+            effective: Arc::new(loaded.effective),
+            telemetry: telemetry.clone(),
+            pings: shared.pings.clone(),
+            stop: member.stop.clone(),
+        };
+        let (spans, turns) = (shared.spans.clone(), shared.turns.clone());
+        let running = task.run(loaded.settings, spans, turns, member.reloads.subscribe());
+        let running = threads.handle().spawn(running);
+        let end = async move {
+            let exit = running.await.unwrap_or(Exit::Software);
+            threads.shut_down().await;
+            exit
+        };
+        (member, end)
+    }
+
+    /// Begins a graceful stop.
+    pub(super) fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
+    /// Passes on the file as it is now. If it is wrong, the pipeline goes on as before.
+    pub(super) fn reload(&self, file: Checked) {
+        self.reloads.send_replace(Some(file));
+    }
+}
+
+/// Supervises one pipeline, on the threads of that pipeline.
+struct Task {
+    effective: Arc<Effective>,
+    telemetry: Telemetry,
+    pings: Pings,
+    stop: CancellationToken,
+}
+
+impl Task {
+    async fn run(
+        self,
+        settings: Settings,
+        spans: Option<Spans>,
+        turns: Turns,
+        reloads: watch::Receiver<Option<Checked>>,
+    ) -> Exit {
+        for warning in &settings.warnings {
+            warn!("{warning}");
+        }
+        let Telemetry { metrics, health } = self.telemetry.clone();
+        let made = spawn_blocking(move || Pipeline::new(settings, metrics, health, spans));
+        let mut pipeline = match made.await {
+            Ok(Ok(pipeline)) => pipeline,
+            Ok(Err(error)) => {
+                let error = chain(&error);
+                error!(error, "the pipeline cannot start");
+                self.telemetry.health.note_fatal(error);
+                return Exit::Configuration;
+            }
+            Err(_panic) => return Exit::Software,
+        };
+        pipeline.take_turns(turns);
+        pipeline.start(&Handle::current());
+        let pipeline = Arc::new(pipeline);
+        self.pings.add(&pipeline);
+        tokio::select! {
+            biased;
+            result = pipeline.stopped() => result.into(),
+            never = forward_stop(&pipeline, &self.stop) => match never {},
+            never = report_start(&pipeline) => match never {},
+            never = self.apply_reloads(&pipeline, reloads) => match never {},
+        }
+    }
+
+    async fn apply_reloads(
+        &self,
+        pipeline: &Arc<Pipeline>,
+        mut reloads: watch::Receiver<Option<Checked>>,
+    ) -> Infallible {
+        let Telemetry { metrics, health } = &self.telemetry;
+        while reloads.changed().await.is_ok() {
+            let Some(file) = reloads.borrow_and_update().clone() else {
+                continue;
+            };
+            let load =
+                move |_: &Effective| file.map(|file| file.loaded).map_err(ReloadError::InFolder);
+            match reload(pipeline, &self.effective, load, metrics, health).await {
+                Ok(()) => health.end_warning(Warning::ReloadFailed),
+                Err(error) => health.warn(Warning::ReloadFailed, error, UNTIL_ENDED),
+            }
+        }
+        pending().await
+    }
+}

@@ -1,0 +1,340 @@
+//! Decides which pipelines of a folder run: at the start, after SIGHUP, and when one ends.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+
+use super::member::{Member, Shared, Telemetry};
+use super::threads::Threads;
+use crate::admin::Pipeline as PipelineStatus;
+use crate::base::pipeline_name;
+use crate::config::folder::{
+    Checked, Folder, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
+};
+use crate::config::{ConfigError, Environment};
+use crate::daemon::exit::Exit;
+use crate::daemon::signals::Listener;
+use crate::daemon::{FLUSH_TIMEOUT, pipeline_status, process, systemd};
+use crate::pipeline::longest_stop;
+use crate::telemetry::Reload;
+
+/// What a pipeline gets beyond its longest stop, before the daemon exits without it.
+const STOP_MARGIN: Duration = Duration::from_secs(2);
+
+/// A pipeline that the daemon shows.
+#[derive(Debug)]
+struct Slot {
+    telemetry: Telemetry,
+    phase: Phase,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Active(Member),
+    /// It has ended, or could not start. SIGHUP tries it again.
+    Stopped(Exit),
+}
+
+impl Slot {
+    const fn member(&self) -> Option<&Member> {
+        match &self.phase {
+            Phase::Active(member) => Some(member),
+            Phase::Stopped(_) => None,
+        }
+    }
+}
+
+type Reading = JoinHandle<Result<Folder, ConfigError>>;
+
+pub(super) struct Supervisor {
+    path: PathBuf,
+    process: ProcessSettings,
+    shared: Shared,
+    slots: BTreeMap<String, Slot>,
+    /// Files to start. One stays here while a removed pipeline still has its name or its durable.
+    due: BTreeMap<String, Checked>,
+    /// The ends of the active pipelines.
+    ends: FuturesUnordered<BoxFuture<'static, (String, Exit)>>,
+    /// The worker threads of each pipeline that starts from now on.
+    workers: usize,
+}
+
+impl Supervisor {
+    /// Starts the pipelines whose files are valid.
+    pub(super) fn new(path: &Path, folder: Folder, shared: Shared) -> Self {
+        let mut supervisor = Self {
+            path: path.to_path_buf(),
+            process: folder.process.clone(),
+            shared,
+            slots: BTreeMap::new(),
+            due: BTreeMap::new(),
+            ends: FuturesUnordered::new(),
+            workers: 1,
+        };
+        supervisor.follow(folder);
+        supervisor
+    }
+
+    /// Supervises until `stop`, a bug, or the end of the last pipeline. Returns the worst exit.
+    pub(super) async fn run(mut self, mut hangup: Listener, stop: &CancellationToken) -> Exit {
+        let mut reading: Option<Reading> = None;
+        let mut last_exit = Exit::Success;
+        while !self.ends.is_empty() {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return self.stop_all().await,
+                Some((name, exit)) = self.ends.next() => {
+                    self.note_end(&name, exit);
+                    if exit == Exit::Software {
+                        error!("a pipeline has hit a bug: jetsink stops the others, then exits");
+                        return self.stop_all().await.max(exit);
+                    }
+                    last_exit = exit;
+                    self.start_due();
+                }
+                read = result_of(&mut reading) => {
+                    reading = None;
+                    self.reload(read);
+                }
+                () = hangup.received(), if reading.is_none() => reading = Some(self.read()),
+            }
+        }
+        info!("no pipeline is left, so jetsink exits");
+        self.worst_exit().max(last_exit)
+    }
+
+    /// Reading files can be slow, and this thread also serves signals and the admin listener.
+    fn read(&self) -> Reading {
+        let (path, in_use) = (self.path.clone(), self.process.clone());
+        spawn_blocking(move || Folder::load(&path, &Environment::of_process(), Some(&in_use)))
+    }
+
+    fn reload(&mut self, read: Result<Result<Folder, ConfigError>, JoinError>) {
+        let read = read.unwrap_or_else(|_panic| {
+            let remedy = "report this as a fault of jetsink";
+            Err(wrong_file(&self.path, "cannot be loaded", remedy))
+        });
+        match read {
+            Ok(folder) => {
+                if folder.process != self.process {
+                    warn!("SIGHUP: the changes of [admin] and [logging] need a restart");
+                }
+                self.follow(folder);
+            }
+            Err(error) => {
+                let error = Arc::new(error);
+                for (_, member) in self.members() {
+                    member.reload(Err(Arc::clone(&error)));
+                }
+            }
+        }
+    }
+
+    /// Stops the pipelines whose files are gone, reloads those that run, and starts the others.
+    fn follow(&mut self, folder: Folder) {
+        for warning in &folder.warnings {
+            warn!("{warning}");
+        }
+        self.workers = process::workers().div_ceil(folder.pipelines.len().max(1));
+        self.due = folder.pipelines;
+        let names: Vec<_> = self.slots.keys().cloned().collect();
+        for name in names {
+            pipeline_name::scope(&name, || self.follow_file(&name, folder.shared.get(&name)));
+        }
+        self.start_due();
+    }
+
+    /// `now_shared`: the path of its file, if that is no pipeline any more but others extend it.
+    fn follow_file(&mut self, name: &str, now_shared: Option<&PathBuf>) {
+        let Some(member) = self.slots.get(name).and_then(Slot::member) else {
+            if !self.due.contains_key(name) {
+                info!("SIGHUP: the file of this stopped pipeline is gone");
+                self.forget(name);
+            }
+            return;
+        };
+        if member.is_stopping() {
+            return;
+        }
+        match (self.due.remove(name), now_shared) {
+            (Some(file), _) => member.reload(file),
+            // It can be damaged or half written. Only removing a file stops its pipeline.
+            (None, Some(path)) => {
+                let what = "has no valid [consumer] or [sink] any more";
+                let remedy = "correct it, or rename it to stop its pipeline";
+                member.reload(Err(Arc::new(wrong_file(path, what, remedy))));
+            }
+            (None, None) => {
+                info!("SIGHUP: the file is gone, so the pipeline stops");
+                member.stop();
+            }
+        }
+    }
+
+    fn start_due(&mut self) {
+        for (name, file) in std::mem::take(&mut self.due) {
+            if self.must_wait(&name, &file) {
+                self.due.insert(name, file);
+                continue;
+            }
+            // A running pipeline keeps its settings, whatever its file says now.
+            let file = file.and_then(|file| {
+                let problem = self
+                    .members()
+                    .find_map(|(other, member)| conflict(&file, other, &member.settings));
+                problem.map_or(Ok(file), refusal)
+            });
+            pipeline_name::scope(&name, || match file {
+                Ok(file) => self.start(&name, file),
+                Err(error) => self.refuse(&name, error.brief()),
+            });
+        }
+    }
+
+    /// Whether a pipeline that is stopping still has the name or a resource of this file.
+    fn must_wait(&self, name: &str, file: &Checked) -> bool {
+        let mut stopping = self.members().filter(|(_, member)| member.is_stopping());
+        stopping.any(|(other, member)| {
+            let is_in_conflict = |file| conflict(file, other, &member.settings).is_some();
+            other == name || file.as_ref().is_ok_and(is_in_conflict)
+        })
+    }
+
+    fn start(&mut self, name: &str, file: PipelineFile) {
+        let threads = match Threads::start(name, self.workers) {
+            Ok(threads) => threads,
+            Err(error) => {
+                let remedy = "raise the limits on open files (ulimit -n) and on threads";
+                return self.refuse(name, format!("cannot start its threads: {error}; {remedy}"));
+            }
+        };
+        let Some(telemetry) = self.show(name, pipeline_status(&file.loaded.settings)) else {
+            return;
+        };
+        info!("the pipeline starts");
+        let (member, end) = Member::start(file.loaded, threads, &telemetry, &self.shared);
+        let phase = Phase::Active(member);
+        let name = name.to_owned();
+        self.slots.insert(name.clone(), Slot { telemetry, phase });
+        self.ends.push(Box::pin(async move { (name, end.await) }));
+    }
+
+    /// Shows a pipeline that cannot start as stopped.
+    fn refuse(&mut self, name: &str, error: String) {
+        error!(
+            error,
+            "the pipeline cannot start; the others are not affected. Correct it and send SIGHUP"
+        );
+        let telemetry = match self.slots.remove(name) {
+            Some(Slot { telemetry, .. }) => {
+                telemetry.metrics.reloads.increment(Reload::Failed);
+                Some(telemetry)
+            }
+            None => self.show(name, PipelineStatus::default()),
+        };
+        if let Some(telemetry) = telemetry {
+            telemetry.health.stopped(error);
+            let phase = Phase::Stopped(Exit::Configuration);
+            self.slots.insert(name.into(), Slot { telemetry, phase });
+        }
+    }
+
+    fn show(&self, name: &str, status: PipelineStatus) -> Option<Telemetry> {
+        let shown = self.shared.show(name, status);
+        // This fails only by a bug, which the metrics of the process would have shown first.
+        shown
+            .inspect_err(|error| error!(%error, "the pipeline cannot start"))
+            .ok()
+    }
+
+    /// Notes the end of a pipeline while the daemon goes on.
+    fn note_end(&mut self, name: &str, exit: Exit) {
+        pipeline_name::scope(name, || {
+            let member = self.slots.get(name).and_then(Slot::member);
+            if member.is_some_and(Member::is_stopping) {
+                info!("the pipeline is removed");
+                return self.forget(name);
+            }
+            if exit != Exit::Software {
+                error!(
+                    "the pipeline has stopped; the others are not affected. Remove the cause and send SIGHUP"
+                );
+            }
+            self.mark_stopped(name, exit);
+        });
+    }
+
+    fn mark_stopped(&mut self, name: &str, exit: Exit) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.phase = Phase::Stopped(exit);
+            let health = &slot.telemetry.health;
+            health.stopped(health.fatal().unwrap_or_else(|| exit.meaning().into()));
+        }
+    }
+
+    fn forget(&mut self, name: &str) {
+        self.slots.remove(name);
+        self.shared.shown.remove(name);
+    }
+
+    /// Stops all pipelines at once, gracefully. One that hangs does not keep the process alive.
+    async fn stop_all(&mut self) -> Exit {
+        let stops = self
+            .members()
+            .map(|(_, member)| longest_stop(&member.settings));
+        let deadline = stops.max().unwrap_or_default().saturating_add(STOP_MARGIN);
+        systemd::notify_stopping(deadline.saturating_add(FLUSH_TIMEOUT));
+        self.members().for_each(|(_, member)| member.stop());
+        let all_ended = async {
+            while let Some((name, exit)) = self.ends.next().await {
+                if let Some(slot) = self.slots.get_mut(&name) {
+                    slot.phase = Phase::Stopped(exit);
+                    slot.telemetry.health.end_liveness();
+                }
+            }
+        };
+        if timeout(deadline, all_ended).await.is_err() {
+            for (name, _) in self.members() {
+                pipeline_name::scope(name, || {
+                    error!(
+                        "the pipeline does not stop: jetsink exits without it. The server delivers its unfinished messages again"
+                    );
+                });
+            }
+        }
+        self.worst_exit()
+    }
+
+    fn worst_exit(&self) -> Exit {
+        let exits = self.slots.values().map(|slot| match slot.phase {
+            Phase::Stopped(exit) => exit,
+            Phase::Active(_) => Exit::Unfinished,
+        });
+        exits.max().unwrap_or(Exit::Success)
+    }
+
+    fn members(&self) -> impl Iterator<Item = (&String, &Member)> {
+        let slots = self.slots.iter();
+        slots.filter_map(|(name, slot)| Some((name, slot.member()?)))
+    }
+}
+
+/// Waits for the folder, if it is being read. Cancel-safe.
+async fn result_of(
+    reading: &mut Option<Reading>,
+) -> Result<Result<Folder, ConfigError>, JoinError> {
+    match reading {
+        Some(reading) => reading.await,
+        None => pending().await,
+    }
+}

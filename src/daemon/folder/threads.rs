@@ -1,0 +1,64 @@
+//! The threads of one pipeline.
+//!
+//! Each pipeline has its own runtime (adr/0029). So a call that blocks holds no other pipeline up,
+//! every log line has the pipeline's name, and none of its tasks outlives it.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::spawn_blocking;
+
+use crate::base::pipeline_name;
+
+/// How long a pipeline's end waits for its threads. A write can hang in the kernel.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A runtime that can be dropped within another one.
+#[derive(Debug)]
+pub(super) struct Threads {
+    handle: Handle,
+    /// `None` once it is shut down.
+    runtime: Option<Runtime>,
+}
+
+impl Threads {
+    pub(super) fn start(name: &str, workers: usize) -> io::Result<Self> {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(workers).thread_name(name);
+        let name = Arc::<str>::from(name);
+        builder.on_thread_start(move || pipeline_name::set(Some(Arc::clone(&name))));
+        // Tokio panics if the system refuses a worker thread.
+        let built = catch_unwind(AssertUnwindSafe(|| builder.enable_all().build()));
+        let runtime =
+            built.map_err(|_| io::Error::other("the system refuses another thread"))??;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
+    }
+
+    pub(super) const fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Drops the tasks that are left, and ends the threads.
+    pub(super) async fn shut_down(mut self) {
+        let shut_down = move || {
+            if let Some(runtime) = self.runtime.take() {
+                runtime.shutdown_timeout(JOIN_TIMEOUT);
+            }
+        };
+        let _has_ended_anyway = spawn_blocking(shut_down).await;
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
