@@ -3,8 +3,10 @@
 //! Exit codes: 0 = everything is translated; 1 = something is left out; 65 = the file cannot be read; 78 = the result needs a value
 //! that only the operator knows.
 
+mod fanout;
 mod keys;
 mod protections;
+mod routing;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -32,6 +34,9 @@ pub(super) enum Command {
 pub(super) struct Arguments {
     /// The configuration of nats-sinks, a JSON file; - is standard input
     file: PathBuf,
+    /// For the sink `fanout`: write a pipeline for each named sink into this new folder
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
 }
 
 const REMARK: &str = "\
@@ -41,7 +46,7 @@ const REMARK: &str = "\
 ";
 
 /// The order in which the sections are printed.
-const SECTIONS: [&str; 11] = [
+const SECTIONS: [&str; 12] = [
     "nats",
     "consumer",
     "delivery",
@@ -51,19 +56,24 @@ const SECTIONS: [&str; 11] = [
     "message_authenticity",
     "size_policy",
     "pre_sink_policy",
+    "transform",
     "sink",
     "logging",
 ];
 
-pub(super) fn run(Command::Import(Arguments { file }): &Command) -> Done {
+pub(super) fn run(Command::Import(Arguments { file, out }): &Command) -> Done {
     let input = Input::argument(file);
     let theirs = read(input).map_err(|why| fail(EXIT_DATA, &format!("{input}: {why}")))?;
+    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let switches = protections::switches_among(variables);
+    if let Some(out) = out {
+        return fanout::import(theirs, out, &switches);
+    }
     let Translation {
         settings,
         mut left_out,
     } = translate(&theirs);
-    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    left_out.extend(protections::switches_among(variables));
+    left_out.extend(switches);
     let text =
         toml(&settings).map_err(|error| fail(1, &format!("cannot write the answer: {error}")))?;
     let written = output::to_stdout(&text);
@@ -110,11 +120,15 @@ fn check(text: &str, has_sink: bool) -> Result<(), ExitCode> {
 }
 
 fn toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {
+    Ok(format!("{REMARK}{}", sections_as_toml(settings)?))
+}
+
+fn sections_as_toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {
     let sections = SECTIONS
         .iter()
         .filter_map(|name| Some(json!({ *name: settings.get(*name)? })));
     let texts = sections
         .map(|section| toml::to_string(&section))
         .collect::<Result<Vec<_>, _>>()?;
-    Ok(format!("{REMARK}{}", texts.join("\n")))
+    Ok(texts.join("\n"))
 }

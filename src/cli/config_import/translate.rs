@@ -47,12 +47,18 @@ pub(super) struct Translation {
 }
 
 pub(super) fn translate(theirs: &Table) -> Translation {
+    translate_named(theirs, None)
+}
+
+/// `sink_name`: `sink` is the one of this name among several.
+pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Translation {
     let sink = theirs
         .get("sink")
         .and_then(|sink| sink.get("type"))
         .and_then(Value::as_str);
     let mut translator = Translator {
         sink: sink.unwrap_or_default().trim().to_lowercase(),
+        sink_name: sink_name.map(str::to_owned),
         left_out: Vec::new(),
     };
     let mut settings = Table::new();
@@ -120,6 +126,7 @@ fn without_overruled(mut theirs: Table) -> Table {
 struct Translator {
     /// The type of the sink, which decides what the keys of `sink` mean.
     sink: String,
+    sink_name: Option<String>,
     left_out: Vec<String>,
 }
 
@@ -304,18 +311,25 @@ impl Translator {
 
     /// The secret itself appears nowhere.
     fn secret(&mut self, own: &str, file: &str, key: &str, ours: &mut Table) {
-        // Each rule has a secret of its own.
-        let rule = key
-            .split(['[', ']'])
-            .nth(1)
-            .map(|index| format!("-{index}"));
-        let file = format!("/run/secrets/{file}{}", rule.unwrap_or_default());
+        // Each rule and each sink has a secret of its own.
+        let rule = key.split(['[', ']']).nth(1);
+        let owner = rule.or_else(|| self.within_named_sink(key).map(|(name, _)| name));
+        let suffix = owner.map(|owner| format!("-{owner}")).unwrap_or_default();
+        let file = format!("/run/secrets/{file}{suffix}");
         self.leave_out(key, &format!("write the secret into the file {file}"));
         insert(ours, own, file.into());
     }
 
+    /// For a key of a named sink: that name, and what follows `sink` in the key.
+    fn within_named_sink<'key>(&self, key: &'key str) -> Option<(&str, &'key str)> {
+        Some((self.sink_name.as_deref()?, key.strip_prefix("sink")?))
+    }
+
     fn leave_out(&mut self, key: &str, remedy: &str) {
-        let line = format!("{key}: {remedy}");
+        let line = match self.within_named_sink(key) {
+            Some((name, rest)) => format!("sinks.{name}{rest}: {remedy}"),
+            None => format!("{key}: {remedy}"),
+        };
         if !self.left_out.contains(&line) {
             self.left_out.push(line);
         }

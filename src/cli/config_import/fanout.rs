@@ -1,0 +1,233 @@
+//! Translates the sink `fanout` of nats-sinks into a folder: a pipeline for each named sink, and
+//! one file with the sections that all of them share.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use serde_json::{Map, Value, json};
+
+use super::routing::{Routing, Selection};
+use super::translate::{Translation, translate_named};
+use super::{REMARK, sections_as_toml};
+use crate::cli::{Done, EXIT_CONFIG, EXIT_DATA, fail, folder, output};
+use crate::config::folder::Folder;
+use crate::config::{Environment, insert};
+
+type Table = Map<String, Value>;
+
+/// The name of a sink begins with a letter, so no pipeline gets this file.
+const SHARED_FILE: &str = "_common.toml";
+
+/// The keys of `sink` that are a short form of `routing`, with their names there.
+const INLINE_ROUTING: [(&str, &str); 5] = [
+    ("routes", "routes"),
+    ("route_match_mode", "mode"),
+    ("no_match", "no_match"),
+    ("default_targets", "default_targets"),
+    ("target_sink_types", "target_sink_types"),
+];
+
+const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, which does not know \
+    where nats-sinks has stopped, and a work queue allows only one reader of a subject: see \
+    docs/guides/from-nats-sinks.md#fan-out-and-routing";
+
+/// Why a fan-out cannot be translated. nats-sinks refuses the same.
+#[derive(Debug, thiserror::Error)]
+enum FanoutError {
+    #[error("sink.type is not \"fanout\", so the result is one file: leave out --out")]
+    NoFanout,
+    #[error("{0} is written both in sink and at the top: keep one")]
+    Twice(&'static str),
+    #[error("sink.{0}: a sink of type \"fanout\" does not have this key")]
+    UnknownKey(String),
+    #[error("routing: {0}")]
+    Routing(#[from] serde_json::Error),
+    #[error("routing is not enabled or has no target, so no sink gets a message")]
+    NoTarget,
+    #[error("routing names the sink {0:?}, which is not in sinks")]
+    UnknownSink(String),
+}
+
+/// The files of the folder, and a line for each key that is not in them.
+struct Pipelines {
+    /// The name of each, and all its sections.
+    files: Vec<(String, Table)>,
+    left_out: Vec<String>,
+}
+
+/// Writes the folder `out`. `left_out` is what the caller has found already.
+pub(super) fn import(theirs: Table, out: &Path, left_out: &[String]) -> Done {
+    let mut pipelines = translate(theirs).map_err(|error| fail(EXIT_DATA, &error.to_string()))?;
+    let shared = pipelines.take_shared();
+    let written = write(out, &shared, &pipelines.files)
+        .map_err(|error| fail(1, &format!("cannot write into {}: {error}", out.display())))?;
+    output::to_stdout(&written);
+    for line in pipelines.left_out.iter().chain(left_out) {
+        output::to_stderr(&format!("{line}\n"));
+    }
+    check(out, &pipelines.files)?;
+    // The position of the old durable is always left out.
+    Ok(ExitCode::FAILURE)
+}
+
+fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
+    let (routing, sinks) = take_fanout(&mut theirs)?;
+    let targets = routing.sinks();
+    if !routing.enabled || targets.is_empty() {
+        return Err(FanoutError::NoTarget);
+    }
+    let mut pipelines = Pipelines {
+        files: Vec::new(),
+        left_out: vec![NEW_DURABLES.to_owned()],
+    };
+    for target in &targets {
+        let sink = sinks.get(*target);
+        let sink = sink.ok_or_else(|| FanoutError::UnknownSink((*target).to_owned()))?;
+        theirs.insert("sink".into(), sink.clone());
+        let name = pipelines.unused_name(target);
+        let Translation {
+            mut settings,
+            left_out,
+        } = translate_named(&theirs, Some(&name));
+        let consumed = consumed_subjects(&settings);
+        restrict(&mut settings, &name, routing.selection(target, &consumed));
+        pipelines.files.push((name, settings));
+        for line in left_out.into_iter().chain(routing.left_out(&consumed)) {
+            if !pipelines.left_out.contains(&line) {
+                pipelines.left_out.push(line);
+            }
+        }
+    }
+    let unused = sinks
+        .keys()
+        .filter(|name| !targets.contains(&name.as_str()));
+    let line = |name: &String| format!("sinks: no route leads to {name:?}, so it has no pipeline");
+    pipelines.left_out.extend(unused.map(line));
+    Ok(pipelines)
+}
+
+/// Takes the routing and the named sinks out. Both can stand at the top or within `sink`.
+fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
+    let Some(Value::Object(mut sink)) = theirs.remove("sink") else {
+        return Err(FanoutError::NoFanout);
+    };
+    let kind = sink.remove("type").unwrap_or_default();
+    if !kind
+        .as_str()
+        .is_some_and(|kind| kind.trim().eq_ignore_ascii_case("fanout"))
+    {
+        return Err(FanoutError::NoFanout);
+    }
+    sink.retain(|_, value| !value.is_null());
+    let mut inline: Table = INLINE_ROUTING
+        .iter()
+        .filter_map(|(short, long)| Some(((*long).to_owned(), sink.remove(*short)?)))
+        .collect();
+    let inline = (!inline.is_empty()).then(|| {
+        inline.insert("enabled".into(), true.into());
+        Value::Object(inline)
+    });
+    let mut once = |key: &'static str, inline: Option<Value>| match (theirs.remove(key), inline) {
+        (Some(_), Some(_)) => Err(FanoutError::Twice(key)),
+        (top, inline) => Ok(top.or(inline).unwrap_or_else(|| json!({}))),
+    };
+    let routing = serde_json::from_value(once("routing", inline)?)?;
+    let sinks = once("sinks", sink.remove("sinks"))?;
+    if let Some(key) = sink.keys().next() {
+        return Err(FanoutError::UnknownKey(key.escape_debug().to_string()));
+    }
+    Ok((routing, sinks.as_object().cloned().unwrap_or_default()))
+}
+
+/// The filters of the durable of nats-sinks.
+fn consumed_subjects(settings: &Table) -> Vec<String> {
+    let consumer = settings.get("consumer");
+    let filters = consumer.and_then(|consumer| consumer.get("filter_subjects")?.as_array());
+    let filters = filters.into_iter().flatten().filter_map(Value::as_str);
+    let filters: Vec<_> = filters.map(str::to_owned).collect();
+    if filters.is_empty() {
+        return vec![">".to_owned()];
+    }
+    filters
+}
+
+/// Gives a pipeline its own durable, and only the messages of its routes.
+fn restrict(settings: &mut Table, name: &str, Selection { filters, keep }: Selection) {
+    let consumer = settings.get("consumer");
+    if let Some(durable) = consumer.and_then(|consumer| consumer.get("durable")?.as_str()) {
+        let durable = format!("{durable}-{name}");
+        insert(settings, "consumer.durable", durable.into());
+    }
+    if let Some(filters) = filters {
+        insert(settings, "consumer.filter_subjects", filters.into());
+    }
+    if let Some(keep) = keep {
+        let rules = json!([{ "subject": ">", "keep": keep }]);
+        insert(settings, "transform.rules", rules);
+    }
+}
+
+impl Pipelines {
+    /// A name for this sink that suits a file and a durable.
+    fn unused_name(&self, sink: &str) -> String {
+        let is_unfit = |sign: char| !sign.is_ascii_alphanumeric() && sign != '_';
+        let mut name = sink.trim_start_matches('_').replace(is_unfit, "-");
+        while name.is_empty() || self.files.iter().any(|(taken, _)| *taken == name) {
+            name.push('x');
+        }
+        name
+    }
+
+    /// Moves the sections that are equal in all pipelines out of them.
+    fn take_shared(&mut self) -> Table {
+        let first = self.files.first();
+        let mut shared = first.map(|(_, first)| first.clone()).unwrap_or_default();
+        shared.retain(|section, value| {
+            let is_equal = |(_, file): &(String, Table)| file.get(section) == Some(value);
+            !["consumer", "transform", "sink"].contains(&section.as_str())
+                && self.files.iter().all(is_equal)
+        });
+        for (_, file) in &mut self.files {
+            file.retain(|section, _| !shared.contains_key(section));
+        }
+        shared
+    }
+}
+
+/// Returns a line for each file that it has written.
+fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<String> {
+    fs::create_dir_all(out)?;
+    if out.read_dir()?.next().is_some() {
+        return Err(io::Error::other("it is not empty; name a new folder"));
+    }
+    let extends = format!("extends = \"{SHARED_FILE}\"\n\n");
+    let pipelines = files.iter();
+    let pipelines = pipelines.map(|(name, file)| (format!("{name}.toml"), extends.as_str(), file));
+    let mut written = String::new();
+    for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), REMARK, shared)]) {
+        let text = sections_as_toml(sections).map_err(io::Error::other)?;
+        let path = out.join(name);
+        File::create_new(&path)?.write_all(format!("{head}{text}").as_bytes())?;
+        written.push_str(&format!("{}\n", path.display()));
+    }
+    Ok(written)
+}
+
+/// Reports what is wrong with the written folder.
+fn check(out: &Path, files: &[(String, Table)]) -> Result<(), ExitCode> {
+    let mut folder = Folder::load(out, &Environment::default(), None)
+        .map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;
+    let mut problems = Vec::new();
+    for (name, _) in files.iter().filter(|(_, file)| !file.contains_key("sink")) {
+        // Its problems would be about the default sink, which nobody has chosen.
+        folder.pipelines.remove(name);
+        problems.push(format!("{name}.toml has no [sink] yet, so it is not valid"));
+    }
+    problems.extend(folder::problems(&folder));
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(fail(EXIT_CONFIG, &problems.join("\n")))
+}

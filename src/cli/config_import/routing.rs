@@ -1,0 +1,348 @@
+//! The routing policy of nats-sinks, as the subject filters and the `keep` of each sink.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+/// `routing`. Like nats-sinks this refuses unknown keys: a lost condition would widen a route.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Routing {
+    pub(super) enabled: bool,
+    mode: Mode,
+    no_match: NoMatch,
+    default_targets: OneOrMany<Target>,
+    routes: Vec<Route>,
+    /// It sets only how long nats-sinks waits for optional sinks.
+    #[serde(rename = "target_sink_types")]
+    _target_sink_types: Value,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Mode {
+    /// Only the first route that matches counts.
+    #[default]
+    First,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum NoMatch {
+    #[default]
+    Reject,
+    DefaultRoute,
+    Ignore,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Route {
+    #[serde(rename = "name")]
+    _name: String,
+    #[serde(rename = "match")]
+    conditions: Conditions,
+    targets: OneOrMany<Target>,
+}
+
+/// All that are set must hold. Each list of values can also be written as one value.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Conditions {
+    subject: Option<String>,
+    priority: Value,
+    classification: Value,
+    labels_all: Value,
+    labels_any: Value,
+    labels_none: Value,
+    headers: Vec<HeaderCondition>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct HeaderCondition {
+    name: String,
+    values: Value,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "a target is the name of a sink, or an object with `sink`"
+)]
+enum Target {
+    Name(String),
+    Policy {
+        sink: String,
+        required: Option<bool>,
+    },
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "targets are names of sinks, or objects with `sink`"
+)]
+enum OneOrMany<T> {
+    #[default]
+    None,
+    Many(Vec<T>),
+    One(T),
+}
+
+/// The messages that one sink gets.
+#[derive(Debug)]
+pub(super) struct Selection {
+    /// Narrower filters for its durable, if its routes allow them.
+    pub(super) filters: Option<Vec<String>>,
+    /// `None`: every message of its durable.
+    pub(super) keep: Option<String>,
+}
+
+impl Routing {
+    /// The sinks that get messages, each once, in the order of the routes.
+    pub(super) fn sinks(&self) -> Vec<&str> {
+        let mut sinks = Vec::new();
+        for sink in self.targets().map(Target::sink) {
+            if !sinks.contains(&sink) {
+                sinks.push(sink);
+            }
+        }
+        sinks
+    }
+
+    fn targets(&self) -> impl Iterator<Item = &Target> {
+        let of_routes = self.routes.iter().flat_map(|route| route.targets.all());
+        of_routes.chain(self.fallback())
+    }
+
+    fn fallback(&self) -> &[Target] {
+        match self.no_match {
+            NoMatch::DefaultRoute => self.default_targets.all(),
+            NoMatch::Reject | NoMatch::Ignore => &[],
+        }
+    }
+
+    /// What `sink` gets of the messages that the `consumed` filters let through.
+    pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> Selection {
+        let mut alternatives = Vec::new();
+        let mut subjects = Some(Vec::new());
+        let mut depends_on_subject_only = true;
+        let numbered = self.routes.iter().enumerate();
+        for (index, route) in numbered.filter(|(_, route)| route.leads_to(sink)) {
+            let earlier = self.routes.iter().take(index);
+            let rivals: Vec<_> = earlier
+                .filter(|_| self.mode == Mode::First)
+                .filter(|other| !other.leads_to(sink) && other.can_match_with(route))
+                .collect();
+            depends_on_subject_only &= rivals.is_empty() && route.is_subject_only();
+            let mut terms = route.terms();
+            terms.extend(rivals.into_iter().map(Route::negation));
+            alternatives.push(terms.join(" && "));
+            subjects = subjects.map(|known| [known, route.subjects_within(consumed)].concat());
+        }
+        if self.fallback().iter().any(|target| target.sink() == sink) {
+            let others = self.routes.iter().filter(|route| !route.leads_to(sink));
+            let terms: Vec<_> = others.map(Route::negation).collect();
+            alternatives.push(terms.join(" && "));
+            subjects = None;
+        }
+        let filters = subjects.and_then(disjoint);
+        let gets_all = alternatives.iter().any(String::is_empty)
+            || (filters.is_some() && depends_on_subject_only);
+        Selection {
+            filters,
+            keep: (!gets_all).then(|| alternatives.join("\n|| ")),
+        }
+    }
+
+    /// A line for each part of the policy that jetsink does not have.
+    pub(super) fn left_out(&self, consumed: &[String]) -> Vec<String> {
+        let mut lines = Vec::new();
+        let is_routed = |filter: &String| {
+            let mut routes = self.routes.iter().filter(|route| route.is_subject_only());
+            routes.any(|route| intersection(route.subject(), filter).as_ref() == Some(filter))
+        };
+        if self.no_match == NoMatch::Reject && !consumed.iter().all(is_routed) {
+            lines.push(
+                "routing.no_match: a message that no route matches gets no dead letter, and no \
+                 pipeline stores it; to keep such messages, choose \"default_route\" and import again"
+                    .to_owned(),
+            );
+        }
+        if self.targets().any(Target::is_optional) {
+            lines.push(
+                "routing: no sink is optional: one that is down holds no other up, and its \
+                 messages wait on the stream until it has stored them"
+                    .to_owned(),
+            );
+        }
+        lines
+    }
+}
+
+impl Route {
+    fn leads_to(&self, sink: &str) -> bool {
+        self.targets
+            .all()
+            .iter()
+            .any(|target| target.sink() == sink)
+    }
+
+    fn subject(&self) -> &str {
+        self.conditions.subject.as_deref().map_or(">", str::trim)
+    }
+
+    fn can_match_with(&self, other: &Self) -> bool {
+        intersection(self.subject(), other.subject()).is_some()
+    }
+
+    fn subjects_within(&self, filters: &[String]) -> Vec<String> {
+        let common = |filter: &String| intersection(self.subject(), filter);
+        filters.iter().filter_map(common).collect()
+    }
+
+    fn is_subject_only(&self) -> bool {
+        self.conditions.beyond_subject().is_empty()
+    }
+
+    /// The expressions that are all true if the route matches.
+    fn terms(&self) -> Vec<String> {
+        let subject = subject_term(self.subject()).into_iter();
+        subject.chain(self.conditions.beyond_subject()).collect()
+    }
+
+    fn negation(&self) -> String {
+        match self.terms().join(" && ") {
+            always if always.is_empty() => "false".to_owned(),
+            matches => format!("!({matches})"),
+        }
+    }
+}
+
+impl Conditions {
+    fn beyond_subject(&self) -> Vec<String> {
+        let mut terms = Vec::new();
+        for (field, values) in [
+            ("priority", texts(&self.priority)),
+            ("classification", texts(&self.classification)),
+        ] {
+            if !values.is_empty() {
+                terms.push(format!("{field} in {}", literal(values)));
+            }
+        }
+        terms.extend(label_terms(&self.labels_all));
+        for (sign, labels) in [("", &self.labels_any), ("!", &self.labels_none)] {
+            let any = label_terms(labels).join(" || ");
+            if !any.is_empty() {
+                terms.push(format!("{sign}({any})"));
+            }
+        }
+        // nats-sinks ignores the case of the name.
+        terms.extend(self.headers.iter().map(|header| {
+            format!(
+                "headers.exists(name, name.lowerAscii() == {} && headers[name] in {})",
+                literal(header.name.to_ascii_lowercase()),
+                literal(texts(&header.values)),
+            )
+        }));
+        terms
+    }
+}
+
+impl Target {
+    fn sink(&self) -> &str {
+        let (Self::Name(sink) | Self::Policy { sink, .. }) = self;
+        sink
+    }
+
+    fn is_optional(&self) -> bool {
+        matches!(self, Self::Policy { required, .. } if *required == Some(false))
+    }
+}
+
+impl<T> OneOrMany<T> {
+    fn all(&self) -> &[T] {
+        match self {
+            Self::None => &[],
+            Self::Many(many) => many,
+            Self::One(one) => std::slice::from_ref(one),
+        }
+    }
+}
+
+/// `None`: every subject matches.
+fn subject_term(pattern: &str) -> Option<String> {
+    if pattern == ">" {
+        return None;
+    }
+    if !pattern.split('.').any(|token| token == "*" || token == ">") {
+        return Some(format!("subject == {}", literal(pattern)));
+    }
+    let tokens = pattern.split('.').map(|token| match token {
+        "*" => "[^.]+".to_owned(),
+        ">" => ".+".to_owned(),
+        text => regex::escape(text),
+    });
+    let regex = format!("^{}$", tokens.collect::<Vec<_>>().join("[.]"));
+    Some(format!("subject.matches({})", literal(regex)))
+}
+
+/// One text can hold several labels, separated by semicolons.
+fn label_terms(labels: &Value) -> Vec<String> {
+    let texts = texts(labels);
+    let labels = texts.iter().flat_map(|text| text.split(';')).map(str::trim);
+    let labels = labels.filter(|label| !label.is_empty());
+    labels
+        .map(|label| format!("{} in labels", literal(label)))
+        .collect()
+}
+
+/// The values of a condition as nats-sinks compares them: as trimmed text.
+fn texts(values: &Value) -> Vec<String> {
+    match values {
+        Value::Null => Vec::new(),
+        Value::Array(values) => values.iter().flat_map(texts).collect(),
+        Value::String(text) => vec![text.trim().to_owned()],
+        Value::Bool(_) | Value::Number(_) | Value::Object(_) => vec![values.to_string()],
+    }
+}
+
+/// Strings and lists of JSON are also literals of CEL.
+fn literal(value: impl Into<Value>) -> String {
+    value.into().to_string()
+}
+
+/// The pattern of the subjects that match both.
+fn intersection(left: &str, right: &str) -> Option<String> {
+    let (mut left, mut right) = (left.split('.'), right.split('.'));
+    let mut tokens = Vec::new();
+    loop {
+        match (left.next(), right.next()) {
+            (None, None) => break,
+            (Some(">"), Some(token)) => tokens.extend([token].into_iter().chain(&mut right)),
+            (Some(token), Some(">")) => tokens.extend([token].into_iter().chain(&mut left)),
+            (Some("*"), Some(token)) | (Some(token), Some("*")) => tokens.push(token),
+            (Some(one), Some(other)) if one == other => tokens.push(one),
+            (_, _) => return None,
+        }
+    }
+    Some(tokens.join("."))
+}
+
+/// The patterns without those that another covers, if they are filters that a server accepts.
+fn disjoint(mut patterns: Vec<String>) -> Option<Vec<String>> {
+    patterns.sort();
+    patterns.dedup();
+    let is_covered = |pattern: &String| {
+        let mut others = patterns.iter().filter(|other| *other != pattern);
+        others.any(|other| intersection(pattern, other).as_ref() == Some(pattern))
+    };
+    let widest = patterns.iter().filter(|pattern| !is_covered(pattern));
+    let widest: Vec<_> = widest.cloned().collect();
+    let overlaps = |pattern: &String| {
+        let mut others = widest.iter().filter(|other| *other != pattern);
+        others.any(|other| intersection(pattern, other).is_some())
+    };
+    (!widest.is_empty() && !widest.iter().any(overlaps)).then_some(widest)
+}
