@@ -5,4 +5,4 @@ systemd-sysusers jetsink.conf
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 # A start waits for the server and the sink. The upgrade does not.
-systemctl try-restart --no-block 'jetsink@*.service'
+systemctl try-restart --no-block jetsink.service 'jetsink@*.service'

@@ -3,4 +3,4 @@
 set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 [ -d /run/systemd/system ] || exit 0
-systemctl stop 'jetsink@*.service'
+systemctl stop jetsink.service 'jetsink@*.service'

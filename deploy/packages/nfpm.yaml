@@ -11,9 +11,11 @@ overrides:
   rpm: {depends: ["glibc >= ${GLIBC}", libgcc, systemd]}
 contents:
 - {src: target/release-files/jetsink, dst: /usr/bin/jetsink, file_info: {mode: 0755}}
+- {src: deploy/systemd/jetsink.service, dst: /usr/lib/systemd/system/jetsink.service}
 - {src: deploy/systemd/jetsink@.service, dst: /usr/lib/systemd/system/jetsink@.service}
 - {src: deploy/systemd/jetsink.sysusers, dst: /usr/lib/sysusers.d/jetsink.conf}
 - {dst: /etc/jetsink, type: dir}
+- {dst: /etc/jetsink/pipelines, type: dir}
 - {src: target/release-files/LICENSE, dst: /usr/share/doc/jetsink/copyright}
 - {src: target/release-files/NOTICES, dst: /usr/share/doc/jetsink/NOTICES}
 - {src: target/release-files/doc, dst: /usr/share/doc/jetsink, type: tree}
