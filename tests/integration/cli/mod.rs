@@ -1,5 +1,7 @@
 //! The commands that work on files: `config import`, `sign`, `explain` and their like.
 
 mod config_import;
+mod config_import_fanout;
+pub(crate) mod folder;
 mod input_files;
 mod message_tools;

@@ -1,6 +1,7 @@
 //! The daemon as a process: signals, systemd, standard error; and pipelines without it.
 
 mod blocked_stderr;
+mod folder;
 mod graceful_stop;
 mod pipelines;
 mod reload;

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use crate::harness::{Daemon, Rig, SOON, eventually};
 
 /// The datagrams that have arrived.
-fn take(socket: &UnixDatagram, told: &mut Vec<String>) {
+pub(super) fn take(socket: &UnixDatagram, told: &mut Vec<String>) {
     let mut buffer = [0; 1024];
     while let Ok(length) = socket.recv(&mut buffer) {
         told.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
@@ -66,4 +66,19 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     .await;
     // From here on the socket is not read. It fills up, and jetsink must continue all the same.
     assert_eq!(daemon.exit_code(SOON).await, Some(0));
+}
+
+#[test]
+fn the_unit_of_a_folder_has_the_limits_and_the_sandbox_of_the_template() {
+    let settings = |unit: &'static str| -> Vec<_> {
+        let differs = ["#", "Description=", "ExecStart="];
+        let lines = unit.lines();
+        lines
+            .filter(|line| !differs.iter().any(|start| line.starts_with(start)))
+            .collect()
+    };
+    assert_eq!(
+        settings(include_str!("../../../deploy/systemd/jetsink.service")),
+        settings(include_str!("../../../deploy/systemd/jetsink@.service"))
+    );
 }

@@ -3,6 +3,7 @@
 mod cloudevents;
 mod getting_started;
 pub(crate) mod nats_command;
+mod pipelines;
 mod transform;
 
 /// The code blocks of one language.

@@ -1,7 +1,7 @@
 //! The jetsink binary as a process of its own.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -34,6 +34,25 @@ impl Daemon {
         let directory = tempfile::tempdir().unwrap();
         let admin_port = free_port();
         let config = configure(&directory, admin_port, settings);
+        Self::spawn(launcher, &config, environment, directory, admin_port)
+    }
+
+    /// Starts `jetsink run` with a folder of pipelines, an admin listener and these variables.
+    pub(crate) fn start_folder(folder: &Path, environment: &[(&str, &str)]) -> Self {
+        let admin_port = free_port();
+        let listen = format!("127.0.0.1:{admin_port}");
+        let environment = [environment, &[("JETSINK_ADMIN__LISTEN", &listen)]].concat();
+        let directory = tempfile::tempdir().unwrap();
+        Self::spawn(&[], folder, &environment, directory, admin_port)
+    }
+
+    fn spawn(
+        launcher: &[String],
+        config: &Path,
+        environment: &[(&str, &str)],
+        directory: TempDir,
+        admin_port: u16,
+    ) -> Self {
         let log = File::create(directory.path().join("log")).unwrap();
         let binary = env!("CARGO_BIN_EXE_jetsink");
         let mut words = launcher.iter().map(String::as_str).chain([binary]);
@@ -41,7 +60,7 @@ impl Daemon {
             .args(words)
             .arg("run")
             .arg("-c")
-            .arg(&config)
+            .arg(config)
             .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -172,6 +191,13 @@ impl Daemon {
             .unwrap();
         assert_eq!(status, 200, "{page}");
         page
+    }
+
+    /// The status and the body of a response of its admin listener.
+    pub(crate) async fn get(&self, path: &str) -> (u16, String) {
+        let request = format!("GET {path}");
+        let response = admin::request(self.admin_port, &request, "", SOON).await;
+        response.unwrap()
     }
 
     /// Its metrics now.
