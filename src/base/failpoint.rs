@@ -23,7 +23,7 @@ pub fn hit(name: &str) {
         return;
     };
     match armed.left.fetch_sub(1, Ordering::SeqCst) {
-        0 => loop {
+        0 if !armed.panics => loop {
             std::thread::park();
         },
         1 if armed.panics => std::panic::resume_unwind(Box::new("a crash point")),

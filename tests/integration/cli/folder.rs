@@ -50,7 +50,10 @@ fn a_file_takes_whole_sections_from_the_files_that_it_extends() {
     let root = with_files(&[
         ("etc/a.toml", &file),
         ("etc/common.toml", common),
-        ("base/nats.yaml", "nats:\n  name: shared\n"),
+        (
+            "base/nats.yaml",
+            "nats:\n  name: shared\n  servers: nats://127.0.0.1:1\n",
+        ),
     ]);
     let (code, out, err) = jetsink(root.path(), "show-config -c etc/a.toml");
     assert_eq!(code, Some(0), "{err}");
@@ -127,7 +130,11 @@ fn check_adds_up_the_memory_and_other_commands_ask_for_one_file() {
     assert_eq!(code, Some(78));
     assert!(err.contains("has no pipeline"), "{err}");
 
-    fs::write(root.path().join("p/common.toml"), "[nats]\nnmae = 1").unwrap();
+    fs::write(
+        root.path().join("p/common.toml"),
+        COMMON.to_owned() + "size = 1",
+    )
+    .unwrap();
     let (code, _, err) = jetsink(root.path(), "run -c p");
     assert_eq!(code, Some(78));
     assert!(err.ends_with("no pipeline is valid: 1 problem\n"), "{err}");
@@ -136,7 +143,7 @@ fn check_adds_up_the_memory_and_other_commands_ask_for_one_file() {
 #[test]
 fn check_refuses_files_that_cannot_run_together() {
     let stdout = "sink.type = 'stdout'";
-    let mqtt = "sink = { type = 'mqtt', mqtt.url = 'mqtt://127.0.0.1:1' }";
+    let mqtt = "sink = { type = 'mqtt', mqtt = { url = 'mqtt://127.0.0.1:1', client_id = 'one' } }";
     let logs = |name, format| into_files(name) + &format!("logging.format = '{format}'");
     let cycle = |name, other| format!("extends = '{other}.toml'\n# {name}");
     for (a, b, problem) in [

@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::response::IntoResponse as _;
+use futures_util::StreamExt as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::systemd::take;
 use crate::harness::{
@@ -250,14 +251,6 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
 
     folder.add("broken");
     daemon.signal(Signal::HUP);
-    let lines = [
-        "broken: ready",
-        "broken: warning reload_failed: ",
-        "changed: ready",
-        "new: ready",
-        "renamed: ready",
-        "thief: stopped: ",
-    ];
     daemon.logs("the pipeline thief uses the durable").await;
     shows(&mut daemon, &lines).await;
     folder.write("thief", "no TOML");
@@ -347,10 +340,14 @@ async fn pipelines_on_probation_never_have_messages_in_flight_together() {
         durable["durable_name"] = name.into();
         rig.client.create_consumer("SRC", &durable).await;
         // Unsettled deliveries, as a crash leaves them. The rig's crash limit makes one enough.
-        for _ in 0..3 {
-            let pull = format!("$JS.API.CONSUMER.MSG.NEXT.SRC.{name}");
-            rig.client.core().request(pull, "1".into()).await.unwrap();
-        }
+        let client = rig.client.core();
+        let inbox = client.new_inbox();
+        let deliveries = client.subscribe(inbox.clone()).await.unwrap();
+        let pull = format!("$JS.API.CONSUMER.MSG.NEXT.SRC.{name}");
+        let sent = client.publish_with_reply(pull, inbox, "3".into()).await;
+        sent.unwrap();
+        let delivered = timeout(SOON, deliveries.take(3).count()).await;
+        assert_eq!(delivered, Ok(3));
         let text = format!(
             "extends = '../common.toml'\n\
              consumer = {{ stream = 'SRC', durable = '{name}', expires = '1s' }}\n\

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::blocks;
 use crate::cli::folder::jetsink;
@@ -19,9 +19,7 @@ async fn the_recipe_fans_out_to_a_bucket_and_a_webhook_that_is_down_at_first() {
     let mut webhook = Endpoint::start();
     webhook.kill();
     // The recipe creates its own dead-letter stream.
-    rig.client
-        .api("$JS.API.STREAM.DELETE.DLQ", &json!({}))
-        .await;
+    rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
     let orders = json!({ "name": "ORDERS", "subjects": ["orders.>"] });
     rig.client.create_stream(&orders).await;
     for total in [20, 1000, 999, 2500] {
