@@ -3,6 +3,7 @@
 mod cloudevents;
 mod getting_started;
 pub(crate) mod nats_command;
+mod pipelines;
 mod table_recipes;
 mod transform;
 
