@@ -11,7 +11,9 @@ mod config_import;
 mod consumer;
 mod dlq;
 mod explain;
+mod flags;
 mod folder;
+mod init;
 mod keygen;
 mod message;
 mod output;
@@ -62,7 +64,9 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run the daemon
-    Run(run::Arguments),
+    Run(Box<run::Arguments>),
+    /// Write a configuration file for a stream and a destination
+    Init(Box<init::Arguments>),
     /// Ask a running daemon for its state; exit code 0 = ready, 1 = not ready
     Status(status::Arguments),
     /// Show the state of a running daemon, and keep it up to date
@@ -134,6 +138,7 @@ type Done = Result<ExitCode, ExitCode>;
 fn dispatch(command: &Command) -> Done {
     match command {
         Command::Run(arguments) => run::run(arguments),
+        Command::Init(arguments) => init::run(arguments),
         Command::Status(arguments) => status::show(arguments),
         Command::Top(target) => status::watch(target),
         Command::Check(arguments) => check::check(arguments),

@@ -33,7 +33,7 @@ use crate::admin::Pipeline as PipelineStatus;
 use crate::admin::{self, Admin, AdminError};
 use crate::base::error::chain;
 use crate::config::{Loaded, Settings};
-use crate::pipeline::{Pipeline, longest_stop};
+use crate::pipeline::{Backfill, Pipeline, longest_stop};
 use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, VERSION, logs};
 
 /// How long the daemon waits for the last spans to be sent.
@@ -42,12 +42,16 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
-    run_pipeline(Some(file), loaded)
+    run_pipeline(Some(file), loaded, None)
 }
 
 /// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
 /// nothing.
-pub(crate) fn run_pipeline(file: Option<PathBuf>, loaded: Loaded) -> ExitCode {
+pub(crate) fn run_pipeline(
+    file: Option<PathBuf>,
+    loaded: Loaded,
+    backfill: Option<Backfill>,
+) -> ExitCode {
     let Loaded {
         settings,
         effective,
@@ -66,7 +70,7 @@ pub(crate) fn run_pipeline(file: Option<PathBuf>, loaded: Loaded) -> ExitCode {
         tokio::select! {
             biased;
             () = second_signal(&stop, Some(longest_stop)) => Exit::Unfinished,
-            exit = serve(settings, source, &stop, runtimes.workers.handle()) => exit,
+            exit = serve(settings, source, backfill, &stop, runtimes.workers.handle()) => exit,
         }
     });
     runtimes.shut_down();
@@ -94,6 +98,7 @@ async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>)
 async fn serve(
     settings: Settings,
     source: ConfigSource,
+    backfill: Option<Backfill>,
     stop: &CancellationToken,
     workers: &Handle,
 ) -> Exit {
@@ -114,6 +119,7 @@ async fn serve(
 
     let exit = match Pipeline::new(settings, Arc::clone(&metrics), health.clone(), spans) {
         Ok(pipeline) => {
+            let pipeline = pipeline.with_backfill(backfill);
             Exit::from(supervise(pipeline, source, &metrics, &health, stop, workers).await)
         }
         Err(error) => cannot_start(&error),

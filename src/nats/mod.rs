@@ -36,6 +36,7 @@ pub use advisories::names::{
 pub use advisories::reader::{AdvisoryMemory, AdvisoryReader};
 pub use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
 pub use client::connect::{Connection, LastTrouble, Observer};
+pub(crate) use client::context::selected_context;
 pub use client::context::{apply_context, apply_urls};
 pub use client::requests::{Answer, Refused, Requests, SendError, Stored, Ticket};
 pub use dead_letters::publish::{NatsPublisher, NoDeadLetters};

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+use super::backfill::Backfill;
 use super::binder::{Binder, NewBinding};
 use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
@@ -17,7 +18,7 @@ use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
 use crate::disposition::{Backoff, Rng};
-use crate::nats::{NatsError, OnGone};
+use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{Ended, RunError, Runner};
 use crate::telemetry::{Health, Metrics, NotReady};
 
@@ -67,6 +68,7 @@ pub(super) struct BindingLoop<'a> {
     pub(super) health: &'a Health,
     pub(super) state: &'a watch::Sender<State>,
     pub(super) stop: &'a CancellationToken,
+    pub(super) backfill: Option<&'a Backfill>,
 }
 
 impl BindingLoop<'_> {
@@ -74,6 +76,12 @@ impl BindingLoop<'_> {
     /// help. Meanwhile the runner stores the messages in memory.
     pub(super) async fn run(mut self) -> Result<(), PipelineError> {
         let result = self.bind_repeatedly().await;
+        if let Some(backfill) = self.backfill {
+            let given_back = self.runner.give_back_later().await;
+            if result.is_ok() && self.runner.has_reached_end() {
+                backfill.note_settled(given_back);
+            }
+        }
         self.binder.disconnect().await;
         result
     }
@@ -135,6 +143,11 @@ impl BindingLoop<'_> {
             error = self.runner.work_unbound() => return BindingEnd::Ended(error),
             bound = Box::pin(self.binder.connect_and_bind()) => Some(bound),
         };
+        if let Some(Ok(bound)) = &bound
+            && let ControlFlow::Break(end) = Box::pin(self.begin_backfill(&bound.consumer)).await
+        {
+            return end;
+        }
         let ended = match bound {
             Some(Ok(bound)) => self.run_bound(bound).await,
             Some(Err(error)) => return BindingEnd::NotBound(error),
@@ -144,6 +157,28 @@ impl BindingLoop<'_> {
             }
         };
         ended.map_or_else(BindingEnd::Ended, BindingEnd::Stopped)
+    }
+
+    /// At the first binding of a backfill, tells the runner where to end. Breaks if it has nothing
+    /// to pull.
+    async fn begin_backfill(&mut self, consumer: &BoundConsumer) -> ControlFlow<BindingEnd> {
+        let Some(backfill) = self.backfill.filter(|_| !self.binder.was_bound()) else {
+            return ControlFlow::Continue(());
+        };
+        let begun = backfill.begin(consumer, self.metrics);
+        match self.stop.run_until_cancelled(begun).await {
+            Some(Ok(Some(last))) => {
+                self.runner.end_after(last);
+                return ControlFlow::Continue(());
+            }
+            Some(Err(error)) => return ControlFlow::Break(BindingEnd::NotBound(error)),
+            Some(Ok(None)) => backfill.note_settled(0),
+            None => {}
+        }
+        ControlFlow::Break(BindingEnd::Stopped(Ended {
+            drained: true,
+            unfinished: 0,
+        }))
     }
 
     async fn run_bound(&mut self, bound: NewBinding) -> Result<Ended, RunError> {

@@ -3,6 +3,7 @@
 //! A pipeline has its own connection, metrics and health, so several can run in one process. It
 //! knows nothing of that process: signals, systemd and exit codes belong to the daemon.
 
+mod backfill;
 mod binder;
 mod binding_loop;
 mod observer;
@@ -20,13 +21,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
 use self::binder::CLOSE_TIMEOUT;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
 pub use self::state::{PipelineError, State};
 use self::task::Task;
 use crate::config::Settings;
-use crate::nats::{NatsError, apply_context};
+use crate::nats::{NatsError, OnGone, apply_context};
 use crate::runner::Turns;
 use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
@@ -104,6 +106,7 @@ impl Pipeline {
             state: state.clone(),
             stop: stop.clone(),
             pings: ping_receiver,
+            backfill: None,
         };
         Ok(Self {
             gate,
@@ -121,6 +124,16 @@ impl Pipeline {
         if let Some(task) = &mut self.task {
             task.turns = Some(turns);
         }
+    }
+
+    /// Makes the pipeline stop by itself at the end of `backfill`, if there is one.
+    pub(crate) fn with_backfill(mut self, backfill: Option<Backfill>) -> Self {
+        if let (Some(task), Some(backfill)) = (&mut self.task, backfill) {
+            // The sequences of the range mean nothing in a stream that is created again.
+            task.settings.consumer.on_gone = OnGone::Exit;
+            task.backfill = Some(backfill);
+        }
+        self
     }
 
     /// Runs the pipeline as a task of `runtime`. Does nothing if it was started or stopped before.

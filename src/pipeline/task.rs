@@ -5,13 +5,16 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
+use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
 use super::open_sink::{OpenSinkError, open_sink};
@@ -38,6 +41,7 @@ pub(super) struct Task {
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
     pub(super) pings: mpsc::Receiver<oneshot::Sender<()>>,
+    pub(super) backfill: Option<Backfill>,
 }
 
 impl Task {
@@ -65,7 +69,9 @@ impl Task {
             state,
             stop,
             mut pings,
+            backfill,
         } = *self;
+        let backfill = backfill.as_ref();
         let mut running = Box::pin(async {
             let sink = match open_sink(&settings, &health, &stop).await {
                 Ok(sink) => sink,
@@ -97,11 +103,23 @@ impl Task {
                 health: &health,
                 state: &state,
                 stop: &stop,
+                backfill,
             };
             let result = binding_loop.run().await;
-            close(&*sink).await;
+            match backfill.filter(|backfill| backfill.is_settled()) {
+                // No later start finishes the work of this sink, so it gets more time.
+                Some(backfill) => {
+                    let limit = settings.delivery.shutdown_timeout.max(CLOSE_TIMEOUT);
+                    if close(&*sink, limit).await {
+                        backfill.note_complete();
+                    }
+                }
+                None => _ = close(&*sink, CLOSE_TIMEOUT).await,
+            }
             result
         });
+        let stuck = backfill.map(|backfill| backfill.stop_if_stuck(&health, &stop));
+        let mut stuck = Box::pin(OptionFuture::from(stuck).fuse());
         loop {
             tokio::select! {
                 biased;
@@ -109,14 +127,16 @@ impl Task {
                     let _nobody_may_wait = ping.send(());
                 }
                 result = &mut running => return result,
+                Some(never) = &mut stuck => match never {},
             }
         }
     }
 }
 
-async fn close(sink: &dyn Sink) {
-    match timeout(CLOSE_TIMEOUT, sink.close(CLOSE_TIMEOUT)).await {
-        Ok(Ok(())) => {}
+/// Returns whether the sink has finished its last work within `limit`.
+async fn close(sink: &dyn Sink, limit: Duration) -> bool {
+    match timeout(limit, sink.close(limit)).await {
+        Ok(Ok(())) => return true,
         Ok(Err(fault)) => warn!(
             detail = fault.detail(),
             "the sink could not finish its last work: the next start does the rest. All acknowledged messages are stored"
@@ -125,4 +145,5 @@ async fn close(sink: &dyn Sink) {
             "the sink did not close in time: jetsink exits without waiting for it. All acknowledged messages are stored"
         ),
     }
+    false
 }

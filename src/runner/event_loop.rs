@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use super::backfill::Backfill;
 use super::binding::{Binding, Bound, CurrentBinding};
 use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
 use super::flow_control::{FlowControl, View};
@@ -26,6 +28,7 @@ use super::standstill::Position;
 use super::turns::{Turn, Turns};
 use super::unfinished::Unfinished;
 use crate::delivery::{Budget, ConsumerFacts, Received, Sink, SourceError};
+use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
 
 /// The loop wakes at least this often, so that liveness and metrics stay current.
@@ -43,6 +46,8 @@ pub struct Runner {
     monitor: Monitor,
     flow_control: FlowControl,
     turn: Turn,
+    /// `None`: the run has no end of its own.
+    backfill: Option<Box<Backfill>>,
     /// What the background tasks need; `None` once they run.
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
@@ -83,6 +88,7 @@ impl Runner {
             monitor: Monitor::new(&settings, &parts.binding, &metrics),
             flow_control: FlowControl::new(settings.batch_bytes, &metrics, health),
             turn: Turn::default(),
+            backfill: None,
             unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
             background: JoinSet::new(),
             binding: parts.binding,
@@ -101,6 +107,27 @@ impl Runner {
     /// On probation after crashes, pulls only when it is this pipeline's turn.
     pub(crate) fn take_turns(&mut self, turns: Turns) {
         self.turn = Turn::among(turns);
+    }
+
+    /// Makes [`run`](Self::run) stop by itself when the messages up to `last` are settled. Later
+    /// ones are not written. Call it before the first [`bind`](Self::bind).
+    pub(crate) fn end_after(&mut self, last: Identity) {
+        self.backfill = Some(Box::new(Backfill::new(last)));
+    }
+
+    /// Whether the server has confirmed the messages of [`end_after`](Self::end_after) as settled.
+    pub(crate) fn has_reached_end(&self) -> bool {
+        self.backfill.as_deref().is_some_and(Backfill::is_complete)
+    }
+
+    /// Gives back the messages that came after the end, and returns their number. Call it after
+    /// the stop, when no open pull can get them again.
+    pub(crate) async fn give_back_later(&mut self) -> usize {
+        let backfill = self.backfill.as_deref_mut();
+        let naks = backfill.map(Backfill::take_later).unwrap_or_default();
+        let count = naks.len();
+        self.settler.release(naks).await;
+        count
     }
 
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
@@ -122,6 +149,9 @@ impl Runner {
         self.output.bind(batch_size, durable.ack_wait, now);
         self.dead_letters.note_new_binding();
         self.monitor.bind(durable.max_ack_pending, now);
+        if let Some(backfill) = &mut self.backfill {
+            backfill.bind(&durable);
+        }
         let bound = Bound {
             publisher,
             acker,
@@ -160,7 +190,7 @@ impl Runner {
     /// See [`RunError`]. Call [`work_unbound`](Self::work_unbound) until there is a new binding for
     /// [`bind`](Self::bind).
     pub async fn run(&mut self, stop: &CancellationToken) -> Result<Ended, RunError> {
-        loop {
+        while !self.has_reached_end() {
             self.dispatch();
             tokio::select! {
                 biased;
@@ -202,11 +232,24 @@ impl Runner {
         self.output.start_rounds(self.round_limits(), now);
     }
 
-    const fn round_limits(&self) -> RoundLimits {
+    fn round_limits(&self) -> RoundLimits {
+        // The last batch of a backfill must not wait for messages that nobody pulls.
+        let has_all = self.most_wanted() == 0 && !self.intake.has_open_pulls();
         RoundLimits {
             is_breaker_open: self.dead_letters.is_breaker_open(),
-            intake_cap: self.intake.cap(),
+            intake_cap: if has_all { 0 } else { self.intake.cap() },
         }
+    }
+
+    /// How many more messages the end of a backfill allows.
+    fn most_wanted(&self) -> usize {
+        let backfill = self.backfill.as_deref();
+        backfill.map_or(usize::MAX, Backfill::wanted)
+    }
+
+    fn messages_in_memory(&self) -> usize {
+        let Load { batches, parked } = self.in_hand.usage();
+        batches.messages + parked.messages
     }
 
     /// Waits for the next event and handles it. Cancel-safe.
@@ -250,6 +293,7 @@ impl Runner {
                     self.accept_response(response)?;
                 }
             }
+            Some(checked) = OptionFuture::from(self.backfill.as_deref_mut().map(Backfill::next_event)) => checked?,
             Some(ended) = self.background.join_next() => {
                 ended.map_err(|error| RunError::task_failed(&error))?;
                 return Err(RunError::Bug("a background task ended".into()));
@@ -271,14 +315,18 @@ impl Runner {
 
     /// Updates readiness, and returns how much can be pulled.
     fn update_flow(&mut self) -> Budget {
-        self.flow_control.update(&View {
+        let budget = self.flow_control.update(&View {
             intake: &self.intake,
             output: &self.output,
             dead_letters: &self.dead_letters,
             settler: &self.settler,
             monitor: &self.monitor,
             in_hand: &self.in_hand,
-        })
+        });
+        Budget {
+            messages: budget.messages.min(self.most_wanted()),
+            ..budget
+        }
     }
 
     /// Empties the budget while another pipeline on probation has its turn.
@@ -307,9 +355,15 @@ impl Runner {
             self.output
                 .next_wake(self.round_limits(), self.dead_letters.next_trial(), now);
         let of_monitor = self.monitor.next_wake().filter(|wake| *wake > now);
+        let of_backfill = self
+            .backfill
+            .as_ref()
+            .filter(|_| self.binding.get().is_some())
+            .and_then(|backfill| backfill.next_check(self.messages_in_memory(), now));
         of_output
             .into_iter()
             .chain(of_monitor)
+            .chain(of_backfill)
             .fold(now + TICK, Instant::min)
     }
 
@@ -318,6 +372,10 @@ impl Runner {
         if !deliveries.is_empty() {
             self.monitor.note_progress(now);
         }
+        let deliveries = match &mut self.backfill {
+            Some(backfill) => backfill.select(deliveries, now),
+            None => deliveries,
+        };
         self.intake.accept(deliveries, &mut self.output, now);
     }
 
@@ -404,6 +462,16 @@ impl Runner {
             .start_due_probe(self.dead_letters.is_breaker_open(), now);
         self.ask_whether_others_pull(now);
         self.monitor.request_if_due(now);
+        if self.backfill.is_some() {
+            self.check_backfill();
+        }
+    }
+
+    fn check_backfill(&mut self) {
+        let (in_memory, open_pulls) = (self.messages_in_memory(), self.intake.open_pulls());
+        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.binding.get()) {
+            backfill.check_if_due(bound, in_memory, open_pulls);
+        }
     }
 
     // Handing messages over to other daemons

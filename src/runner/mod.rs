@@ -15,6 +15,7 @@
 //! there and are written, and the next [`Binding`] settles them.
 
 mod attempts;
+mod backfill;
 mod binding;
 mod dead_letters;
 mod delays;

@@ -26,6 +26,7 @@ pub mod object_store;
 pub mod postgres;
 mod registry;
 mod settings;
+mod shorthand;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
@@ -37,6 +38,7 @@ pub(crate) use kit::web::plain_client;
 pub use settings::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RowValue, SinkSettings,
 };
+pub use shorthand::{Address, Destination, Shorthand};
 
 #[doc(hidden)]
 pub use crate::old_paths::sinks::*;

@@ -59,6 +59,12 @@ macro_rules! sinks {
                 }
             }
 
+            /// The name and the form of each sink that `--to` can name.
+            pub(crate) fn shorthands(&self) -> Vec<(&'static str, Shorthand)> {
+                let all = [$($(#[$condition])* (stringify!($name), self.$name.shorthand()),)*];
+                all.into_iter().filter_map(|(name, shorthand)| Some((name, shorthand?))).collect()
+            }
+
             /// The settings of the chosen sink, to change them.
             pub fn chosen_mut(&mut self) -> &mut dyn SinkSettings {
                 match self.kind {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::shorthand::Shorthand;
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
@@ -24,6 +25,11 @@ pub trait SinkSettings: Send + Sync {
 
     /// Where records go, as the end of a sentence: `below /data/orders`, `into table orders`. Without secrets.
     fn destination(&self) -> String;
+
+    /// How `jetsink run --to` names this sink. `None`: only a configuration can choose it.
+    fn shorthand(&self) -> Option<Shorthand> {
+        None
+    }
 
     /// Defaults of `[delivery]` that suit this sink. Written values win.
     fn batch_defaults(&self) -> BatchDefaults {

@@ -15,6 +15,8 @@ use super::Counter;
 const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Bytes that a pipe takes without blocking if it takes any.
 const AT_ONCE: usize = 4096;
+/// Moves to the start of the line on a terminal, and erases the line.
+const ERASE_LINE: &[u8] = b"\r\x1b[2K";
 
 /// Writes whole lines. A line that the reader does not take is dropped and counted.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ struct Outlet<W> {
     left_out: u64,
     /// Only a part of the last line was written.
     is_torn: bool,
+    /// The last line of the terminal can show a progress bar.
+    erases_line: bool,
 }
 
 impl<W> Clone for LogWriter<W> {
@@ -48,15 +52,26 @@ impl<W: Write + AsFd> LogWriter<W> {
                 to,
                 left_out: 0,
                 is_torn: false,
+                erases_line: false,
             })),
             left_out,
         }
     }
 
+    /// For a terminal: each line replaces a progress bar, which is then drawn again below it.
+    pub(super) fn erase_progress(&self) {
+        self.outlet.lock().erases_line = true;
+    }
+
     /// Writes the line. Returns how many were dropped before it.
     fn put(&self, line: &[u8]) -> io::Result<u64> {
         let mut outlet = self.outlet.lock();
-        if outlet.write(line)? {
+        let is_written = if outlet.erases_line {
+            outlet.write(&[ERASE_LINE, line].concat())?
+        } else {
+            outlet.write(line)?
+        };
+        if is_written {
             return Ok(std::mem::take(&mut outlet.left_out));
         }
         outlet.left_out += 1;

@@ -32,6 +32,9 @@ pub enum LogsError {
 /// See [`LogsError`].
 pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsError> {
     let writer = LogWriter::new(std::io::stderr(), left_out);
+    if settings.format == LogFormat::Text && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        writer.erase_progress();
+    }
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter(&settings.filter)?)
         .with_writer(writer.clone())

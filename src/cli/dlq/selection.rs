@@ -11,12 +11,13 @@ use super::Failure;
 use super::durables::Durables;
 use super::letters::Letters;
 use super::session::Session;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::Timestamp;
 use crate::base::reason::{ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
+use crate::cli::flags::parse_time as time;
 use crate::cli::output;
-use crate::config::{nearest, parse_duration};
+use crate::config::nearest;
 use crate::dead_letter::Summary;
 use crate::message::envelope::Headers;
 
@@ -269,20 +270,6 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     }
 }
 
-/// RFC 3339, or an age.
-fn time(text: &str) -> Result<Timestamp, String> {
-    if let Ok(at) = text.parse::<jiff::Timestamp>() {
-        return i64::try_from(at.as_nanosecond())
-            .map(Timestamp)
-            .map_err(|_| "the time is out of range".into());
-    }
-    let age = parse_duration(text).map_err(|error| {
-        format!("neither a time such as 2026-11-30T22:36:27Z nor an age such as 2h: {error}")
-    })?;
-    let age = i64::try_from(age.as_nanos()).unwrap_or(i64::MAX);
-    Ok(Timestamp(SystemClock.now().0.saturating_sub(age)))
-}
-
 fn header(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
@@ -291,6 +278,7 @@ fn header(text: &str) -> Result<(String, String), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::clock::{Clock as _, SystemClock};
 
     fn summary() -> Summary {
         Summary {

@@ -69,6 +69,12 @@ pub fn apply_urls(urls: &str, settings: &mut ConnectionSettings) -> Result<(), N
     Ok(())
 }
 
+/// The context that `nats context select` has chosen.
+pub(crate) fn selected_context() -> Option<String> {
+    let name = std::fs::read_to_string(directory()?.with_extension("txt")).ok()?;
+    Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+}
+
 fn directory() -> Option<PathBuf> {
     let set = |variable| {
         std::env::var_os(variable)

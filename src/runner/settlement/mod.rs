@@ -24,8 +24,8 @@ use super::settings::DeliverySettings;
 use super::work::Work;
 use crate::base::clock::{Clock, Timestamp};
 use crate::delivery::{
-    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, SkipProof,
-    Skipped,
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
+    SkipProof, Skipped,
 };
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
@@ -265,6 +265,11 @@ impl Settler {
             self.sender.release(naks).await;
         }
         kept
+    }
+
+    /// Gives back deliveries that were never taken into memory.
+    pub(super) async fn release(&self, naks: Vec<Settlement>) {
+        self.sender.release(naks).await;
     }
 
     /// Takes the history of a message that was given back and has come again.

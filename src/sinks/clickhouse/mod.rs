@@ -9,6 +9,7 @@ mod row;
 mod schema;
 mod session;
 mod settings;
+mod shorthand;
 mod types;
 mod views;
 

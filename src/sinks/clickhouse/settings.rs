@@ -20,7 +20,7 @@ use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, Shorthand, SinkSettings};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -141,6 +141,10 @@ impl SinkSettings for ClickhouseSettings {
             linger: Some(Span(Duration::from_secs(1))),
             ..BatchDefaults::default()
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

@@ -22,6 +22,7 @@ mod rotation;
 mod segment;
 mod segments;
 mod settings;
+mod shorthand;
 mod strays;
 
 #[cfg(test)]

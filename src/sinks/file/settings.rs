@@ -14,7 +14,9 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Shorthand, SinkSettings,
+};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
@@ -117,6 +119,10 @@ impl SinkSettings for FileSettings {
             batch_size: Some(1250),
             ..BatchDefaults::default()
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

@@ -10,6 +10,7 @@ mod request;
 mod response;
 mod secrets;
 mod settings;
+mod shorthand;
 mod url;
 
 use std::time::Duration;

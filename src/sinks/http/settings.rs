@@ -21,7 +21,7 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
 
 /// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -228,6 +228,10 @@ impl SinkSettings for HttpSettings {
             },
             Batching::Ndjson | Batching::JsonArray => BatchDefaults::default(),
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

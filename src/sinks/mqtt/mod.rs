@@ -14,6 +14,7 @@ mod reason;
 mod reconnects;
 mod session;
 mod settings;
+mod shorthand;
 mod suspects;
 mod topic;
 mod transport;

@@ -21,7 +21,9 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Shorthand, SinkSettings,
+};
 
 /// The default client id, without the instance at its end.
 const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
@@ -285,6 +287,10 @@ impl SinkSettings for MqttSettings {
             batch_size: Some(2000),
             ..BatchDefaults::default()
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

@@ -5,6 +5,7 @@
 
 mod copy;
 mod settings;
+mod shorthand;
 mod target;
 
 use std::collections::BTreeMap;

@@ -22,7 +22,7 @@ use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -169,6 +169,10 @@ impl SinkSettings for NatsSettings {
             "add sink.nats.servers, or remove the credentials: without servers those of [nats] count",
         );
         checks.needs_bodies("subject", "sink.type = \"file\"");
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

@@ -11,6 +11,7 @@ mod name;
 mod parquet;
 mod provider;
 mod settings;
+mod shorthand;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -27,7 +27,9 @@ use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Partition, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, Partition, Shorthand, SinkSettings,
+};
 
 /// The folders of a table for DuckDB, Athena, Trino and Spark.
 const HOURS: &str = "dt={timestamp:%Y-%m-%d}/hour={timestamp:%H}";
@@ -301,6 +303,10 @@ impl SinkSettings for ObjectStoreSettings {
         );
         self.partition.check(checks);
         self.warn_of_hidden_columns(checks);
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

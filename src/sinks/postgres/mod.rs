@@ -12,6 +12,7 @@ mod schema;
 mod server;
 mod session;
 mod settings;
+mod shorthand;
 mod ssl_mode;
 mod types;
 

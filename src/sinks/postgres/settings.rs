@@ -20,7 +20,7 @@ use crate::message::record::Record;
 use crate::sinks::kit::table::{Layout, TableSettings, TableSink, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, Shorthand, SinkSettings};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -114,6 +114,10 @@ impl SinkSettings for PostgresSettings {
             batch_size: Some(2000),
             ..BatchDefaults::default()
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

@@ -4,6 +4,7 @@ mod connection;
 mod faults;
 mod insert;
 mod settings;
+mod shorthand;
 mod types;
 
 use std::sync::Arc;

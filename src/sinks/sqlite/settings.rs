@@ -21,7 +21,7 @@ use crate::sinks::kit::table::{
     Dialect, Layout, Repertoire, Table, TableSettings, TableSink, TextRules, nullable_warning,
     quoted,
 };
-use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings};
+use crate::sinks::{DestinationCheck, OpenError, RowValue, Shorthand, SinkSettings};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -154,6 +154,10 @@ impl SinkSettings for SqliteSettings {
             "write the path of a database file",
         );
         self.table.check(checks);
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

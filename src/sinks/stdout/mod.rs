@@ -3,6 +3,7 @@
 //! A record counts as stored when its line was written to the pipe. jetsink cannot know what the reader does with it.
 
 mod settings;
+mod shorthand;
 
 use std::fmt;
 use std::fs::File;

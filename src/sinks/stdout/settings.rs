@@ -11,7 +11,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
-use crate::sinks::{OpenError, SinkSettings};
+use crate::sinks::{OpenError, Shorthand, SinkSettings};
 
 /// Writes each message to standard output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -29,6 +29,10 @@ impl SinkSettings for StdoutSettings {
         if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {

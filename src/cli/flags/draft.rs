@@ -1,0 +1,196 @@
+//! The configuration that the flags stand for.
+
+use std::process::ExitCode;
+
+use sha2::{Digest as _, Sha256};
+
+use super::PipelineFlags;
+use super::server::{Secrets, Server};
+use super::text::Text;
+use crate::base::clock::Timestamp;
+use crate::base::value::{Url, Wrong};
+use crate::cli::output::quoted;
+use crate::cli::{EXIT_CONFIG, fail};
+use crate::sinks::{Address, Destination};
+
+/// How much of the digest the name of a durable has.
+const DIGEST_BYTES: usize = 6;
+
+/// Where a new durable starts, if not at the first message.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Start {
+    Sequence(i64),
+    Time(Timestamp),
+}
+
+/// A pipeline as the flags describe it. It has not been checked yet.
+pub(in crate::cli) struct Draft {
+    server: Server,
+    stream: String,
+    durable: String,
+    pub(super) is_durable_derived: bool,
+    /// Otherwise the daemon's guards for a first run apply.
+    may_always_create: bool,
+    subjects: Vec<String>,
+    pub(super) start: Option<Start>,
+    sink: &'static str,
+    destination: Destination,
+    dead_letter: String,
+    admin: Option<String>,
+}
+
+impl Draft {
+    pub(super) fn new(flags: &PipelineFlags, stream: &str, to: &Url) -> Result<Self, ExitCode> {
+        let plain_name = plain_name(stream);
+        let table = flags.table.as_deref().unwrap_or(&plain_name);
+        let refuse = |Wrong { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
+        let (sink, destination) = Address::new(to.expose(), table).resolve().map_err(refuse)?;
+        if flags.table.is_some() && !destination.keys().iter().any(|(key, _)| *key == "table") {
+            let text = format!("--table: the {sink} sink has no tables; remove the flag");
+            return Err(fail(EXIT_CONFIG, &text));
+        }
+        let mut subjects = flags.subject.clone();
+        subjects.sort();
+        subjects.dedup();
+        let derived = || durable_name(stream, &subjects, sink, &destination);
+        let from_sequence = flags.from_sequence.map(Start::Sequence);
+        Ok(Self {
+            server: Server::new(&flags.server),
+            stream: stream.to_owned(),
+            durable: flags.durable.clone().unwrap_or_else(derived),
+            is_durable_derived: flags.durable.is_none(),
+            may_always_create: true,
+            subjects,
+            start: flags.since.map(Start::Time).or(from_sequence),
+            sink,
+            destination,
+            dead_letter: flags
+                .dead_letter
+                .clone()
+                .unwrap_or_else(|| format!("dlq.{plain_name}")),
+            admin: flags.admin.clone(),
+        })
+    }
+
+    /// Notes that the stream could not be read. It can be a work queue, whose messages a derived
+    /// durable must not take.
+    pub(in crate::cli) const fn distrust_stream(&mut self) {
+        self.may_always_create = !self.is_durable_derived;
+    }
+
+    /// The configuration for this process, with the secrets of the flags.
+    pub(in crate::cli) fn for_run(&self) -> Text {
+        self.write(Secrets::Inline, true)
+    }
+
+    /// The same for a server without a dead-letter stream: rejected messages stay on their stream.
+    pub(in crate::cli) fn for_run_without_dead_letters(&self) -> Text {
+        self.write(Secrets::Inline, false)
+    }
+
+    /// The configuration for a file, without secrets.
+    pub(in crate::cli) fn for_file(&self) -> Text {
+        self.write(Secrets::InVariables, true)
+    }
+
+    fn write(&self, secrets: Secrets, has_dead_letters: bool) -> Text {
+        let mut text = Text::default();
+        text.comment("A pipeline of jetsink. `jetsink show-config` lists every setting.");
+        self.server.write(&mut text, secrets);
+        self.write_consumer(&mut text);
+        if has_dead_letters {
+            text.section("dead_letter");
+            text.comment("Rejected messages go here. `jetsink dlq init` creates their stream.");
+            text.set("--dead-letter", "subject", self.dead_letter.as_str());
+        }
+        self.write_sink(&mut text, secrets);
+        text.section("admin");
+        text.comment("For `jetsink status`, the status page and metrics.");
+        match &self.admin {
+            Some(address) => text.set("--admin", "listen", address.as_str()),
+            None => text.comment("listen = \"127.0.0.1:9464\""),
+        }
+        text
+    }
+
+    fn write_consumer(&self, text: &mut Text) {
+        text.section("consumer");
+        text.set("--stream", "stream", self.stream.as_str());
+        text.comment("The server keeps the position under this name. A new name starts anew.");
+        text.set("--durable", "durable", self.durable.as_str());
+        if self.may_always_create {
+            text.set("--durable", "mode", "create_if_missing");
+        }
+        if !self.subjects.is_empty() {
+            text.set("--subject", "filter_subjects", self.subjects.clone());
+        }
+        match self.start {
+            Some(Start::Sequence(sequence)) => {
+                text.set("--from-sequence", "deliver_policy", "start_sequence");
+                text.set("--from-sequence", "start_sequence", sequence);
+            }
+            Some(Start::Time(time)) => {
+                text.set("--since", "deliver_policy", "start_time");
+                text.set("--since", "start_time", time.rfc3339());
+            }
+            None => {}
+        }
+    }
+
+    fn write_sink(&self, text: &mut Text, secrets: Secrets) {
+        text.section("sink");
+        text.set("--to", "type", self.sink);
+        let keys = match secrets {
+            Secrets::Inline => self.destination.keys(),
+            Secrets::InVariables => self.destination.keys_without_secrets(),
+        };
+        if !keys.is_empty() {
+            text.section(&format!("sink.{}", self.sink));
+        }
+        for (key, value) in keys {
+            let flag = if key == "table" { "--table" } else { "--to" };
+            text.set(flag, key, value);
+        }
+    }
+
+    /// A `jetsink dlq` command for the same server, on a line of its own and ready for a shell.
+    pub(in crate::cli) fn dlq_command(&self, action: &str, flags: &[(&str, String)]) -> String {
+        let mut command = format!("  jetsink dlq {action}");
+        for (flag, value) in flags.iter().chain(&self.server.dlq_flags()) {
+            command.push_str(&format!(" {flag} {}", shell_word(value)));
+        }
+        if self.server.has_secret_in_flag() {
+            command.push_str("  # with NATS_URL set to the value of --server");
+        }
+        command + "\n"
+    }
+}
+
+/// Quotes a text only if a shell needs it.
+pub(in crate::cli) fn shell_word(text: &str) -> String {
+    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_./:,".contains(sign);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        quoted(text)
+    }
+}
+
+/// The name of a stream, fit for a table and for a token of a subject.
+fn plain_name(stream: &str) -> String {
+    stream
+        .to_lowercase()
+        .replace(|sign: char| !sign.is_alphanumeric(), "_")
+}
+
+/// Users rely on this name across releases: another one would deliver the whole stream again.
+fn durable_name(stream: &str, subjects: &[String], sink: &str, to: &Destination) -> String {
+    let parts = [stream, &subjects.join(" "), sink, to.identity()];
+    let digest = Sha256::digest(parts.join("\n"));
+    let digest: String = digest
+        .iter()
+        .take(DIGEST_BYTES)
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    format!("{sink}-{digest}")
+}

@@ -1,0 +1,104 @@
+//! A pipeline that flags describe instead of a file: `jetsink run --to` and `jetsink init`.
+//!
+//! The flags become the text of a configuration, which is then loaded like any file. So both
+//! commands mean the same by them, and no check exists twice.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `server` | the flags for the connection, and the choice of the context |
+//! | `draft` | the configuration that the flags stand for |
+//! | `survey` | asks the server what the flags cannot say |
+//! | `text` | writes a configuration, and names the flag behind a wrong key |
+
+mod draft;
+mod server;
+mod survey;
+mod text;
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+pub(super) use self::draft::{Draft, shell_word};
+use self::server::ServerFlags;
+pub(super) use self::survey::{Survey, SurveyError};
+use super::fail;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::value::Url;
+use crate::config::parse_duration;
+
+/// The exit code of clap for wrong usage.
+pub(super) const EXIT_USAGE: u8 = 2;
+
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Without a file")]
+pub(super) struct PipelineFlags {
+    /// The stream to read
+    #[arg(long, value_name = "NAME")]
+    stream: Option<String>,
+    /// Where messages go: a folder, sqlite:FILE, postgres://…, clickhouse://…, s3://…, gs://…,
+    /// az://…, https://…, mqtt://…, stream:NAME/SUBJECT, or - for standard output
+    #[arg(long, value_name = "DESTINATION")]
+    to: Option<Url>,
+    /// The table in a database; without it the name of the stream in lower case
+    #[arg(long, value_name = "NAME")]
+    table: Option<String>,
+    /// Only messages with this subject; wildcards are allowed, and the flag can be repeated
+    #[arg(long, value_name = "SUBJECT", visible_alias = "filter")]
+    subject: Vec<String>,
+    /// The durable consumer; without it a name derived from stream, subjects and destination
+    #[arg(long, value_name = "NAME")]
+    durable: Option<String>,
+    /// Start a new durable at a time such as 2026-11-30T00:00:00Z, or an age such as 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<Timestamp>,
+    /// Start a new durable at this stream sequence
+    #[arg(long, value_name = "SEQUENCE", conflicts_with = "since", value_parser = clap::value_parser!(i64).range(1..))]
+    from_sequence: Option<i64>,
+    /// The subject of dead letters; without it dlq. and the name of the stream in lower case
+    #[arg(long, value_name = "SUBJECT")]
+    dead_letter: Option<String>,
+    /// Serve status and metrics at an address such as 127.0.0.1:9464; without it nothing listens
+    #[arg(long, value_name = "ADDRESS")]
+    admin: Option<String>,
+    /// clap would quote an unexpected word, which is often a URL with its password.
+    #[arg(hide = true)]
+    stray: Vec<Url>,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl PipelineFlags {
+    /// The pipeline that the flags describe. `None` if none of them is given.
+    ///
+    /// # Errors
+    /// The problem has been reported.
+    pub(super) fn draft(&self) -> Result<Option<Draft>, ExitCode> {
+        let usage = |text| Err(fail(EXIT_USAGE, text));
+        match (&self.stream, &self.to) {
+            _ if !self.stray.is_empty() => {
+                usage("unexpected argument: name a destination by --to, and a configuration by -c")
+            }
+            (Some(stream), Some(to)) => Draft::new(self, stream, to).map(Some),
+            (None, None) if *self == Self::default() => Ok(None),
+            _ => usage(
+                "a pipeline without a file needs both --stream and --to; with a file, set its keys \
+                 instead of these flags",
+            ),
+        }
+    }
+}
+
+/// A time with its offset, or an age.
+pub(super) fn parse_time(text: &str) -> Result<Timestamp, String> {
+    if let Ok(at) = text.parse::<jiff::Timestamp>() {
+        return i64::try_from(at.as_nanosecond())
+            .map(Timestamp)
+            .map_err(|_| "the time is out of range".into());
+    }
+    let age = parse_duration(text).map_err(|error| {
+        format!("neither a time such as 2026-11-30T22:36:27Z nor an age such as 2h: {error}")
+    })?;
+    let age = i64::try_from(age.as_nanos()).unwrap_or(i64::MAX);
+    Ok(Timestamp(SystemClock.now().0.saturating_sub(age)))
+}

@@ -1,0 +1,138 @@
+//! Asks the server what the flags cannot say: whether the stream allows a derived durable, whether
+//! the durable exists, and which stream takes dead letters. Changes nothing there.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize as _;
+
+use super::draft::{Draft, Start};
+use crate::base::error::chain;
+use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
+use crate::config::Settings;
+use crate::jetstream::api::{ConsumerConfig, StreamConfig, nanoseconds};
+use crate::nats::{
+    BindMode, Connection, ConsumerSettings, FactsReader, NatsError, find_capturing_stream,
+    stream_configuration,
+};
+use crate::pipeline::plan;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the server says about the pipeline of a draft.
+#[derive(Debug)]
+pub(in crate::cli) struct Survey {
+    pub(in crate::cli) stream: StreamConfig,
+    /// `None` if the durable does not exist yet.
+    pub(in crate::cli) durable: Option<ConsumerConfig>,
+    pub(in crate::cli) dead_letter_subject: String,
+    /// The stream that captures that subject.
+    pub(in crate::cli) dead_letter_stream: Option<String>,
+}
+
+/// Why there is no survey.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::cli) enum SurveyError {
+    #[error(transparent)]
+    Server(#[from] NatsError),
+    #[error(
+        "stream {0} is a work queue: what jetsink stores is taken off the stream, and no other \
+         consumer gets it. If that is what you want, name the durable by --durable"
+    )]
+    WorkQueue(String),
+    #[error(
+        "durable {0} exists and has another start, so --since or --from-sequence would have no \
+         effect. Leave the flag out to continue at its position, or name a new durable by --durable"
+    )]
+    OtherStart(String),
+}
+
+impl SurveyError {
+    /// Reports it, and returns the exit code.
+    pub(in crate::cli) fn report(&self) -> ExitCode {
+        let code = match self {
+            Self::Server(error) if !error.is_configuration() => EXIT_UNAVAILABLE,
+            Self::Server(_) | Self::WorkQueue(_) | Self::OtherStart(_) => EXIT_CONFIG,
+        };
+        let hint = if matches!(self, Self::Server(NatsError::Connect(_))) {
+            " (without a file: by the flags of the same meaning, such as --server or --context)"
+        } else {
+            ""
+        };
+        fail(code, &format!("{}{hint}", chain(self)))
+    }
+}
+
+impl Draft {
+    /// Checks the flags, and compares them with the server.
+    ///
+    /// # Errors
+    /// The flags are not valid. The problems have been reported.
+    pub(in crate::cli) fn survey(&mut self) -> Result<Result<Survey, SurveyError>, ExitCode> {
+        let mut settings = self.for_run().load()?.settings;
+        let survey = block_on(Box::pin(async {
+            let connection = connect(&mut settings, "setup", Arc::new(())).await?;
+            let survey = Survey::read(&connection, &settings).await;
+            connection.close(CLOSE_TIMEOUT).await;
+            survey
+        }))?;
+        Ok(match survey {
+            Ok(survey) => self.adapt(&survey, &settings.consumer).map(|()| survey),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    fn adapt(&mut self, survey: &Survey, consumer: &ConsumerSettings) -> Result<(), SurveyError> {
+        if survey.stream.is_work_queue() && self.is_durable_derived {
+            return Err(SurveyError::WorkQueue(consumer.stream.clone()));
+        }
+        if let (Some(durable), Some(start)) = (&survey.durable, self.start) {
+            if !has_start(durable, start) {
+                return Err(SurveyError::OtherStart(consumer.durable.clone()));
+            }
+            self.start = None;
+        }
+        Ok(())
+    }
+}
+
+/// An earlier time counts too: `--since 2h` means a later time each time that it is repeated.
+fn has_start(durable: &ConsumerConfig, start: Start) -> bool {
+    match start {
+        Start::Sequence(sequence) => durable.opt_start_seq == Some(sequence.unsigned_abs()),
+        Start::Time(time) => {
+            let started = durable.opt_start_time.as_deref();
+            started.is_some_and(|started| nanoseconds(started) <= time.0)
+        }
+    }
+}
+
+impl Survey {
+    async fn read(connection: &Connection, settings: &Settings) -> Result<Self, NatsError> {
+        let name = &settings.consumer.stream;
+        let stream = stream_configuration(connection, name)
+            .await?
+            .ok_or_else(|| NatsError::no_stream(name))?;
+        let stream = StreamConfig::deserialize(stream).map_err(|error| {
+            NatsError::Settings(format!("stream {name} cannot be read: {error}"))
+        })?;
+        let only_bind = ConsumerSettings {
+            mode: BindMode::Bind,
+            ..settings.consumer.clone()
+        };
+        let facts = FactsReader::new(connection, settings.connection.request_timeout)
+            .read_durable(&only_bind, &plan(settings))
+            .await;
+        let letters = settings.dead_letter.as_ref();
+        let subject = letters.map(|letters| letters.subject.clone());
+        let subject = subject.unwrap_or_default();
+        let capturing = find_capturing_stream(connection, &subject).await?;
+        Ok(Self {
+            stream,
+            durable: facts.durable.found().map(|durable| durable.config.clone()),
+            dead_letter_subject: subject,
+            dead_letter_stream: capturing.filter(|capturing| capturing != name),
+        })
+    }
+}

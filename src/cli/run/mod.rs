@@ -1,0 +1,54 @@
+//! `jetsink run`: with a configuration or with flags, until a signal or as a backfill.
+
+mod backfill;
+mod without_file;
+
+use clap::{ArgGroup, Args};
+
+use self::backfill::EndFlags;
+use super::flags::{EXIT_USAGE, PipelineFlags};
+use super::{ConfigFile, Done, EXIT_CONFIG, fail};
+use crate::nats::BindMode;
+use crate::pipeline::Until;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    file: ConfigFile,
+    /// The same as consumer.apply = true: with consumer.mode = "reconcile", carry out the plan for the durable at start
+    #[arg(long, conflicts_with = "to")]
+    apply: bool,
+    #[command(flatten)]
+    flags: PipelineFlags,
+    #[command(flatten)]
+    end: EndFlags,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Done {
+    let until = arguments.end.until()?;
+    let (file, mut loaded) = match arguments.flags.draft()? {
+        Some(draft) => (None, without_file::prepare(draft)?),
+        None if arguments.file.is_folder() => return run_folder(arguments, until),
+        None => (Some(arguments.file.config.clone()), arguments.file.load()?),
+    };
+    if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
+        return Err(fail(
+            EXIT_CONFIG,
+            "jetsink run: --apply needs consumer.mode = \"reconcile\"",
+        ));
+    }
+    loaded.settings.consumer.apply |= arguments.apply;
+    Ok(match until {
+        Some(until) => backfill::run(file, loaded, until),
+        None => crate::daemon::run_pipeline(file, loaded, None),
+    })
+}
+
+fn run_folder(arguments: &Arguments, until: Option<Until>) -> Done {
+    if until.is_some() {
+        let text = "a backfill runs one pipeline, and -c names a folder; name one file of it";
+        return Err(fail(EXIT_USAGE, text));
+    }
+    super::folder::run(&arguments.file.config, arguments.apply)
+}

@@ -1,0 +1,86 @@
+//! `jetsink run --stream NAME --to DESTINATION`: says what the flags have led to.
+
+use std::process::ExitCode;
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
+use rustix::process::{Signal, getpid, kill_process};
+
+use crate::cli::flags::{Draft, Survey, shell_word};
+use crate::cli::output;
+use crate::config::{Loaded, Settings};
+
+/// Checks the flags at the server, describes the pipeline on standard error, and loads it.
+pub(super) fn prepare(mut draft: Draft) -> Result<Loaded, ExitCode> {
+    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let text = match survey.dead_letter_stream {
+        Some(_) => draft.for_run(),
+        None => draft.for_run_without_dead_letters(),
+    };
+    let loaded = text.load()?;
+    output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
+    output::to_stderr(&describe_dead_letters(&draft, &survey));
+    if loaded.settings.sink.chosen().writes_to_stdout() {
+        stop_with_reader();
+    }
+    Ok(loaded)
+}
+
+fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
+    let (stream, durable) = (&settings.consumer.stream, &settings.consumer.durable);
+    let server = match &settings.context {
+        Some(context) => format!("context {context}"),
+        None => settings.connection.servers.join(", "),
+    };
+    let destination = settings.sink.chosen().destination();
+    let position = match survey.durable {
+        Some(_) => "exists, so jetsink continues at its position",
+        None => "is new; it keeps the position for the next run",
+    };
+    let mut text = format!(
+        "Writing stream {stream} ({server}) {destination}.\nDurable {durable} {position}.\n"
+    );
+    if survey.stream.retention == "interest" {
+        text.push_str(&format!(
+            "The stream has interest retention, and keeps messages for this durable until you \
+             delete it:\n  nats consumer rm {} {}\n",
+            shell_word(stream),
+            shell_word(durable)
+        ));
+    }
+    text
+}
+
+fn describe_dead_letters(draft: &Draft, survey: &Survey) -> String {
+    let subject = &survey.dead_letter_subject;
+    if let Some(stream) = &survey.dead_letter_stream {
+        let list = draft.dlq_command("ls", &[("--stream", stream.clone())]);
+        return format!("Dead letters go to {subject} in stream {stream}. List them with:\n{list}");
+    }
+    let stream = ("--stream", format!("{}_DLQ", survey.stream.name));
+    let mut flags = vec![stream.clone(), ("--subject", subject.clone())];
+    if survey.stream.num_replicas > 1 {
+        flags.push(("--replicas", survey.stream.num_replicas.to_string()));
+    }
+    format!(
+        "Dead letters go to {subject} once a stream captures it. Until then a rejected message \
+         stays unacknowledged.\nCreate that stream and start jetsink again; the second command \
+         lists dead letters:\n{}{}",
+        draft.dlq_command("init", &flags),
+        draft.dlq_command("ls", &[stream])
+    )
+}
+
+/// Stops gracefully when the reader of standard output has gone, as in `jetsink run … | head`. To
+/// the daemon that is an outage, and it would wait for ever.
+fn stop_with_reader() {
+    let watch = || {
+        let stdout = std::io::stdout();
+        // Without events, only an error or a hangup ends the wait.
+        let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
+        if retry_on_intr(|| poll(&mut watched, None)).is_ok() {
+            let _cannot_fail = kill_process(getpid(), Signal::TERM);
+        }
+    };
+    let _runs_without = std::thread::Builder::new().spawn(watch);
+}

@@ -1,0 +1,244 @@
+//! Ends a run when the messages up to a last one are settled.
+//!
+//! Only the server can say that they are: an earlier process or another daemon can have some of
+//! them. Later messages that arrive are held without their bodies, and given back at the stop.
+//! Given back earlier, they would come again with the next pull.
+
+mod remaining;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::info;
+
+use self::remaining::Remaining;
+use super::binding::{Bound, Durable};
+use super::outcome::RunError;
+use crate::delivery::{Confirm, ConsumerFacts, Lease, Presence, Received, Settlement};
+use crate::message::envelope::Identity;
+
+/// Between two checks while no message is in memory.
+const IDLE_CHECK: Duration = Duration::from_millis(200);
+/// Between two checks otherwise.
+const BUSY_CHECK: Duration = Duration::from_secs(2);
+/// After this time with nothing to do, the log says what the backfill waits for.
+const NOTICE_AFTER: Duration = Duration::from_secs(2);
+
+/// The part of the loop that knows where a backfill ends.
+#[derive(Debug)]
+pub(super) struct Backfill {
+    /// The last message of the range.
+    last: Identity,
+    remaining: Remaining,
+    /// The messages after the range that have arrived.
+    later: BTreeMap<Identity, Later>,
+    /// A third of the ack wait.
+    lease_period: Duration,
+    leases_extended: Instant,
+    /// At most one.
+    checks: JoinSet<Option<Check>>,
+    last_check: Option<Instant>,
+    /// No pull was open when the current check began, and nothing has arrived since.
+    is_quiet: bool,
+    /// When a message of the range last arrived. `None` once the log has said why none does.
+    last_progress: Option<Instant>,
+    is_complete: bool,
+}
+
+#[derive(Debug)]
+struct Later {
+    lease: Lease,
+    nak: Settlement,
+}
+
+/// The result of one request for the state of the durable.
+#[derive(Debug)]
+struct Check {
+    facts: ConsumerFacts,
+    /// Messages of the range that were in memory when it began.
+    in_memory: usize,
+    is_complete: bool,
+}
+
+impl Backfill {
+    pub(super) fn new(last: Identity) -> Self {
+        let now = Instant::now();
+        Self {
+            last,
+            remaining: Remaining::unknown(last.sequence),
+            later: BTreeMap::new(),
+            lease_period: BUSY_CHECK,
+            leases_extended: now,
+            checks: JoinSet::new(),
+            last_check: None,
+            is_quiet: false,
+            last_progress: Some(now),
+            is_complete: false,
+        }
+    }
+
+    /// Forgets what was read through the last binding.
+    pub(super) fn bind(&mut self, durable: &Durable) {
+        self.remaining = Remaining::unknown(self.last.sequence);
+        self.lease_period = durable.ack_wait / 3;
+        self.checks = JoinSet::new();
+        self.last_check = None;
+        if durable.settles_together {
+            // Such a durable is reset when it is bound, so these deliveries no longer exist.
+            self.later.clear();
+        }
+    }
+
+    /// Whether the server has confirmed that the whole range is settled.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// How many messages the open pulls can ask for together.
+    pub(super) fn wanted(&self) -> usize {
+        self.remaining.wanted(Instant::now())
+    }
+
+    /// Returns the deliveries of the range, and holds the others.
+    pub(super) fn select(&mut self, mut deliveries: Vec<Received>, now: Instant) -> Vec<Received> {
+        for received in &deliveries {
+            self.remaining
+                .note_arrival(received.identity().sequence, now);
+            self.is_quiet = false;
+        }
+        // A malformed message would end the connection again, so it gets its dead letter now.
+        let last = self.last.sequence;
+        let is_later = |received: &mut Received| {
+            received.identity().sequence > last && received.verdict().is_none()
+        };
+        for received in deliveries.extract_if(.., is_later) {
+            let (identity, lease) = (received.identity(), received.lease());
+            let nak = received.release(None);
+            self.later.insert(identity, Later { lease, nak });
+        }
+        if !deliveries.is_empty() {
+            self.last_progress = self.last_progress.map(|_| now);
+        }
+        deliveries
+    }
+
+    /// The naks for the messages after the range, in the order of the stream.
+    pub(super) fn take_later(&mut self) -> Vec<Settlement> {
+        let later = std::mem::take(&mut self.later);
+        later.into_values().map(|later| later.nak).collect()
+    }
+
+    /// When the next check is due. `None` while one is in flight.
+    pub(super) fn next_check(&self, in_memory: usize, now: Instant) -> Option<Instant> {
+        let period = if in_memory == 0 {
+            IDLE_CHECK
+        } else {
+            BUSY_CHECK.min(self.lease_period)
+        };
+        let due = self.last_check.map_or(now, |last| last + period);
+        self.checks.is_empty().then_some(due)
+    }
+
+    /// Asks the server whether the range is settled, and extends the leases of later messages.
+    pub(super) fn check_if_due(&mut self, bound: Arc<Bound>, in_memory: usize, open_pulls: usize) {
+        let now = Instant::now();
+        if self.next_check(in_memory, now).is_none_or(|due| due > now) {
+            return;
+        }
+        self.is_quiet = open_pulls == 0;
+        let leases = self.due_leases(now);
+        let (last, later): (_, Vec<_>) = (self.last, self.later.keys().copied().collect());
+        self.checks.spawn(async move {
+            if !leases.is_empty() {
+                let _unconfirmed = bound.acker.extend(leases, Confirm::Nothing).await;
+            }
+            // The monitor makes the same request, and reports its failures.
+            let facts = bound.watch.facts().await.ok()?;
+            let is_complete = in_memory == 0 && is_settled(&bound, &facts, last, later).await;
+            Some(Check {
+                facts,
+                in_memory,
+                is_complete,
+            })
+        });
+    }
+
+    fn due_leases(&mut self, now: Instant) -> Vec<Lease> {
+        if now < self.leases_extended + self.lease_period {
+            return Vec::new();
+        }
+        self.leases_extended = now;
+        let later = self.later.values();
+        later.map(|later| later.lease.clone()).collect()
+    }
+
+    /// Waits until a check ends, and handles its result. Cancel-safe.
+    pub(super) async fn next_event(&mut self) -> Result<(), RunError> {
+        let Some(check) = self.checks.join_next().await else {
+            return std::future::pending().await;
+        };
+        let now = Instant::now();
+        self.last_check = Some(now);
+        if let Some(check) = check.map_err(|error| RunError::task_failed(&error))? {
+            self.accept(&check, now);
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, check: &Check, now: Instant) {
+        self.is_complete |= check.is_complete;
+        if self.is_complete {
+            return;
+        }
+        // Otherwise the numbers include deliveries that are on their way.
+        if self.is_quiet {
+            self.remaining
+                .correct(&check.facts, check.in_memory + self.later.len());
+        }
+        if check.in_memory > 0 {
+            self.last_progress = self.last_progress.map(|_| now);
+            return;
+        }
+        if self.is_quiet {
+            self.remaining.expect_more();
+        }
+        let unsettled = check.facts.ack_pending.saturating_sub(self.later.len());
+        let is_overdue = |last: &mut Instant| unsettled > 0 && now >= *last + NOTICE_AFTER;
+        if self.last_progress.take_if(is_overdue).is_some() {
+            info!(
+                unsettled,
+                ack_wait = ?(self.lease_period * 3),
+                "the backfill waits for messages that an earlier run or another client has not settled; the server delivers them again after the ack wait"
+            );
+        }
+    }
+}
+
+/// Whether the durable has settled all its messages up to `last`, while this process holds `later`.
+async fn is_settled(
+    bound: &Bound,
+    facts: &ConsumerFacts,
+    last: Identity,
+    later: Vec<Identity>,
+) -> bool {
+    if facts.ack_floor >= last.sequence {
+        return true;
+    }
+    // The ack floor stays behind if the stream has removed the last messages of the range, and on
+    // old servers after redeliveries. Then the later messages must be the only unsettled ones.
+    if facts.ack_pending > later.len() {
+        return false;
+    }
+    let is_all_delivered = facts.delivered >= last.sequence
+        || (facts.pending == 0 && bound.watch.presence(vec![last]).await == [Presence::Removed]);
+    if !is_all_delivered {
+        return false;
+    }
+    // The server no longer counts a message that the stream has removed.
+    let presence = bound.watch.presence(later).await;
+    let stored = presence.iter().filter(|found| **found == Presence::Stored);
+    facts.ack_pending == stored.count()
+}

@@ -1,0 +1,57 @@
+//! `--to https://HOST/PATH`.
+
+use url::{Position, Url};
+
+use super::url::UrlError;
+use crate::base::value::Wrong;
+use crate::sinks::{Address, Destination, Shorthand};
+
+/// A query parameter with one of these in its name is taken for a credential.
+const CREDENTIALS: [&str; 8] = [
+    "auth",
+    "code",
+    "credential",
+    "key",
+    "pass",
+    "secret",
+    "sig",
+    "token",
+];
+/// A path segment of this length can be the token of a webhook.
+const TOKEN_LENGTH: usize = 16;
+
+pub(super) const SHORTHAND: Shorthand = Shorthand {
+    form: "https://HOST/PATH",
+    schemes: &["http", "https"],
+    read,
+};
+
+fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+    let url = Url::parse(address.text)
+        .map_err(|_| Wrong::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy()))?;
+    let destination = Destination::new(identity(&url)).with("url", address.text);
+    // An `@` anywhere, since a password with a slash in it is parsed as a path.
+    let may_have_secret = address.text.contains(['@', '?', '#'])
+        || url.path().split('/').any(|part| part.len() >= TOKEN_LENGTH);
+    Ok(if may_have_secret {
+        destination.with_url_in("WEBHOOK_URL")
+    } else {
+        destination
+    })
+}
+
+/// The other parameters can choose the destination, and two destinations must not share a durable.
+fn identity(url: &Url) -> String {
+    let is_credential = |name: &str| {
+        let name = name.to_lowercase();
+        CREDENTIALS.iter().any(|word| name.contains(word))
+    };
+    let mut parts: Vec<_> = url
+        .query_pairs()
+        .filter(|(name, _)| !is_credential(name))
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    parts.sort();
+    let location = &url[Position::BeforeHost..Position::AfterPath];
+    format!("{location}?{}", parts.join("&"))
+}

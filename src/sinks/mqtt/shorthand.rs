@@ -1,0 +1,19 @@
+//! `--to mqtt://HOST`.
+
+use super::settings::Broker;
+use crate::base::value::Wrong;
+use crate::sinks::{Address, Destination, Shorthand};
+
+pub(super) const SHORTHAND: Shorthand = Shorthand {
+    form: "mqtt://HOST (also mqtts://)",
+    schemes: &["mqtt", "mqtts"],
+    read,
+};
+
+fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+    let remedy = "write it like mqtt://host:1883; JETSINK_SINK__MQTT__USER and \
+                  JETSINK_SINK__MQTT__PASSWORD_FILE give a user and a password";
+    let Broker { host, port, .. } = Broker::parse(&address.text.to_owned().into())
+        .map_err(|cause| Wrong::new(cause, remedy))?;
+    Ok(Destination::new(format!("{}:{port}", host.to_lowercase())).with("url", address.text))
+}

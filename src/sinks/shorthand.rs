@@ -1,0 +1,198 @@
+//! A destination in one word, as `--to` takes it: `postgres://…`, `sqlite:orders.db`, `archive`.
+//!
+//! Each sink declares its form in [`SinkSettings::shorthand`](super::SinkSettings::shorthand), and
+//! translates it into keys of its table. The configuration checks these keys like those of a file.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use super::SinkTable;
+use crate::base::input::expand_home;
+use crate::base::value::Wrong;
+
+/// How `--to` names a sink.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Shorthand {
+    /// The form, for a person: `sqlite:FILE`.
+    pub form: &'static str,
+    /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
+    pub schemes: &'static [&'static str],
+    /// Translates an address with one of the schemes. Its errors must not quote the address.
+    pub read: fn(&Address<'_>) -> Result<Destination, Wrong>,
+}
+
+/// What the command line says about the destination.
+#[non_exhaustive]
+pub struct Address<'a> {
+    /// The value of `--to`. It can contain a secret.
+    pub text: &'a str,
+    /// The value of `--table`, or a name made from that of the stream.
+    pub table: &'a str,
+}
+
+/// The keys of a sink that an address stands for.
+#[derive(Clone)]
+pub struct Destination {
+    identity: String,
+    keys: Vec<(&'static str, String)>,
+    secret: Option<UrlSecret>,
+}
+
+/// How a file names a `url` that contains a secret.
+#[derive(Clone)]
+enum UrlSecret {
+    Password {
+        variable: &'static str,
+        url_without: String,
+    },
+    Whole {
+        variable: &'static str,
+    },
+}
+
+impl Destination {
+    /// `identity` names the durable, so it must never change from one release to the next. It is
+    /// equal for two spellings of one destination, differs between destinations, and leaves out
+    /// credentials.
+    #[must_use]
+    pub const fn new(identity: String) -> Self {
+        Self {
+            identity,
+            keys: Vec::new(),
+            secret: None,
+        }
+    }
+
+    /// Sets a key of the sink's table.
+    #[must_use]
+    pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
+        self.keys.push((key, value.into()));
+        self
+    }
+
+    /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.
+    #[must_use]
+    pub fn with_password_in(mut self, variable: &'static str, url_without: String) -> Self {
+        self.secret = Some(UrlSecret::Password {
+            variable,
+            url_without,
+        });
+        self
+    }
+
+    /// Notes that `url` has a secret that no other key can take. A file gets `url_env`.
+    #[must_use]
+    pub fn with_url_in(mut self, variable: &'static str) -> Self {
+        self.secret = Some(UrlSecret::Whole { variable });
+        self
+    }
+
+    pub(crate) fn identity(&self) -> &str {
+        &self.identity
+    }
+
+    /// The keys, with the secrets of the address.
+    pub(crate) fn keys(&self) -> Vec<(&'static str, String)> {
+        self.keys.clone()
+    }
+
+    /// The keys for a file: they name a variable in place of a secret.
+    pub(crate) fn keys_without_secrets(&self) -> Vec<(&'static str, String)> {
+        let mut keys = match &self.secret {
+            None => return self.keys(),
+            Some(UrlSecret::Whole { variable }) => vec![("url_env", (*variable).to_owned())],
+            Some(UrlSecret::Password {
+                variable,
+                url_without,
+            }) => vec![
+                ("url", url_without.clone()),
+                ("password_env", (*variable).to_owned()),
+            ],
+        };
+        keys.extend(self.keys().into_iter().filter(|(key, _)| *key != "url"));
+        keys
+    }
+}
+
+impl<'a> Address<'a> {
+    pub(crate) const fn new(text: &'a str, table: &'a str) -> Self {
+        Self { text, table }
+    }
+
+    /// The name of the sink, and its keys.
+    ///
+    /// # Errors
+    /// No sink of this build has this form, or the sink cannot read the address.
+    pub(crate) fn resolve(&self) -> Result<(&'static str, Destination), Wrong> {
+        let shorthands = SinkTable::default().shorthands();
+        let scheme = self.scheme();
+        let chosen = shorthands
+            .iter()
+            .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
+        let Some((name, shorthand)) = chosen else {
+            let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
+            let remedy = format!(
+                "write one of {}; begin a folder with ./ if its name has a colon or an equals sign",
+                forms.join(", ")
+            );
+            return Err(Wrong::new("names no destination of this build", remedy));
+        };
+        Ok((name, (shorthand.read)(self)?))
+    }
+
+    /// A mistyped URL or a connection string such as `host=db password=…` has a scheme that no sink
+    /// knows. Otherwise it would become the name of a folder, with its password.
+    fn scheme(&self) -> &str {
+        let first = self.text.split('/').next().unwrap_or_default();
+        match first.split_once(':') {
+            Some(("", _)) => first,
+            Some((scheme, _)) => scheme,
+            None if self.text == "-" || first.contains('=') => first,
+            None => "",
+        }
+    }
+
+    /// The text without its scheme, and without the two slashes after it.
+    #[must_use]
+    pub fn rest(&self) -> &str {
+        let after_colon = self.text.strip_prefix(self.scheme());
+        after_colon
+            .and_then(|rest| rest.strip_prefix(':'))
+            .map_or(self.text, |rest| rest.strip_prefix("//").unwrap_or(rest))
+    }
+
+    /// [`rest`](Self::rest) as an absolute path without links, whether it exists yet or not.
+    ///
+    /// # Errors
+    /// It is empty, or the working directory cannot be read.
+    pub fn path(&self) -> Result<String, Wrong> {
+        let path = std::path::absolute(expand_home(Path::new(self.rest())))
+            .map_err(|error| Wrong::new(format!("is not a path: {error}"), "write a path"))?;
+        let mut resolved = PathBuf::new();
+        for component in path.components() {
+            resolved.push(component);
+            if let Ok(existing) = resolved.canonicalize() {
+                resolved = existing;
+            }
+        }
+        resolved
+            .into_os_string()
+            .into_string()
+            .map_err(|_| Wrong::new("leads to a path that is not UTF-8", "choose another path"))
+    }
+}
+
+impl fmt::Debug for Address<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Address").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Destination {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Destination")
+            .finish_non_exhaustive()
+    }
+}
