@@ -32,6 +32,8 @@ mod nats;
 #[cfg(test)]
 mod observability;
 #[cfg(test)]
+mod one_line;
+#[cfg(test)]
 mod outages;
 #[cfg(test)]
 mod preflight;

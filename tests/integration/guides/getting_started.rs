@@ -13,7 +13,8 @@ use crate::harness::{Server, ServerPlan, free_port, skipped};
 const LONG: Duration = Duration::from_secs(240);
 
 /// A text that the output of each of these commands must contain in the end.
-const EXPECTED: [(&str, &str); 5] = [
+const EXPECTED: [(&str, &str); 6] = [
+    ("jetsink run --stream", "Backfill complete: 1 stored"),
     ("jetsink check", "0 refusals, 0 warnings"),
     ("curl", "ready"),
     ("cat archive", r#""payload":{"order":17}"#),
@@ -43,8 +44,8 @@ fn script(page: &str) -> String {
         );
     }
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
-    // The test skips the first block, which builds jetsink and fetches the tools.
-    for line in blocks(page, "sh")[1..]
+    // The first block is a preview of step 3, and the second builds jetsink and fetches the tools.
+    for line in blocks(page, "sh")[2..]
         .iter()
         .flat_map(|block| block.lines())
     {
@@ -60,9 +61,9 @@ fn script(page: &str) -> String {
                 .map_or("", |found| found.1);
             script += &format!("soon {} {}\n", quoted(line), quoted(expected));
         }
-        if line.starts_with("nats stream add") {
+        if line.starts_with("jetsink init") {
             script += &format!(
-                "cat >jetsink.toml <<'TOML'\n{}\nTOML\n",
+                "cat >>jetsink.toml <<'TOML'\n{}\nTOML\n",
                 blocks(page, "toml")[0]
             );
         }
