@@ -71,7 +71,12 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
         let _runs_without = std::thread::Builder::new().spawn_scoped(scope, show);
         crate::daemon::run_pipeline(file, loaded, Some(backfill.clone()))
     });
-    let report = backfill.report().unwrap_or_default();
+    let report = match backfill.report() {
+        Some(report) => report,
+        None if code == ExitCode::SUCCESS => Report::default(),
+        // It could not start, and the last line of the log says why.
+        None => return code,
+    };
     output::to_stderr(&summary(&report, &durable, began.elapsed()));
     if code == ExitCode::SUCCESS && report.outcome != Outcome::Complete {
         return ExitCode::FAILURE;

@@ -12,6 +12,8 @@ use crate::delivery::ConsumerFacts;
 /// Between two single pulls that wait for a redelivery. Until one is due, the server responds to
 /// each with a message after the range.
 const PAUSE: Duration = Duration::from_secs(1);
+/// About how many arrivals the mean gap between their sequences covers.
+const WINDOW: u64 = 16;
 
 /// An estimate, which each arrival lowers and the state of the durable corrects.
 #[derive(Debug)]
@@ -26,7 +28,11 @@ pub(super) struct Remaining {
     elsewhere: u64,
     /// Redeliveries in a row. While they come, the pulls grow.
     streak: u64,
-    last_arrival: Option<Instant>,
+    /// The stream sequence of the latest arrival, and its time.
+    latest: Option<(u64, Instant)>,
+    /// The moving mean of the gap between two arrivals, times [`WINDOW`]. With a filter, only some
+    /// sequences are messages of the durable.
+    gaps: u64,
 }
 
 impl Remaining {
@@ -38,7 +44,8 @@ impl Remaining {
             new: 0,
             elsewhere: 0,
             streak: 0,
-            last_arrival: None,
+            latest: None,
+            gaps: WINDOW,
         }
     }
 
@@ -58,7 +65,10 @@ impl Remaining {
     }
 
     pub(super) fn note_arrival(&mut self, sequence: u64, now: Instant) {
-        self.last_arrival = Some(now);
+        if let Some((before, _)) = self.latest.replace((sequence, now)) {
+            let gap = sequence.saturating_sub(before).max(1);
+            self.gaps = (self.gaps - self.gaps / WINDOW).saturating_add(gap);
+        }
         if sequence > self.delivered.min(self.last) {
             let room = self.last.saturating_sub(sequence);
             self.new = self.new.saturating_sub(1).min(room);
@@ -76,13 +86,20 @@ impl Remaining {
 
     /// How many messages the open pulls can ask for together.
     pub(super) fn wanted(&self, now: Instant) -> usize {
-        let is_pause_over = self.last_arrival.is_none_or(|at| now >= at + PAUSE);
+        let is_pause_over = self.latest.is_none_or(|(_, at)| now >= at + PAUSE);
         let redeliveries = if self.streak > 0 {
             self.streak + 1
         } else {
             u64::from(self.new == 0 && is_pause_over)
         };
         let wanted = self.new.saturating_add(redeliveries.min(self.elsewhere));
-        usize::try_from(wanted).unwrap_or(usize::MAX)
+        usize::try_from(wanted.min(self.likely())).unwrap_or(usize::MAX)
+    }
+
+    /// How many messages follow the latest one in the range, if the gaps stay as they are.
+    fn likely(&self) -> u64 {
+        let position = self.latest.map_or(0, |(sequence, _)| sequence);
+        let sequences = self.last.saturating_sub(position);
+        (sequences.saturating_mul(WINDOW) / self.gaps).max(1)
     }
 }
