@@ -92,6 +92,11 @@ async fn a_mistake_names_its_flag_and_no_secret_and_creates_nothing() {
             assert!(!ran.err.contains("hunter2"), "{}", ran.err);
         }
     }
+    assert_ended(
+        &shell.run("jetsink run -c . --until-end").await,
+        2,
+        "folder",
+    );
     assert_eq!(shell.run("ls").await.text(), "");
     let jobs = shell.client.stream_info("JOBS").await;
     assert_eq!(jobs["state"]["consumer_count"], 0);
