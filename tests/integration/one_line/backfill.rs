@@ -66,7 +66,6 @@ async fn many_small_steps_with_a_filter_bring_no_message_to_the_crash_limit() {
     let none = format!("{line} --subject orders.asia --until-end");
     assert_ended(&shell.run(&none).await, 0, "complete: 0 stored");
 
-    let mut gave_back = false;
     let ends = (0..11).flat_map(|block| [block * 50 + 1, block * 50 + 49]);
     let mut settled = 0;
     for end in ends.chain([600]) {
@@ -74,15 +73,22 @@ async fn many_small_steps_with_a_filter_bring_no_message_to_the_crash_limit() {
         let ran = shell.run(&step).await.fine();
         let expected = (settled + 1..=end).filter(|sequence| (1..=3).contains(&(sequence % 50)));
         assert_eq!(printed(&ran), Vec::from_iter(expected), "{}", ran.err);
-        gave_back |= ran.err.contains("Gave back");
         settled = end;
     }
-    let wide = format!("{line} --subject orders.eu --durable wide");
-    let ran = shell.run(&format!("{wide} --until-sequence 175")).await;
-    assert_eq!(printed(&ran).len(), 12, "{}", ran.err);
-    assert!(gave_back || ran.err.contains("Gave back"), "{}", ran.err);
-    let rest = printed(&shell.run(&format!("{wide} --until-end")).await.fine());
-    assert_eq!((rest.len(), rest[0]), (24, 201));
+
+    // Dense, then a gap just before the end: the last pull brings messages after the range.
+    for (subject, count) in [("orders.eu", 100), ("orders.us", 200), ("orders.eu", 50)] {
+        shell.publish(subject, count).await;
+    }
+    let line = format!("{line} --subject orders.eu");
+    let ran = shell.run(&format!("{line} --until-sequence 901")).await;
+    assert_eq!(
+        printed(&ran.fine()),
+        Vec::from_iter((601..=700).chain([901]))
+    );
+    let rest = shell.run(&format!("{line} --until-end")).await.fine();
+    assert_eq!(printed(&rest), Vec::from_iter(902..=950));
+    assert!(!rest.err.contains("backfill waits"), "{}", rest.err);
 }
 
 #[tokio::test]
