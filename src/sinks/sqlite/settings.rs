@@ -21,7 +21,7 @@ use crate::sinks::kit::table::{
     Dialect, Layout, Repertoire, Replacement, Table, TableSettings, TableSink, TextRules,
     check_tables, nullable_warning, quoted,
 };
-use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
+use crate::sinks::{DestinationCheck, OpenError, RowValue, Shorthand, SinkSettings, TableRows};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -172,6 +172,10 @@ impl SinkSettings for SqliteSettings {
             "write the path of a database file",
         );
         self.table.check(checks);
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
     }
 
     fn destination(&self) -> String {
