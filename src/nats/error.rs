@@ -8,7 +8,7 @@ use crate::jetstream::preflight::NO_JETSTREAM_REMEDY;
 #[derive(Debug, thiserror::Error)]
 pub enum NatsError {
     /// A secret cannot be read.
-    #[error("cannot read a secret for signing in")]
+    #[error("cannot read a secret for authentication")]
     Secret(#[from] SecretError),
     /// A server address, a name or a file is wrong.
     #[error("{0}")]
@@ -113,7 +113,9 @@ pub enum ApiError {
     )]
     NoResponders(String),
     /// No answer came in time. A denied request can look like this too.
-    #[error("no answer on {0} in time; is publishing to it permitted?")]
+    #[error(
+        "no answer on {0} in time: the server is unreachable or busy, or publishing to it is not permitted"
+    )]
     TimedOut(String),
     /// The server denies publishing to the subject.
     #[error("publishing to {0} is denied; grant it (jetsink permissions prints what is needed)")]

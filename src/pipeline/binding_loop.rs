@@ -161,9 +161,6 @@ impl BindingLoop<'_> {
         if !self.binder.was_bound() {
             watch.read_before_first_pull(self.binder.sink()).await;
         }
-        for reason in ENDED_BY_BINDING {
-            self.health.clear(reason);
-        }
         info!(
             stream = self.settings.consumer.stream,
             durable = self.settings.consumer.durable,
@@ -171,6 +168,9 @@ impl BindingLoop<'_> {
             created = consumer.created_now,
             "jetsink has bound the durable and pulls messages"
         );
+        for reason in ENDED_BY_BINDING {
+            self.health.clear(reason);
+        }
         self.state.send_modify(|state| {
             if *state == State::Starting {
                 *state = State::Running;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{debug, info};
 
 use self::binder::CLOSE_TIMEOUT;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
@@ -226,7 +226,7 @@ pub(crate) fn longest_stop(settings: &Settings) -> Duration {
 fn log_checks(gate: &Gate) {
     let absent = gate.absent_checks();
     if !absent.is_empty() {
-        info!(
+        debug!(
             checks = absent.join(", "),
             "these checks are off: messages pass without them"
         );

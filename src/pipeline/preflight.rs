@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::open_sink::sink_of;
 use crate::config::Settings;
@@ -235,6 +235,10 @@ fn log(finding: &Finding) {
     let code = finding.code.as_str();
     let text = finding.text();
     match finding.level {
+        // Every start has these two, and `jetsink check --connect` shows them.
+        Level::Info if matches!(finding.code, Code::StreamState | Code::DurableState) => {
+            debug!(code, "{text}");
+        }
         Level::Info => info!(code, "{text}"),
         Level::Warning => warn!(code, "{text}"),
         Level::Refusal => error!(code, "{text}"),

@@ -1,7 +1,7 @@
 //! Whether the daemon is ready, and why not; and whether its loop makes progress.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -63,6 +63,15 @@ closed_set! {
     }
 }
 
+/// What cannot work without a connection. While there is none, these reasons would be false leads.
+const NEED_A_CONNECTION: [NotReady; 5] = [
+    NotReady::ConsumerUnbound,
+    NotReady::NoQuorum,
+    NotReady::DeadLetterUnavailable,
+    NotReady::AcksUnconfirmed,
+    NotReady::NoProgress,
+];
+
 impl NotReady {
     /// What an operator can do. docs/guides/troubleshooting.md has the same words and more.
     #[must_use]
@@ -120,6 +129,8 @@ pub(crate) struct Standing {
 #[derive(Debug)]
 struct Shared {
     reasons: Mutex<BTreeMap<NotReady, Standing>>,
+    /// The reasons whose beginning is in the log and in `changes`.
+    announced: Mutex<BTreeSet<NotReady>>,
     /// Since when the daemon is ready, or not ready.
     since: Mutex<Timestamp>,
     /// What changed, the oldest first.
@@ -147,8 +158,9 @@ impl Health {
         Self {
             shared: Arc::new(Shared {
                 reasons: Mutex::new(BTreeMap::from([(NotReady::Starting, starting)])),
+                announced: Mutex::default(),
                 since: Mutex::new(now),
-                changes: Mutex::new(VecDeque::from([(now, "jetsink has started".to_owned())])),
+                changes: Mutex::new(VecDeque::from([(now, "started".to_owned())])),
                 warnings: Mutex::default(),
                 born: Instant::now(),
                 progressed: AtomicU64::new(0),
@@ -159,7 +171,7 @@ impl Health {
     }
 
     /// Adds a reason, or replaces its detail. The detail says what was found and what to do, without payloads, header values or
-    /// secrets. It is logged when the reason is new.
+    /// secrets. It is logged when the reason is new, and is no consequence of a lost connection.
     pub fn not_ready(&self, reason: NotReady, detail: impl Into<String>) {
         let detail = detail.into();
         let now = SystemClock.now();
@@ -182,12 +194,23 @@ impl Health {
                 }
             }
         };
-        if before.is_none() {
-            tracing::warn!(reason = reason.as_str(), detail, "not ready");
-            self.changed(format!("not ready, {reason}: {detail}"));
-        } else if before.is_some_and(|before| before != detail) {
+        let is_consequence = NEED_A_CONNECTION.contains(&reason)
+            && self.lock().contains_key(&NotReady::Disconnected);
+        if !is_consequence && self.shared.announced.lock().insert(reason) {
+            self.announce(reason, &detail);
+        } else if before.is_none_or(|before| before != detail) {
             tracing::debug!(reason = reason.as_str(), detail, "still not ready");
         }
+    }
+
+    fn announce(&self, reason: NotReady, detail: &str) {
+        if reason == NotReady::Draining {
+            // Whoever has asked for the stop has logged why.
+            tracing::debug!(reason = reason.as_str(), detail, "not ready");
+        } else {
+            tracing::warn!(reason = reason.as_str(), detail, "not ready");
+        }
+        self.changed(format!("not ready, {reason}: {detail}"));
     }
 
     /// Removes a reason.
@@ -200,16 +223,17 @@ impl Health {
             }
             (was_there, reasons.len())
         };
-        if was_there {
+        if self.shared.announced.lock().remove(&reason) {
             tracing::info!(
                 reason = reason.as_str(),
                 reasons_left = left,
                 "a reason for not being ready has ended"
             );
             self.changed(format!("{reason} has ended"));
-            if left == 0 {
-                tracing::info!("ready");
-            }
+        }
+        if was_there && left == 0 {
+            tracing::info!("ready");
+            self.changed("ready".to_owned());
         }
     }
 
@@ -276,6 +300,9 @@ impl Health {
     /// The reasons with the time since when each one stands.
     pub(crate) fn standing(&self) -> BTreeMap<NotReady, Standing> {
         let mut reasons = self.lock().clone();
+        if reasons.contains_key(&NotReady::Disconnected) {
+            reasons.retain(|reason, _| !NEED_A_CONNECTION.contains(reason));
+        }
         if let Some(since) = self.stands_still_since() {
             // The loop would say the rest.
             let detail = "the main loop has stood still for 30 seconds; restart jetsink".into();
@@ -315,10 +342,12 @@ impl Health {
 
     /// The warnings that stand.
     pub(crate) fn warnings(&self) -> BTreeMap<Warning, Standing> {
+        let is_disconnected = self.lock().contains_key(&NotReady::Disconnected);
         let mut warnings = self.shared.warnings.lock();
         warnings.retain(|_, (_, until)| *until > Instant::now());
         warnings
             .iter()
+            .filter(|(warning, _)| !(is_disconnected && **warning == Warning::StreamUnseen))
             .map(|(warning, (standing, _))| (*warning, standing.clone()))
             .collect()
     }
@@ -382,6 +411,25 @@ mod tests {
         health.clone().clear(NotReady::SinkDown);
         health.clear(NotReady::SinkDown);
         assert!(health.is_ready());
+    }
+
+    #[tokio::test]
+    async fn a_lost_connection_is_one_reason_and_what_outlasts_it_is_another() {
+        let health = Health::new();
+        health.clear(NotReady::Starting);
+        health.not_ready(NotReady::Disconnected, "refused");
+        health.not_ready(NotReady::ConsumerUnbound, "no response");
+        health.warn(Warning::StreamUnseen, "no response".into(), LIVENESS_WINDOW);
+        assert_eq!(
+            health.reasons(),
+            [(NotReady::Disconnected, "refused".to_owned())]
+        );
+        assert!(health.warnings().is_empty());
+        health.clear(NotReady::Disconnected);
+        assert_eq!(
+            health.reasons(),
+            [(NotReady::ConsumerUnbound, "no response".to_owned())]
+        );
     }
 
     #[tokio::test]

@@ -14,6 +14,9 @@ use super::moved_targets;
 use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
 
+/// The log target of the NATS client.
+const CLIENT: &str = "async_nats";
+
 /// Why logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError {
@@ -87,7 +90,11 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
     let moved = directives
         .iter()
         .flat_map(|directive| moved_targets::directives_for(directive));
-    let all: Vec<_> = moved.chain(without_messages(&directives)).collect();
+    let all: Vec<_> = quiet_client(&directives)
+        .into_iter()
+        .chain(moved)
+        .chain(without_messages(&directives))
+        .collect();
     EnvFilter::builder()
         .parse(all.join(","))
         .map_err(|error| LogsError::Filter(error.to_string()))
@@ -106,9 +113,18 @@ fn with_short_level(directive: &str) -> &str {
         .unwrap_or(directive)
 }
 
+/// At `info` the NATS client repeats what jetsink logs about the connection. A filter that names
+/// the client still gets these lines.
+fn quiet_client(directives: &[&str]) -> Option<String> {
+    let is_info = |directive: &&str| directive.eq_ignore_ascii_case("info");
+    directives
+        .iter()
+        .any(is_info)
+        .then(|| format!("{CLIENT}=warn"))
+}
+
 /// At `trace` the NATS client logs whole messages. So jetsink lowers its level to `debug` if the filter asks for more.
 fn without_messages(directives: &[&str]) -> Vec<String> {
-    const CLIENT: &str = "async_nats";
     let mut changed: Vec<_> = directives
         .iter()
         .map(|directive| (*directive).to_owned())

@@ -374,7 +374,7 @@ impl Events {
         let observer = &*self.observer;
         match event {
             Event::Connected => {
-                info!(connection = self.name, "connected");
+                info!(connection = self.name, "connected to NATS");
                 self.rounds.ended();
                 self.reconnect_delay.connected();
                 self.last_word.lock().take();
@@ -417,6 +417,10 @@ impl Events {
             Event::ServerError(error) => {
                 warn!(%error, "the server reports an error");
                 *self.last_word.lock() = Some(error.to_string());
+            }
+            // `Rounds` reports the failed attempts to connect, with their cause.
+            Event::ClientError(error) if error.to_string().ends_with("IO error") => {
+                debug!(%error, "the client reports an error");
             }
             Event::ClientError(error) => {
                 warn!(

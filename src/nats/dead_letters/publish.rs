@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_nats::{HeaderMap, HeaderName, Request, RequestErrorKind};
 use parking_lot::RwLock;
 use tokio::sync::Mutex;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::base::clock::Timestamp;
 use crate::base::reason::Stage;
@@ -86,11 +86,15 @@ impl NatsPublisher {
             std::mem::replace(&mut *stream, Arc::clone(&seen))
         };
         if before.limits != seen.limits {
-            info!(
-                stream = seen.name,
-                limits = seen.limits,
-                "dead letters go to this stream"
-            );
+            let (stream, limits) = (&seen.name, &seen.limits);
+            if before.limits.is_some() && limits.is_some() {
+                info!(
+                    stream,
+                    limits, "the limits of the dead-letter stream have changed"
+                );
+            } else {
+                debug!(stream, limits, "dead letters go to this stream");
+            }
         }
         for warning in seen
             .warnings

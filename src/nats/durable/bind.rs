@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use tracing::info;
+
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds, version};
 use crate::jetstream::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
@@ -135,15 +137,21 @@ pub async fn bind(
         .as_ref()
         .filter(|stream| created_now && stream.state.messages > 0)
     {
-        warnings.push(format!(
-            "durable {} did not exist and was created; it starts as new (deliver_policy: {}): {} of {} messages that stream {} \
-             holds will be delivered. If it was there before, its position is lost",
+        let created = format!(
+            "created durable {} (deliver_policy: {}): {} of {} messages that stream {} holds will be delivered",
             settings.durable,
             server_policy(&info.config),
             info.num_pending,
             stream.state.messages,
             settings.stream
-        ));
+        );
+        if is_another_than(plan.fed_by) {
+            info!("{created}");
+        } else {
+            warnings.push(format!(
+                "{created}. The sink already has messages of this stream, so an earlier durable was deleted"
+            ));
+        }
     }
     let differences = differences(settings, &info.config);
     if !differences.is_empty() {
