@@ -46,6 +46,10 @@ pub trait Source: Send {
     /// messages that other daemons could write. A message on its way comes again after the ack wait.
     fn withdraw(&mut self) {}
 
+    /// Tells the source that jetsink stops and sends no more pulls. The source can then close the
+    /// open ones as soon as the durable is idle. It logs a delivery that this may have cost.
+    fn close_when_idle(&mut self) {}
+
     /// Tells the source that jetsink stops and its last pull has ended. Then acks no longer wait for redeliveries.
     fn finish(&mut self) {}
 

@@ -7,7 +7,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{debug, info};
 
 use super::binding::{Binding, Bound, CurrentBinding};
 use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
@@ -473,7 +473,11 @@ impl Runner {
         self.binding.make_final();
         self.flow_control.begin_stop(why);
         self.update_flow();
-        info!(open_pulls = self.intake.open_pulls(), "{why}");
+        debug!(open_pulls = self.intake.open_pulls(), "{why}");
+        // A redelivery would come after newer messages.
+        if !self.settings.strict {
+            self.intake.close_pulls_when_idle();
+        }
         self.output.skip_routine_probe();
 
         let mut drained = self.drain(deadline, Rejections::MayStay).await?;

@@ -392,6 +392,10 @@ impl Source for IsolatingSource {
         self.source.withdraw();
     }
 
+    fn close_when_idle(&mut self) {
+        self.source.close_when_idle();
+    }
+
     fn finish(&mut self) {
         self.source.finish();
     }

@@ -33,6 +33,8 @@ pub(super) struct Inbox {
     prefix: Arc<str>,
     subscription: Subscriber,
     kept: VecDeque<Frame>,
+    /// The consumer sequence of the last delivery.
+    last_delivery: u64,
 }
 
 impl Inbox {
@@ -48,11 +50,16 @@ impl Inbox {
             prefix,
             subscription,
             kept: VecDeque::new(),
+            last_delivery: 0,
         })
     }
 
     pub(super) fn prefix(&self) -> Arc<str> {
         Arc::clone(&self.prefix)
+    }
+
+    pub(super) const fn last_delivery(&self) -> u64 {
+        self.last_delivery
     }
 
     /// Waits for the next message of the server. Fails when the client is dead.
@@ -77,9 +84,10 @@ impl Inbox {
     }
 
     /// The guard must know every delivery that is in memory, also one that is not read yet: it compares them with the durable.
-    fn note(&self, message: Message) -> Frame {
+    fn note(&mut self, message: Message) -> Frame {
         let facts = message.reply.as_ref().and_then(|reply| reply::parse(reply));
         if let Some(facts) = facts {
+            self.last_delivery = facts.consumer_sequence;
             self.guard.note_delivered(facts);
             if let Some(cumulative) = &self.guard.cumulative {
                 cumulative.arrived(facts);

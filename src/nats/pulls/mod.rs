@@ -3,8 +3,10 @@
 //! [`pull`] has the loop. `inbox` keeps what has arrived, `open_pulls` counts what may still arrive, `pace` delays pulls after a
 //! refusal, and `pin` knows whether another daemon has its turn. `arrivals` reads deliveries, and `meaning` reacts to statuses.
 //! `throughput` sizes the pulls for the link, and `congestion` notices when the link does not carry them.
+//! `closing` ends the pulls early at a stop.
 
 mod arrivals;
+mod closing;
 mod congestion;
 mod inbox;
 mod large;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::closing::Closing;
 use super::congestion::Congestion;
 use super::inbox::{Inbox, dead};
 use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits};
@@ -86,6 +87,7 @@ pub(in crate::nats) struct PullSource {
     denials_seen: u64,
     /// The open pulls have to end.
     withdraws: bool,
+    pub(super) closing: Closing,
 }
 
 impl PullSource {
@@ -153,6 +155,7 @@ impl PullSource {
             connects: connection.connects(),
             denials_seen: 0,
             withdraws: false,
+            closing: Closing::No,
         })
     }
 
@@ -199,6 +202,9 @@ impl PullSource {
             {
                 return answer;
             }
+            if !self.has_doubt && self.continue_closing().await? {
+                return Ok(Vec::new());
+            }
             self.send_pulls(budget).await?;
             self.watch_link();
             self.renew_pin().await?;
@@ -215,6 +221,7 @@ impl PullSource {
                 () = self.bound.connection.denied.since(self.denials_seen, &subjects), if self.pulls.count() > 0 => {
                     return Err(self.denied());
                 }
+                () = self.closing.advance() => {}
                 () = sleep_until(wake) => {
                     if let Some(answer) = self.take_silence() {
                         return answer;
@@ -400,7 +407,7 @@ impl PullSource {
     }
 
     /// How long the server may be silent while a pull is open.
-    fn patience(&self) -> Duration {
+    pub(super) fn patience(&self) -> Duration {
         if self.settings.expires < SHORT {
             SHORT
         } else {
@@ -442,6 +449,10 @@ impl Source for PullSource {
 
     fn withdraw(&mut self) {
         self.withdraws = self.pulls.count() > 0;
+    }
+
+    fn close_when_idle(&mut self) {
+        self.begin_closing();
     }
 
     fn finish(&mut self) {

@@ -181,6 +181,11 @@ impl Intake {
         self.metrics.messages_received.add(counts.clone().count());
         let redeliveries = counts.filter(|count| *count > 1).count();
         self.metrics.redeliveries_received.add(redeliveries);
+        // A delivery knows the backlog better than the last response to CONSUMER.INFO.
+        let mut envelopes = deliveries.iter().map(Received::envelope);
+        if let Some(newest) = envelopes.rfind(|envelope| envelope.consumer_sequence > 0) {
+            self.metrics.consumer_pending.set(newest.pending);
+        }
     }
 
     fn acknowledge_markers(&mut self, markers: Vec<Marker>) {
@@ -274,6 +279,11 @@ impl Intake {
     /// See [`Source::withdraw`].
     pub(super) fn withdraw_pulls(&mut self) {
         self.source.withdraw();
+    }
+
+    /// See [`Source::close_when_idle`].
+    pub(super) fn close_pulls_when_idle(&mut self) {
+        self.source.close_when_idle();
     }
 
     /// See [`Source::stay_pinned`].

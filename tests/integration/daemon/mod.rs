@@ -3,6 +3,7 @@
 mod blocked_stderr;
 mod folder;
 mod graceful_stop;
+mod idle_stop;
 mod pipelines;
 mod reload;
 mod systemd;
