@@ -16,7 +16,7 @@ use super::folder_status::FolderStatus;
 use super::listener::{
     Admin, AdminError, Routes, STANDS_STILL, Shown, html, json, metrics_response, plain, start,
 };
-use super::page::{overview, page};
+use super::page;
 use super::status::Pipeline;
 use crate::telemetry::{Health, Metrics};
 
@@ -74,6 +74,7 @@ impl Pipelines {
 /// See [`AdminError`].
 pub(crate) async fn serve_folder(
     listen: SocketAddr,
+    allowed_hosts: &[String],
     process: Arc<Metrics>,
     pipelines: Pipelines,
     shutdown: CancellationToken,
@@ -91,15 +92,17 @@ pub(crate) async fn serve_folder(
         .with_state(pipelines.clone())
         .route("/metrics", get(show_metrics))
         .with_state((process, pipelines));
-    start(listen, Routes { pages, probes }, shutdown).await
+    start(listen, allowed_hosts, Routes { pages, probes }, shutdown).await
 }
 
 async fn show_overview(State(pipelines): State<Pipelines>) -> Response {
-    html(overview(&pipelines.status()))
+    html(page::overview(&pipelines.status().pipelines))
 }
 
 async fn show_page(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
-    pipelines.respond_for(&name, |shown| html(page(&shown.status())))
+    pipelines.respond_for(&name, |shown| {
+        html(page::pipeline(&shown.status(), Some(&name)))
+    })
 }
 
 async fn show_all_statuses(State(pipelines): State<Pipelines>) -> Response {

@@ -16,10 +16,17 @@ const MOST: usize = 360;
 /// Rates are about this time.
 pub(super) const RECENT: Duration = Duration::from_secs(30);
 
+/// The time between two samples for the current rates.
+const TICK: Duration = Duration::from_secs(1);
+/// The current rates cover this many ticks.
+const CURRENT_TICKS: usize = 5;
+
 /// What the daemon had done and what waited at one time.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
     pub(super) at: Instant,
+    /// Deliveries received since the start.
+    pub(super) received: u64,
     /// Messages that the sink has stored since the start.
     pub(super) stored: u64,
     /// Messages that a transform has skipped since the start.
@@ -42,6 +49,7 @@ impl Sample {
         let waiting = waiting.max(metrics.in_hand_messages.value());
         Self {
             at: Instant::now(),
+            received: metrics.messages_received.value(),
             stored: metrics.messages_committed.value(),
             skipped: metrics.messages_skipped.value(),
             rejected: metrics.messages_rejected.counts_by("reason"),
@@ -58,25 +66,46 @@ impl Sample {
 
 /// The samples, the oldest first.
 #[derive(Debug, Default)]
-pub(super) struct History(Mutex<VecDeque<Sample>>);
+pub(super) struct History {
+    hour: Mutex<VecDeque<Sample>>,
+    seconds: Mutex<VecDeque<Sample>>,
+}
 
 impl History {
     /// Takes samples. Never ends.
     pub(super) async fn keep(self: Arc<Self>, metrics: Arc<Metrics>) {
-        let mut ticks = interval(EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let mut samples = self.0.lock();
-            if samples.len() == MOST {
-                samples.pop_front();
-            }
-            samples.push_back(Sample::now(&metrics));
-        }
+        tokio::join!(
+            sample(&self.hour, EVERY, MOST, &metrics),
+            sample(&self.seconds, TICK, CURRENT_TICKS, &metrics),
+        );
+    }
+
+    /// The sample from which the current rates count.
+    pub(super) fn moments_ago(&self) -> Option<Sample> {
+        self.seconds.lock().front().cloned()
     }
 
     pub(super) fn samples(&self) -> Vec<Sample> {
-        self.0.lock().iter().cloned().collect()
+        self.hour.lock().iter().cloned().collect()
+    }
+}
+
+/// Adds a sample at each interval, and keeps the newest `most`. Never ends.
+async fn sample(
+    samples: &Mutex<VecDeque<Sample>>,
+    every: Duration,
+    most: usize,
+    metrics: &Metrics,
+) {
+    let mut ticks = interval(every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let mut samples = samples.lock();
+        if samples.len() == most {
+            samples.pop_front();
+        }
+        samples.push_back(Sample::now(metrics));
     }
 }
 

@@ -3,17 +3,17 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{RawQuery, Request, State};
-use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
+use axum::extract::{RawQuery, State};
+use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn, map_response};
+use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
@@ -27,9 +27,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::history::History;
-use super::page::page;
 use super::status::{Pipeline, Status};
-use super::trends;
+use super::{hosts, page, trends};
 use crate::telemetry::{Health, Metrics, MetricsError};
 
 /// Log filters name this target, so it does not follow the module path.
@@ -92,7 +91,7 @@ pub(super) struct Shown {
 
 /// The routes of a listener.
 pub(super) struct Routes {
-    /// For people. They refuse requests by a host name.
+    /// For people. They refuse requests by a host name that is not allowed.
     pub(super) pages: Router,
     /// For probes and scrapers.
     pub(super) probes: Router,
@@ -109,6 +108,18 @@ pub async fn serve(
     pipeline: Pipeline,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
+    serve_pipeline(listen, &[], metrics, health, pipeline, shutdown).await
+}
+
+/// Like [`serve`], and the pages can also be asked for by these host names.
+pub(crate) async fn serve_pipeline(
+    listen: SocketAddr,
+    allowed_hosts: &[String],
+    metrics: Arc<Metrics>,
+    health: Health,
+    pipeline: Pipeline,
+    shutdown: CancellationToken,
+) -> Result<Admin, AdminError> {
     let shown = Shown::new(metrics, health, pipeline);
     let pages = Router::new()
         .route("/", get(show_page))
@@ -119,12 +130,13 @@ pub async fn serve(
         .route("/livez", get(show_liveness))
         .route("/readyz", get(show_readiness))
         .with_state(shown);
-    start(listen, Routes { pages, probes }, shutdown).await
+    start(listen, allowed_hosts, Routes { pages, probes }, shutdown).await
 }
 
 /// Binds the address, and serves these routes until `shutdown` is cancelled.
 pub(super) async fn start(
     listen: SocketAddr,
+    allowed_hosts: &[String],
     routes: Routes,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
@@ -137,7 +149,10 @@ pub(super) async fn start(
         permits,
         open: VecDeque::new(),
     };
-    let pages = routes.pages.layer(from_fn(only_by_address));
+    let allowed_hosts = Arc::<[String]>::from(allowed_hosts);
+    let pages = routes
+        .pages
+        .layer(from_fn_with_state(allowed_hosts, hosts::check));
     // Unknown paths get the fallback of the second router, and with it the check of the host.
     let routes = routes.probes.merge(pages).layer(map_response(close_after));
     let serving = axum::serve(listener, routes).with_graceful_shutdown(shutdown.cancelled_owned());
@@ -152,7 +167,7 @@ async fn show_metrics(State(shown): State<Shown>) -> Response {
 }
 
 async fn show_page(State(shown): State<Shown>) -> Response {
-    html(page(&shown.status()))
+    html(page::pipeline(&shown.status(), None))
 }
 
 async fn show_status(State(shown): State<Shown>) -> Response {
@@ -215,33 +230,6 @@ impl Shown {
     }
 }
 
-/// Refuses requests by a name.
-async fn only_by_address(request: Request, next: Next) -> Response {
-    let host = request
-        .headers()
-        .get(HOST)
-        .and_then(|host| host.to_str().ok())
-        .unwrap_or_default();
-    if is_address(host) {
-        return next.run(request).await;
-    }
-    plain(
-        StatusCode::FORBIDDEN,
-        "ask by an IP address or as localhost\n",
-    )
-}
-
-/// Whether the client asked for an address and not for a name. A web site can give its own name the address of this listener, and then
-/// read the answer in the browser of an operator.
-fn is_address(host: &str) -> bool {
-    let is_this_machine = host
-        .strip_prefix("localhost")
-        .is_some_and(|port| port.is_empty() || port.starts_with(':'));
-    is_this_machine
-        || host.parse::<SocketAddr>().is_ok()
-        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-}
-
 async fn show_liveness(State(shown): State<Shown>) -> Response {
     if shown.health.is_alive() {
         plain(StatusCode::OK, "alive\n")
@@ -277,7 +265,13 @@ pub(super) fn metrics_response(encoded: Result<String, MetricsError>) -> Respons
 }
 
 /// For browsers: no other site may show the page in a frame, and the page loads and runs nothing.
-pub(super) fn html(page: String) -> Response {
+pub(super) fn html(page: askama::Result<String>) -> Response {
+    let Ok(page) = page else {
+        return plain(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the page cannot be rendered\n",
+        );
+    };
     let mut response = answer(StatusCode::OK, "text/html; charset=utf-8", page);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
     response

@@ -1,19 +1,28 @@
 //! The admin listener: `/metrics`, `/livez`, `/readyz`, `/status` and the status page.
 //!
-//! It presents what [`telemetry`](crate::telemetry) collects. `listener` serves the routes,
-//! `status` builds the [`Status`] and `page` renders it as HTML. `history` samples the metrics, and
-//! `trends` derives warnings from the samples. `folder_routes` and `folder_status` show a folder of
-//! pipelines.
+//! It presents what [`telemetry`](crate::telemetry) collects. `listener` serves the routes, behind
+//! the check of `hosts`, and `status` builds the [`Status`], with `counts`. `history` samples the
+//! metrics, and `trends` derives warnings from the samples. `folder_routes` and `folder_status` show
+//! a folder of pipelines. `page` renders HTML; it shares `wording`, `symptom` and `human` with the
+//! commands `status` and `top`.
 
+mod counts;
 mod folder_routes;
 mod folder_status;
 mod history;
+mod hosts;
+pub(crate) mod human;
 mod listener;
 mod page;
 mod status;
+mod symptom;
 mod trends;
+mod wording;
 
+pub use counts::{Rates, Totals};
 pub(crate) use folder_routes::{Pipelines, serve_folder};
 pub use folder_status::FolderStatus;
+pub(crate) use listener::serve_pipeline;
 pub use listener::{Admin, AdminError, serve};
 pub use status::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
+pub(crate) use wording::Tone;

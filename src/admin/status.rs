@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::counts::{Rates, Totals};
 use super::history::{EVERY, History, RECENT, Sample, since};
+use super::human;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::text::counted;
 use crate::telemetry::{Health, Metrics, NotReady, Standing, VERSION};
 
 /// What never changes while the daemon runs.
@@ -48,6 +49,15 @@ pub struct Status {
     pub history: Series,
     /// The version of jetsink, with the commit if it is known.
     pub version: String,
+    /// When the daemon made this response.
+    #[serde(default)]
+    pub now: String,
+    /// What has passed each stage since the start, and what is there now.
+    #[serde(default)]
+    pub totals: Totals,
+    /// The rates of the last five seconds.
+    #[serde(default)]
+    pub rates: Rates,
 }
 
 /// Why the daemon is not ready, or a warning.
@@ -87,6 +97,16 @@ pub struct DeadLetters {
     pub last_hour: BTreeMap<String, u64>,
     /// Rejected messages that wait for the dead-letter stream.
     pub waiting: u64,
+    /// Messages rejected since the start, by reason.
+    #[serde(default)]
+    pub since_start: BTreeMap<String, u64>,
+    /// Messages in the dead-letter stream, also those of earlier runs and of other pipelines.
+    /// `None`: there is no such stream, or the daemon has not been able to read it.
+    #[serde(default)]
+    pub in_stream: Option<u64>,
+    /// When the daemon last read that number.
+    #[serde(default)]
+    pub read: Option<String>,
 }
 
 /// The stream, as the daemon last saw it.
@@ -151,6 +171,7 @@ impl Status {
         // The first one is often the cause of the others, and the start waits for them.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
         let flow = Flow::between(since(&samples, RECENT), &now, metrics);
+        let letters_read = time(metrics.dead_letter_stream_read.value());
         Self {
             ready: reasons.is_empty(),
             verdict: verdict(&reasons, &warnings, health.since(), &flow),
@@ -165,6 +186,11 @@ impl Status {
                     &now.rejected,
                 ),
                 waiting: whole(metrics.parked_messages.value()),
+                since_start: now.rejected.clone(),
+                in_stream: letters_read
+                    .is_some()
+                    .then(|| whole(metrics.dead_letter_stream_messages.value())),
+                read: letters_read,
             },
             stream: Stream {
                 read: time(metrics.stream_read.value()),
@@ -183,12 +209,15 @@ impl Status {
                 .collect(),
             history: Series::of(&samples),
             version: VERSION.clone(),
+            now: brief(SystemClock.now()),
+            totals: Totals::now(metrics, &now),
+            rates: Rates::between(history.moments_ago().as_ref(), &now),
         }
     }
 }
 
 impl Reason {
-    fn is_start(&self) -> bool {
+    pub(super) fn is_start(&self) -> bool {
         self.reason == NotReady::Starting.as_str()
     }
 
@@ -259,14 +288,14 @@ impl Series {
 /// The state in one or two sentences, for an operator who has just got an alert.
 fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flow) -> String {
     let Timestamp(now) = SystemClock.now();
-    let lasts = in_words(Duration::from_nanos(whole(now - since.0)));
+    let lasts = human::duration(Duration::from_nanos(whole(now - since.0)));
     // Shorter times say nothing.
     let about = |words: &str, seconds: Option<u64>| {
         let seconds = seconds
             .filter(|seconds| *seconds >= 10)
             .map(Duration::from_secs);
         seconds
-            .map(|time| format!("{words} {}", in_words(time)))
+            .map(|time| format!("{words} {}", human::duration(time)))
             .unwrap_or_default()
     };
     let waiting = match flow.waiting {
@@ -279,7 +308,7 @@ fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flo
                 "; done in about",
                 flow.caught_up_in_seconds.filter(|_| reasons.is_empty()),
             );
-            format!("{} {verb}{age}{end}.", counted(count, "message"))
+            format!("{} {verb}{age}{end}.", human::counted(count, "message"))
         }
     };
     let why = |reason: &Reason| {
@@ -318,18 +347,7 @@ fn more(
     counts.filter(|(_, count)| *count > 0).collect()
 }
 
-/// A duration in its two largest units.
-fn in_words(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..3600 => format!("{} min", seconds / 60),
-        3600..86_400 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{} d {} h", seconds / 86_400, seconds / 3600 % 24),
-    }
-}
-
-fn whole(value: i64) -> u64 {
+pub(super) fn whole(value: i64) -> u64 {
     u64::try_from(value).unwrap_or(0)
 }
 

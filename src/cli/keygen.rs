@@ -21,7 +21,7 @@ pub(super) struct Arguments {
     /// New file for the private or shared key; an existing file is not changed
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// New file for the public key (ed25519); without it the public key is part of the answer
+    /// New file for the public key (ed25519); without it the public key is printed
     #[arg(long, value_name = "FILE")]
     public: Option<PathBuf>,
 }

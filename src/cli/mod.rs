@@ -10,6 +10,7 @@ mod completions;
 mod config_import;
 mod consumer;
 mod dlq;
+mod examples;
 mod explain;
 mod folder;
 mod keygen;
@@ -65,7 +66,7 @@ enum Command {
     Run(run::Arguments),
     /// Ask a running daemon for its state; exit code 0 = ready, 1 = not ready
     Status(status::Arguments),
-    /// Show the state of a running daemon, and keep it up to date
+    /// Watch the pipelines of a running daemon in a full-screen view
     Top(status::Target),
     /// Check a configuration; with --connect also at the server
     Check(check::Arguments),
@@ -120,7 +121,7 @@ pub fn main() -> ExitCode {
 }
 
 fn parse() -> Result<Cli, clap::Error> {
-    let arguments = Cli::command().try_get_matches()?;
+    let arguments = examples::add_to(Cli::command()).try_get_matches()?;
     if standard_input::is_read_twice(&arguments) {
         let text = "-c - takes standard input, and this command has another input there; name a file for one of them\n";
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
@@ -135,7 +136,7 @@ fn dispatch(command: &Command) -> Done {
     match command {
         Command::Run(arguments) => run::run(arguments),
         Command::Status(arguments) => status::show(arguments),
-        Command::Top(target) => status::watch(target),
+        Command::Top(target) => status::top(target),
         Command::Check(arguments) => check::check(arguments),
         Command::Permissions(arguments) => permissions::print(arguments),
         Command::ShowConfig(arguments) => show_config::show(arguments),

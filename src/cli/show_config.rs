@@ -9,7 +9,7 @@ use crate::config;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// How to write it
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Toml)]
     format: Format,
     /// Print the JSON Schema of the configuration instead

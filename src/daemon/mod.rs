@@ -170,8 +170,16 @@ async fn start_admin(
         return Ok(None);
     };
     let pipeline = pipeline_status(settings);
-    let metrics = Arc::clone(metrics);
-    let admin = admin::serve(address, metrics, health.clone(), pipeline, stop.clone()).await?;
+    let (hosts, metrics) = (&settings.admin.allowed_hosts, Arc::clone(metrics));
+    let admin = admin::serve_pipeline(
+        address,
+        hosts,
+        metrics,
+        health.clone(),
+        pipeline,
+        stop.clone(),
+    )
+    .await?;
     Ok(Some(admin))
 }
 

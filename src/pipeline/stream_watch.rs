@@ -1,15 +1,16 @@
 //! Reads the state of the stream and its durable regularly, for metrics, readiness and logs. Errors
 //! have no other effect.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
-use crate::jetstream::api::Look;
+use crate::jetstream::api::{ConsumerInfo, Look, StreamInfo};
 use crate::jetstream::watch::{Report, Watch};
 use crate::nats::{ApiError, BoundConsumer};
 use crate::telemetry::{Health, Metrics, StreamLimit, Warning};
@@ -20,6 +21,9 @@ const DENIED: Duration = Duration::from_secs(600);
 
 /// Timeout of the first request, before the first pull.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// After this time without a settlement the flow has paused.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Warnings that end as soon as a snapshot does not find them.
 const PRESENT: [Warning; 3] = [
@@ -89,10 +93,15 @@ impl StreamWatch {
     /// Runs until it is dropped.
     pub(super) async fn run(mut self) {
         let mut is_blind = false;
+        let mut settled = self.settlements();
         let mut ticks = interval(self.every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
+            tokio::select! {
+                biased;
+                _due = ticks.tick() => {}
+                never = self.refresh_at_pauses(&mut settled), if !is_blind => match never {},
+            }
             match self.read().await {
                 Ok(snapshot) => {
                     let report = self.watch.take(snapshot);
@@ -121,18 +130,43 @@ impl StreamWatch {
         }
     }
 
+    /// Refreshes the gauges whenever the flow pauses. Otherwise the backlog of a finished burst
+    /// would be shown until the next regular read. `refreshed_at` counts settlements.
+    async fn refresh_at_pauses(&self, refreshed_at: &mut u64) -> Infallible {
+        loop {
+            let before = self.settlements();
+            sleep(PAUSE).await;
+            if before != self.settlements() || before == *refreshed_at {
+                continue;
+            }
+            // The regular read reports errors.
+            if let Ok((stream, durable)) = self.bound.read_state().await {
+                self.show(&stream, &durable);
+                self.metrics.consumer_pending.set(durable.num_pending);
+                self.metrics
+                    .consumer_ack_pending
+                    .set(durable.num_ack_pending);
+            }
+            *refreshed_at = before;
+        }
+    }
+
+    fn settlements(&self) -> u64 {
+        self.metrics.acks_sent.value() + self.metrics.terms_sent.value()
+    }
+
     async fn read(&self) -> Result<Look, ApiError> {
         let snapshot = self
             .bound
             .look(self.watch.deleted_before(), self.began.elapsed())
             .await?;
-        self.show(&snapshot);
+        self.show(&snapshot.stream, &snapshot.durable);
         Ok(snapshot)
     }
 
-    fn show(&self, snapshot: &Look) {
+    fn show(&self, stream: &StreamInfo, durable: &ConsumerInfo) {
         let metrics = &self.metrics;
-        let state = &snapshot.stream.state;
+        let state = &stream.state;
         let Timestamp(now) = SystemClock.now();
         metrics.stream_read.set(now / 1_000_000_000);
         metrics.stream_messages.set(state.messages);
@@ -143,10 +177,8 @@ impl StreamWatch {
         metrics.stream_consumers.set(state.consumer_count);
         metrics
             .consumer_ack_pending_limit
-            .set(snapshot.durable.config.max_ack_pending.max(0));
-        metrics
-            .consumer_paused
-            .set(i64::from(snapshot.durable.paused));
+            .set(durable.config.max_ack_pending.max(0));
+        metrics.consumer_paused.set(i64::from(durable.paused));
     }
 
     fn show_changes(&self, report: &Report) {

@@ -78,6 +78,10 @@ metrics! {
     dead_letters_duplicate: Counter = "jetsink_dead_letters_duplicate_total",
     /// Dead letters that their stream reported as duplicates, and that jetsink published again since it could not read them there.
     dead_letters_unproven: Counter = "jetsink_dead_letters_unproven_total",
+    /// Messages in the dead-letter stream, including those of other pipelines that share it.
+    dead_letter_stream_messages: Gauge = "jetsink_dead_letter_stream_messages",
+    /// When jetsink last read the state of the dead-letter stream, in seconds since 1970; 0 = not since the start.
+    dead_letter_stream_read: Gauge = "jetsink_dead_letter_stream_read_timestamp_seconds",
     /// Attempts to publish a dead letter that were not confirmed.
     dead_letter_publish_failures: CounterBy<PublishFailure> = "jetsink_dead_letter_publish_failures_total",
     /// Messages that are lost: they exceeded max_deliver or were terminated, and their bodies are gone. Each has a dead letter without a body.

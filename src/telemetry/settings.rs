@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::base::value::address::is_host_name;
 use crate::base::value::{Address, Checks};
 
 /// Logs, on standard error.
@@ -37,6 +38,10 @@ pub struct AdminSettings {
     /// Example: `"127.0.0.1:9464"`.
     #[schemars(with = "Address")]
     pub listen: Option<SocketAddr>,
+    /// Host names by which browsers may ask for the status page and `/status`, without a port. IP
+    /// addresses and `localhost` are always allowed.
+    /// Example: `["jetsink.example.com"]`.
+    pub allowed_hosts: Vec<String>,
 }
 
 impl Default for LoggingSettings {
@@ -69,8 +74,14 @@ impl LoggingSettings {
 }
 
 impl AdminSettings {
-    /// Warns about a listener that other machines reach.
+    /// Finds what is no host name, and warns about a listener that other machines reach.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
+        checks.require(
+            self.allowed_hosts.iter().all(|host| is_host_name(host)),
+            &["allowed_hosts"],
+            "has an entry that is not a host name",
+            "write names such as \"jetsink.example.com\", without a scheme, port or wildcard",
+        );
         if self
             .listen
             .is_some_and(|address| !address.ip().is_loopback())

@@ -12,3 +12,9 @@ pub(crate) fn parse(text: &str) -> Option<SocketAddr> {
     };
     Some(SocketAddr::from((ip, port.parse().ok()?)))
 }
+
+/// Whether a text can be the name of a host.
+pub(crate) fn is_host_name(text: &str) -> bool {
+    let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "-._".contains(sign);
+    !text.is_empty() && text.chars().all(is_allowed)
+}

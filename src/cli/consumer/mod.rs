@@ -49,7 +49,7 @@ pub(super) enum Command {
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// How to write the answer
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }

@@ -52,13 +52,13 @@ pub(super) struct Arguments {
         conflicts_with = "algorithm"
     )]
     dead_letter_stream: Option<String>,
-    /// The sequence of the message or dead letter in its stream; of a letter in parts one or more of them
+    /// The sequence of the message or dead letter in its stream; for a dead letter in parts, one or more of them
     #[arg(long, value_name = "N")]
     sequence: Vec<u64>,
     /// Show the bytes that a signature of this message covers
     #[arg(long)]
     show_signed_bytes: bool,
-    /// How to write the answer
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }

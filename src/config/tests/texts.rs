@@ -27,7 +27,13 @@ fn what_is_not_written_has_the_defaults_of_the_components() {
     );
     assert_eq!(settings.gate, GateSettings::default());
     assert_eq!(settings.logging, LoggingSettings::default());
-    assert_eq!(settings.admin, AdminSettings { listen: None });
+    assert_eq!(
+        settings.admin,
+        AdminSettings {
+            listen: None,
+            allowed_hosts: Vec::new()
+        }
+    );
     assert_eq!(settings.dead_letter, None);
     assert_eq!(settings.connection.sign_in, SignIn::Anonymous);
     let file = FileSettings {

@@ -57,7 +57,8 @@ async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
     let mut admin = None;
     if let Some(address) = folder.process.admin.listen {
         let (metrics, pipelines) = (Arc::clone(&metrics), pipelines.clone());
-        match admin::serve_folder(address, metrics, pipelines, admin_stop.clone()).await {
+        let hosts = &folder.process.admin.allowed_hosts;
+        match admin::serve_folder(address, hosts, metrics, pipelines, admin_stop.clone()).await {
             Ok(started) => admin = Some(started),
             Err(error) => return cannot_start(&error),
         }

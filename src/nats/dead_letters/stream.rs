@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
 use crate::jetstream::preflight::{
     Finding, LettersStream, Level, captured_elsewhere, judge_dead_letter_stream, limits_in_words,
@@ -86,7 +87,10 @@ impl NatsPublisher {
         let [messages, bytes] = info
             .fills()
             .map(|(_, limit, used)| percent(used, limit.unwrap_or(0)));
+        let Timestamp(now) = SystemClock.now();
         connection.observer.count(&|metrics| {
+            metrics.dead_letter_stream_messages.set(info.state.messages);
+            metrics.dead_letter_stream_read.set(now / 1_000_000_000);
             metrics
                 .stream_limit_fill
                 .set_hundredths(StreamLimit::DeadLetterMessages, messages);

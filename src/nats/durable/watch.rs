@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
-use crate::jetstream::api::{AccountInfo, Look, StreamInfo};
+use crate::jetstream::api::{AccountInfo, ConsumerInfo, Look, StreamInfo};
 use crate::jetstream::preflight::judge_ack_all;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::client::api::in_memory;
@@ -43,7 +43,7 @@ impl BoundConsumer {
             },
         ) = (&self.connection.api, &*self.names);
         let delivered_before = api.consumer(name, consumer).await?.delivered.consumer_seq;
-        let (stream, durable) = (api.stream(name).await?, api.consumer(name, consumer).await?);
+        let (stream, durable) = self.read_state().await?;
         let count = stream.state.num_deleted;
         let mut deleted = Vec::new();
         if deleted_before.is_some_and(|before| count > before) && count <= LISTED {
@@ -61,6 +61,13 @@ impl BoundConsumer {
             account,
             at,
         })
+    }
+
+    /// Reads the stream, and then the durable.
+    pub(crate) async fn read_state(&self) -> Result<(StreamInfo, ConsumerInfo), ApiError> {
+        let (api, names) = (&self.connection.api, &self.names);
+        let stream = api.stream(&names.stream).await?;
+        Ok((stream, api.consumer(&names.stream, &names.consumer).await?))
     }
 
     /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without an answer the next check decides.

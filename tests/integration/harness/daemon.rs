@@ -79,6 +79,11 @@ impl Daemon {
         configure(&self.directory, self.admin_port, settings);
     }
 
+    /// The port of its admin listener.
+    pub(crate) const fn admin_port(&self) -> u16 {
+        self.admin_port
+    }
+
     /// Its process id.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()

@@ -1,4 +1,4 @@
-//! `jetsink dlq` on a terminal: what a person sees and types there.
+//! A command on a terminal: what a person sees and types there.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use super::wait::SOON;
 
+use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
-use rustix::termios::{Winsize, tcsetwinsize};
-use tokio::process::Child;
+use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::command::dlq_command;
@@ -25,6 +26,20 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Starts `jetsink dlq …` on a server, all three streams on the terminal.
     pub(crate) fn dlq(server: &Server, arguments: &[&str]) -> Self {
+        Self::start(dlq_command(server, arguments))
+    }
+
+    /// Starts `jetsink …` with this terminal as its controlling one, so that it learns of a new size.
+    pub(crate) fn jetsink(arguments: &[&str]) -> Self {
+        let mut command = Command::new("setsid");
+        command
+            .args(["--ctty", env!("CARGO_BIN_EXE_jetsink")])
+            .args(arguments)
+            .kill_on_drop(true);
+        Self::start(command)
+    }
+
+    fn start(mut command: Command) -> Self {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let controller = openpt(flags).unwrap();
         grantpt(&controller).unwrap();
@@ -37,7 +52,6 @@ impl Terminal {
         };
         tcsetwinsize(&controller, size).unwrap();
         let terminal = File::from(ioctl_tiocgptpeer(&controller, flags).unwrap());
-        let mut command = dlq_command(server, arguments);
         command
             .stdin(terminal.try_clone().unwrap())
             .stdout(terminal.try_clone().unwrap())
@@ -85,6 +99,34 @@ impl Terminal {
         self.keyboard
             .write_all(format!("{line}\n").as_bytes())
             .unwrap();
+    }
+
+    /// Presses keys.
+    pub(crate) fn presses(&mut self, keys: &str) {
+        self.keyboard.write_all(keys.as_bytes()).unwrap();
+    }
+
+    /// Sends a signal to the command.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let id = i32::try_from(self.child.id().unwrap()).unwrap();
+        kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
+    }
+
+    /// Changes the size of the terminal.
+    pub(crate) fn resize(&self, columns: u16, rows: u16) {
+        let size = Winsize {
+            ws_row: rows,
+            ws_col: columns,
+            ws_xpixel: 0,
+            ws_ypixel: 0,
+        };
+        tcsetwinsize(&self.keyboard, size).unwrap();
+    }
+
+    /// Whether the terminal echoes and edits lines, as a shell expects.
+    pub(crate) fn is_cooked(&self) -> bool {
+        let modes = tcgetattr(&self.keyboard).unwrap().local_modes;
+        modes.contains(LocalModes::ECHO | LocalModes::ICANON)
     }
 
     /// Waits for the end; gives the exit code.

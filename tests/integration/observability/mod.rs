@@ -4,4 +4,5 @@ mod failures;
 mod prometheus;
 mod standstill;
 mod status;
+mod top;
 mod traces;

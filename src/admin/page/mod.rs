@@ -1,0 +1,230 @@
+//! The status as pages for a browser. They have no script: the browser reloads them.
+//!
+//! Subjects and errors come from strangers, and the templates escape them.
+
+mod chart;
+mod stages;
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+
+use self::chart::Chart;
+use self::stages::Stage;
+use super::human;
+use super::status::Status;
+use super::wording::Tone;
+use crate::telemetry::VERSION;
+
+const STYLE: &str = concat!(include_str!("../theme.css"), include_str!("page.css"));
+/// `/status` has more.
+const MOST_CHANGES: usize = 10;
+
+/// The page of one pipeline.
+#[derive(Debug, Template)]
+#[template(config = "src/admin/askama.toml", path = "admin/page/pipeline.html")]
+struct PipelinePage<'a> {
+    frame: Frame,
+    name: &'a str,
+    is_in_folder: bool,
+    status: &'a Status,
+    tone: &'static str,
+    /// How long the pipeline has been ready, or not ready.
+    age: String,
+    problems: Vec<Problem<'a>>,
+    stages: [Stage; 5],
+    charts: [Chart; 3],
+    rejections: Vec<RejectionRow<'a>>,
+    changes: Vec<ChangeRow<'a>>,
+}
+
+/// The page of a folder of pipelines.
+#[derive(Debug, Template)]
+#[template(config = "src/admin/askama.toml", path = "admin/page/overview.html")]
+struct OverviewPage<'a> {
+    frame: Frame,
+    tone: &'static str,
+    headline: String,
+    rows: Vec<PipelineRow<'a>>,
+}
+
+/// What `layout.html` needs.
+#[derive(Debug)]
+struct Frame {
+    title: String,
+    style: &'static str,
+    version: &'static str,
+    /// The way from this page to `/`. Links are relative, so that they work behind a proxy.
+    root: &'static str,
+    /// The path of the same data as JSON, below the root.
+    json: String,
+}
+
+#[derive(Debug)]
+struct Problem<'a> {
+    tone: &'static str,
+    title: &'a str,
+    code: &'a str,
+    age: String,
+    detail: &'a str,
+    remedy: &'a str,
+}
+
+#[derive(Debug)]
+struct RejectionRow<'a> {
+    reason: &'a str,
+    last_hour: String,
+    since_start: String,
+}
+
+#[derive(Debug)]
+struct ChangeRow<'a> {
+    at: &'a str,
+    ago: String,
+    what: &'a str,
+}
+
+#[derive(Debug)]
+struct PipelineRow<'a> {
+    name: &'a str,
+    path: String,
+    status: &'a Status,
+    tone: &'static str,
+    rate: String,
+    chart: Chart,
+}
+
+/// Renders the page of a pipeline. `name` is its name in a folder.
+pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<String> {
+    let shown_name = name.unwrap_or(&status.pipeline.durable);
+    let problems = status.problems();
+    let code = problems
+        .first()
+        .map(|(_, problem)| format!(" ({})", problem.reason))
+        .unwrap_or_default();
+    let title = format!("{shown_name}: {}{code}", status.state());
+    let problems = problems.into_iter().map(|(tone, problem)| Problem {
+        tone: class(tone),
+        title: problem.title(),
+        code: &problem.reason,
+        age: status.age(&problem.since),
+        detail: &problem.detail,
+        remedy: &problem.remedy,
+    });
+    let rejections = status.rejections().into_iter().map(|one| RejectionRow {
+        reason: one.reason,
+        last_hour: human::count(one.last_hour),
+        since_start: human::count(one.since_start),
+    });
+    let changes = status.changes.iter().map(|change| ChangeRow {
+        at: &change.at,
+        ago: status.ago(&change.at),
+        what: &change.what,
+    });
+    let history = &status.history;
+    PipelinePage {
+        frame: Frame::new(title, name),
+        name: shown_name,
+        is_in_folder: name.is_some(),
+        status,
+        tone: class(status.tone()),
+        age: status.age(&status.since),
+        problems: problems.collect(),
+        stages: stages::of(status),
+        charts: [
+            Chart::stored(history),
+            Chart::waiting(history),
+            Chart::rejected(history),
+        ],
+        rejections: rejections.collect(),
+        changes: changes.take(MOST_CHANGES).collect(),
+    }
+    .render()
+}
+
+/// Renders the overview of a folder, with the pipelines that need attention first.
+pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<String> {
+    let mut rows: Vec<_> = pipelines
+        .iter()
+        .map(|(name, status)| PipelineRow {
+            name,
+            path: path_segment(name),
+            status,
+            tone: class(status.tone()),
+            rate: human::rate(status.rates.stored),
+            chart: Chart::stored(&status.history),
+        })
+        .collect();
+    rows.sort_by_key(|row| std::cmp::Reverse(row.status.tone()));
+    let ready = pipelines.values().filter(|status| status.ready).count();
+    let headline = format!("{ready} of {} ready", pipelines.len());
+    let worst = pipelines.values().map(Status::tone).max();
+    OverviewPage {
+        frame: Frame::new(format!("Pipelines: {headline}"), None),
+        tone: class(worst.unwrap_or(Tone::Good)),
+        headline,
+        rows,
+    }
+    .render()
+}
+
+impl Frame {
+    /// `name`: the page is that of this pipeline of a folder.
+    fn new(title: String, name: Option<&str>) -> Self {
+        Self {
+            title,
+            style: STYLE,
+            version: VERSION.as_str(),
+            root: if name.is_some() { "../" } else { "./" },
+            json: name.map_or_else(
+                || "status".to_owned(),
+                |name| format!("status/{}", path_segment(name)),
+            ),
+        }
+    }
+}
+
+fn path_segment(name: &str) -> String {
+    const RESERVED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.');
+    percent_encoding::utf8_percent_encode(name, RESERVED).to_string()
+}
+
+/// The class of `theme.css`.
+const fn class(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Good => "good",
+        Tone::Warn => "warn",
+        Tone::Bad => "bad",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::Pipeline;
+    use crate::admin::history::History;
+    use crate::telemetry::{Health, Metrics, NotReady};
+
+    #[tokio::test]
+    async fn strangers_write_text_and_no_html() {
+        let markup = "<img onload=\"x\">&";
+        let health = Health::new();
+        health.not_ready(NotReady::SinkDown, markup);
+        let names = Pipeline {
+            stream: markup.into(),
+            durable: markup.into(),
+            destination: markup.into(),
+        };
+        let metrics = Metrics::new().unwrap();
+        let status = Status::now(&metrics, &health, &History::default(), &names);
+        let one = pipeline(&status, Some(markup)).unwrap();
+        let all = overview(&BTreeMap::from([(markup.to_owned(), status)])).unwrap();
+        for page in [one, all] {
+            assert!(page.contains("&#60;img onload=&#34;x&#34;&#62;&#38;"));
+            assert!(!page.contains("<img"), "{page}");
+        }
+    }
+}

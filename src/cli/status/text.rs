@@ -1,0 +1,217 @@
+//! A status as text for people. Subjects and errors come from strangers, so each line is escaped.
+
+use super::client::Report;
+use crate::admin::Status;
+use crate::admin::human::{self, count};
+use crate::cli::output::on_one_line;
+
+/// The characters of a small chart.
+const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+/// The width of a chart.
+const COLUMNS: usize = 40;
+const MOST_CHANGES: usize = 10;
+
+/// The headings of the table of pipelines. The columns of [`NUMBERS`] are aligned to the right.
+pub(super) const HEADINGS: [&str; 7] = [
+    "PIPELINE",
+    "STATE",
+    "STORED",
+    "WAITING",
+    "REJECTED",
+    "DEAD LETTERS",
+    "STREAM → SINK",
+];
+pub(super) const NUMBERS: std::ops::Range<usize> = 2..6;
+
+/// What `jetsink status` prints.
+pub(super) fn of(report: &Report) -> String {
+    let lines = match report {
+        Report::One(status) => of_pipeline(status),
+        Report::Folder(folder) => of_folder(&folder.verdict, &report.pipelines()),
+    };
+    lines.iter().map(|line| on_one_line(line) + "\n").collect()
+}
+
+fn of_pipeline(status: &Status) -> Vec<String> {
+    let mut lines = vec![status.verdict.clone()];
+    for (index, (_, problem)) in status.problems().into_iter().enumerate() {
+        // The verdict has the first one.
+        if index > 0 {
+            let age = status.age(&problem.since);
+            lines.push(format!(
+                "  {} for {age}: {}",
+                problem.reason, problem.detail
+            ));
+        }
+        lines.push(format!("    -> {}", problem.remedy));
+    }
+    lines.push(String::new());
+    let mut facts = facts(status);
+    let history = &status.history;
+    let peak = history.stored.iter().copied().max().unwrap_or(0);
+    if history.stored.len() > 1 && peak > 0 {
+        let seconds = history.every_seconds.max(1);
+        let span = std::time::Duration::from_secs(history.stored.len() as u64 * seconds);
+        let chart = format!(
+            "{} stored in {}, up to {}",
+            chart(&history.stored),
+            human::duration(span),
+            human::rate(peak as f64 / seconds as f64)
+        );
+        facts.push(("history", chart));
+    }
+    facts.push(("version", status.version.clone()));
+    lines.extend(facts.iter().map(|(name, fact)| format!("{name:<14}{fact}")));
+    lines.push(String::new());
+    let changes = status.changes.iter().take(MOST_CHANGES);
+    lines.extend(changes.map(|change| format!("{:<13} {}", status.ago(&change.at), change.what)));
+    lines
+}
+
+fn of_folder(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
+    let rows: Vec<_> = pipelines
+        .iter()
+        .map(|(name, status)| row(name, status))
+        .collect();
+    let widths = widths(&rows);
+    let mut lines = vec![verdict.to_owned(), String::new()];
+    for row in [HEADINGS.map(String::from)].iter().chain(&rows) {
+        let cells = row.iter().zip(widths).enumerate();
+        let cells = cells.map(|(column, (cell, width))| {
+            if NUMBERS.contains(&column) {
+                format!("{cell:>width$}  ")
+            } else {
+                format!("{cell:<width$}  ")
+            }
+        });
+        lines.push(cells.collect::<String>().trim_end().to_owned());
+    }
+    for (name, status) in pipelines {
+        if let Some((_, problem)) = status.problems().first() {
+            lines.push(String::new());
+            lines.push(format!("{name}: {}", status.verdict));
+            lines.push(format!("    -> {}", problem.remedy));
+        }
+    }
+    lines
+}
+
+/// The cells of a pipeline below [`HEADINGS`].
+pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
+    [
+        name.to_owned(),
+        status.state().to_lowercase(),
+        human::rate(status.rates.stored),
+        status.waiting(),
+        status.rejected_count(),
+        status.dead_letter_count(),
+        status.pipeline.route(),
+    ]
+    .map(|cell| on_one_line(&cell))
+}
+
+/// The width of each column, with its heading.
+pub(super) fn widths(rows: &[[String; 7]]) -> [usize; 7] {
+    let mut widths = HEADINGS.map(|heading| heading.chars().count());
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    widths
+}
+
+/// The names and figures of a pipeline, each with its label.
+pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
+    if !status.pipeline.is_configured() {
+        return Vec::new();
+    }
+    let (totals, letters) = (&status.totals, &status.dead_letters);
+    let mut stream = status.stream_size();
+    if let Some(read) = &status.stream.read {
+        let consumers = human::counted(status.stream.consumers, "consumer");
+        stream += &format!(", {consumers} (as of {})", status.ago(read));
+    }
+    let waiting = if status.knows_waiting() {
+        status.waiting()
+    } else {
+        "unknown".to_owned()
+    };
+    let stored = format!(
+        "{}; {} since the start; {}",
+        human::rate(status.rates.stored),
+        count(totals.stored),
+        status.last_write()
+    );
+    let mut dead_letters = letters.in_stream.map_or_else(
+        || "unknown: their stream is not configured, or not readable".to_owned(),
+        |number| format!("{} in the dead-letter stream", count(number)),
+    );
+    if let Some(read) = &letters.read {
+        dead_letters += &format!(" (as of {})", status.ago(read));
+    }
+    if letters.waiting > 0 {
+        dead_letters += &format!(", {} waiting to be published", count(letters.waiting));
+    }
+    let durable = &status.pipeline.durable;
+    let published = human::rate(status.flow.published_per_second);
+    let mut facts = vec![
+        (
+            "pipeline",
+            format!("{} (durable {durable})", status.pipeline.route()),
+        ),
+        ("stream", stream),
+        ("published", format!("{published} over the last 30 s")),
+        (
+            "waiting",
+            format!("{waiting} ({} in flight)", count(totals.in_flight)),
+        ),
+        ("stored", stored),
+    ];
+    if totals.skipped > 0 {
+        facts.push((
+            "skipped",
+            format!("{} since the start", count(totals.skipped)),
+        ));
+    }
+    facts.push(("rejected", rejected(status)));
+    facts.push(("dead letters", dead_letters));
+    facts
+}
+
+fn rejected(status: &Status) -> String {
+    let reasons: Vec<_> = status
+        .rejections()
+        .iter()
+        .map(|one| format!("{} {}", count(one.since_start), one.reason))
+        .collect();
+    if reasons.is_empty() {
+        "none since the start".to_owned()
+    } else {
+        format!("{} since the start", reasons.join(", "))
+    }
+}
+
+/// A chart in one line.
+fn chart(values: &[u64]) -> String {
+    let most = values.iter().copied().max().unwrap_or(0);
+    let group = values.len().div_ceil(COLUMNS).max(1);
+    let bar = |values: &[u64]| {
+        let value = values.iter().copied().max().unwrap_or(0);
+        let height = usize::try_from(value.saturating_mul(7) / most.max(1)).unwrap_or(0);
+        BARS.get(height).copied().unwrap_or(' ')
+    };
+    values.chunks(group).map(bar).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chart_has_one_line_whatever_its_length() {
+        assert_eq!(chart(&[0, 7, 14]), "▁▄█");
+        assert_eq!(chart(&[]), "");
+        assert_eq!(chart(&vec![5; 360]).chars().count(), COLUMNS);
+    }
+}
