@@ -80,6 +80,20 @@ impl Status {
             .collect()
     }
 
+    /// Whether the daemon reports `totals` and `rates`. Older versions do not.
+    pub(crate) fn has_counts(&self) -> bool {
+        !self.now.is_empty()
+    }
+
+    /// `76/s`
+    pub(crate) fn stored_rate(&self) -> String {
+        human::rate(if self.has_counts() {
+            self.rates.stored
+        } else {
+            self.flow.stored_per_second
+        })
+    }
+
     /// How many messages wait, or a dash if the daemon cannot know.
     pub(crate) fn waiting(&self) -> String {
         or_dash(self.knows_waiting().then_some(self.flow.waiting))

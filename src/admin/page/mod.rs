@@ -90,7 +90,6 @@ struct PipelineRow<'a> {
     path: String,
     status: &'a Status,
     tone: &'static str,
-    rate: String,
     chart: Chart,
 }
 
@@ -151,7 +150,6 @@ pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<S
             path: path_segment(name),
             status,
             tone: class(status.tone()),
-            rate: human::rate(status.rates.stored),
             chart: Chart::stored(&status.history),
         })
         .collect();

@@ -101,7 +101,7 @@ pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
     [
         name.to_owned(),
         status.state().to_lowercase(),
-        human::rate(status.rates.stored),
+        status.stored_rate(),
         status.waiting(),
         status.rejected_count(),
         status.dead_letter_count(),
@@ -139,7 +139,7 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
     };
     let stored = format!(
         "{}; {} since the start; {}",
-        human::rate(status.rates.stored),
+        status.stored_rate(),
         count(totals.stored),
         status.last_write()
     );
@@ -162,12 +162,21 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
         ),
         ("stream", stream),
         ("published", format!("{published} over the last 30 s")),
-        (
-            "waiting",
-            format!("{waiting} ({} in flight)", count(totals.in_flight)),
-        ),
-        ("stored", stored),
     ];
+    if !status.has_counts() {
+        facts.push(("waiting", waiting));
+        facts.push(("stored", status.stored_rate()));
+        facts.push((
+            "totals",
+            "unknown: the daemon is an older version".to_owned(),
+        ));
+        return facts;
+    }
+    facts.push((
+        "waiting",
+        format!("{waiting} ({} in flight)", count(totals.in_flight)),
+    ));
+    facts.push(("stored", stored));
     if totals.skipped > 0 {
         facts.push((
             "skipped",

@@ -6,6 +6,7 @@ mod screen;
 mod view;
 
 use std::io;
+use std::mem::ManuallyDrop;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
@@ -47,6 +48,10 @@ async fn show(client: Client) -> io::Result<()> {
         _signal = interrupt.recv() => Ok(()),
     };
     let cursor = terminal.show_cursor();
+    if cursor.is_err() {
+        // The terminal is gone. Its `Drop` would report that on the terminal, and panic.
+        let _never_dropped = ManuallyDrop::new(terminal);
+    }
     ratatui::try_restore().and(shown).and(cursor)
 }
 
