@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
 use self::binder::CLOSE_TIMEOUT;
@@ -239,7 +239,7 @@ pub(crate) fn longest_stop(settings: &Settings) -> Duration {
 fn log_checks(gate: &Gate) {
     let absent = gate.absent_checks();
     if !absent.is_empty() {
-        info!(
+        debug!(
             checks = absent.join(", "),
             "these checks are off: messages pass without them"
         );
