@@ -29,6 +29,11 @@ impl Progress {
         self.bar.set_position(done);
     }
 
+    /// Changes the name of the phase, and keeps its position and rate.
+    pub(crate) fn rename(&self, phase: &'static str) {
+        self.bar.set_prefix(phase);
+    }
+
     /// Hides the line while `write` prints something else.
     pub(crate) fn suspend<T>(&self, write: impl FnOnce() -> T) -> T {
         self.bar.suspend(write)

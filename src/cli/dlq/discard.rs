@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 
 use clap::Args;
@@ -57,8 +57,8 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut outcome = Outcome::default();
     let ended = arguments.discard(&mut session, &mut outcome).await;
-    session.console.answer(&outcome.text())?;
-    session.console.flush()?;
+    session.reporter.answer(&outcome.text())?;
+    session.reporter.flush()?;
     // Audit lines on standard error name the durables already.
     if arguments.audit_file.is_some() {
         outcome.discarded.report(&mut session);
@@ -74,10 +74,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// Counts of what was done.
 #[derive(Debug, Default)]
-struct Outcome {
-    discarded: Durables,
-    kept: u64,
-    gone_already: u64,
+pub(super) struct Outcome {
+    pub(super) discarded: Durables,
+    pub(super) kept: u64,
+    pub(super) gone_already: u64,
     /// Skipped, since a newer jetsink made them.
     newer: u64,
 }
@@ -98,33 +98,63 @@ impl Outcome {
 }
 
 impl Arguments {
-    /// Discards every dead letter. The counts are also correct when this ends early.
     async fn discard(&self, session: &mut Session, outcome: &mut Outcome) -> Result<(), Failure> {
-        let open = |path: &PathBuf| {
-            let file = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(expand_home(path));
-            file.map_err(|error| Failure::file(path, &error))
+        let letters = Letters::chosen(&self.change.chosen, session).await?;
+        let discard = Discard {
+            because: &self.because,
+            audit_file: self.audit_file.as_deref(),
+            limit: self.change.limit(),
         };
-        let mut file = self.audit_file.as_ref().map(open).transpose()?;
+        discard.run(session, letters, ctrl_c(), outcome).await
+    }
+}
+
+/// Opens the audit file for appending.
+pub(super) fn open_audit_file(path: &Path) -> Result<File, Failure> {
+    let file = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(expand_home(path));
+    file.map_err(|error| Failure::file(path, &error))
+}
+
+/// One discard, for the command and for the browser console.
+pub(super) struct Discard<'a> {
+    pub(super) because: &'a str,
+    /// Without it, the audit lines go to standard error.
+    pub(super) audit_file: Option<&'a Path>,
+    pub(super) limit: u64,
+}
+
+impl Discard<'_> {
+    /// Discards every dead letter. The counts are also correct when this ends early.
+    pub(super) async fn run(
+        &self,
+        session: &mut Session,
+        mut letters: Letters<'_>,
+        interrupted: impl Future + Send,
+        outcome: &mut Outcome,
+    ) -> Result<(), Failure> {
+        let mut file = self.audit_file.map(open_audit_file).transpose()?;
         let mut requests = Requests::open(&session.connection).await?;
-        let mut letters = Letters::chosen(&self.change.chosen, session).await?;
-        let mut left = self.change.limit();
+        let mut left = self.limit;
+        letters.report_as("discarding", left, session);
         // Ctrl-C ends the command only between two groups, so that every dead letter with an audit line is also deleted and
         // counted.
-        let mut interrupted = pin!(ctrl_c());
+        let mut interrupted = pin!(async {
+            interrupted.await;
+        });
         loop {
             let group = tokio::select! {
                 biased;
-                _ = &mut interrupted => {
+                () = &mut interrupted => {
                     return Err(Failure::refused("interrupted: the other dead letters are as they were"));
                 }
                 group = some(&mut letters, session, left) => group?,
             };
             if group.is_empty() {
                 session
-                    .console
+                    .reporter
                     .say(&letters.tally().remarks(session.pages.stream()));
                 outcome.newer = letters.tally().newer;
                 return Ok(());
@@ -146,7 +176,7 @@ impl Arguments {
                     Deletion::Failed(why) => {
                         outcome.kept += 1;
                         session
-                            .console
+                            .reporter
                             .note(&format!("{}: not deleted: {why}", letter.sequence));
                         line.insert("error".into(), why.into());
                         corrections.push((line, "discard_failed"));
@@ -161,20 +191,20 @@ impl Arguments {
     /// Writes an audit line for each dead letter. An audit file is synced when this function returns.
     fn audit(
         &self,
-        session: &mut Session,
+        session: &Session,
         file: Option<&mut File>,
         letters: impl IntoIterator<Item = (Map<String, Value>, &'static str)>,
     ) -> Result<(), Failure> {
         let mut lines = String::new();
         for (mut line, action) in letters {
             line.insert("action".into(), action.into());
-            line.insert("because".into(), Value::String(self.because.clone()));
+            line.insert("because".into(), self.because.into());
             line.insert("at".into(), SystemClock.now().rfc3339().into());
             line.insert("dead_letter_stream".into(), session.pages.stream().into());
             lines.push_str(&json_line(line));
         }
-        let (Some(file), Some(path)) = (file, &self.audit_file) else {
-            session.console.say(&lines);
+        let (Some(file), Some(path)) = (file, self.audit_file) else {
+            session.reporter.log(&lines);
             return Ok(());
         };
         let length = file.metadata().map(|before| before.len());

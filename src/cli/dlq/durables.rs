@@ -11,7 +11,7 @@ use crate::dead_letter::Summary;
 const NAMED: usize = 10;
 
 /// How many dead letters each durable has.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Durables {
     /// By durable and stream.
     named: BTreeMap<(String, String), u64>,
@@ -43,7 +43,7 @@ impl Durables {
         };
         if self.named.len() > 1 || self.named.keys().any(is_foreign) {
             session
-                .console
+                .reporter
                 .say(&format!("dead letters by durable: {self}\n"));
         }
     }

@@ -96,7 +96,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         } else {
             "does"
         };
-        session.console.say(&format!(
+        session.reporter.say(&format!(
             "{} {what} not have all dead letters\n",
             path.display()
         ));
@@ -128,28 +128,29 @@ async fn export(
     file: Option<File>,
 ) -> Result<Tally, Failure> {
     if let Some(file) = &file {
-        session.console.answer_to(file.try_clone()?);
+        session.reporter.answer_to(file.try_clone()?);
     }
     let stream = session.pages.stream().to_owned();
     let mut letters = Letters::chosen(chosen, session).await?;
+    letters.report_as("exporting", u64::MAX, session);
     let mut exported = Durables::default();
     while let Some((letter, message)) = letters.next(session).await? {
         for message in letter.messages(session, message).await? {
             let line = serde_json::to_string(&Line::of(&stream, &message))
                 .map_err(std::io::Error::from)?;
-            session.console.answer(&format!("{line}\n"))?;
+            session.reporter.answer(&format!("{line}\n"))?;
         }
         exported.add(&letter.summary);
     }
-    session.console.flush()?;
+    session.reporter.flush()?;
     if let Some(file) = file {
         file.sync_all()?;
     }
-    session.console.say(&format!(
+    session.reporter.say(&format!(
         "exported {} of {stream}\n",
         counted(exported.letters(), "dead letter")
     ));
     exported.report(session);
-    session.console.say(&letters.tally().remarks(&stream));
+    session.reporter.say(&letters.tally().remarks(&stream));
     Ok(letters.tally())
 }

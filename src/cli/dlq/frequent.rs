@@ -17,16 +17,34 @@ pub(super) struct Count {
 
 /// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent value is found, however late it
 /// first occurs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Counts {
     values: BTreeMap<String, Count>,
+    max_bytes: usize,
     bytes: usize,
     total: u64,
     /// How often a forgotten value can have occurred.
     forgotten: u64,
 }
 
+impl Default for Counts {
+    fn default() -> Self {
+        Self::within(MOST_BYTES)
+    }
+}
+
 impl Counts {
+    /// Counts in this much memory.
+    pub(super) const fn within(max_bytes: usize) -> Self {
+        Self {
+            values: BTreeMap::new(),
+            max_bytes,
+            bytes: 0,
+            total: 0,
+            forgotten: 0,
+        }
+    }
+
     pub(super) fn add(&mut self, value: &str) {
         self.total += 1;
         if let Some(count) = self.values.get_mut(value) {
@@ -34,7 +52,7 @@ impl Counts {
             count.at_most += 1;
             return;
         }
-        if self.bytes >= MOST_BYTES {
+        if self.bytes >= self.max_bytes {
             self.forget_rare_values();
         }
         self.bytes += value.len() + OVERHEAD;

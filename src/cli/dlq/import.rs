@@ -89,11 +89,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         durables,
         ..
     } = import;
-    session.console.answer(&format!(
+    session.reporter.answer(&format!(
         "imported {} ({already_there} of them were there already), refused {refused}\n",
         counted(imported, "message")
     ))?;
-    session.console.flush()?;
+    session.reporter.flush()?;
     durables.report(&mut session);
     session.close().await?;
     ended?;
@@ -132,12 +132,12 @@ impl Import<'_> {
         mut lines: Lines,
         to: Option<&str>,
     ) -> Result<(), Failure> {
+        let size = lines.size().map(|bytes| bytes >> 10);
+        self.session.reporter.begin("importing (KiB)", size);
         for number in 1u64.. {
             let Some(text) = lines.next() else { break };
             let text = text.map_err(|error| unreadable(input, &error))?;
-            self.session
-                .console
-                .so_far(lines.bytes_read(), lines.size().unwrap_or(0))?;
+            self.session.reporter.so_far(lines.bytes_read() >> 10)?;
             // Files that were joined keep their byte order marks.
             let text = text.trim_start_matches('\u{feff}');
             if text.trim().is_empty() {
@@ -147,7 +147,7 @@ impl Import<'_> {
                 Err(Failure::Kept(why)) => {
                     self.refused += 1;
                     self.session
-                        .console
+                        .reporter
                         .note(&format!("line {number}: refused: {why}"));
                 }
                 ended => ended?,

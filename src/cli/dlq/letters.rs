@@ -8,7 +8,8 @@ use std::io;
 use std::iter::successors;
 
 use super::Failure;
-use super::print::Console;
+use super::previewed::Previewed;
+use super::reporter::Reporter;
 use super::selection::{Chosen, Selection};
 use super::session::Session;
 use crate::base::clock::Timestamp;
@@ -223,12 +224,21 @@ pub(super) fn skipped_newer(count: u64) -> String {
     )
 }
 
+/// What the progress of a reader counts.
+#[derive(Clone, Copy, Debug)]
+enum Measure {
+    MessagesRead,
+    LettersReturned,
+}
+
 /// Reads selected dead letters, the oldest first.
 #[derive(Debug)]
 pub(super) struct Letters<'a> {
     selection: &'a Selection,
     /// Sequences that the operator has named. If there are any, the selection does not apply.
     named: VecDeque<u64>,
+    /// If set, no other dead letter is returned.
+    only: Option<&'a Previewed>,
     /// The last sequence that a dead letter may begin at.
     pub(super) last: u64,
     /// jetsink reads later parts up to this sequence.
@@ -240,6 +250,11 @@ pub(super) struct Letters<'a> {
     ahead: usize,
     /// How many messages there are to read, for the progress.
     total: u64,
+    /// What the progress counts. `None` for a search on the side, which neither shows progress nor
+    /// is stopped.
+    measure: Option<Measure>,
+    /// Dead letters that were returned.
+    returned: u64,
     read: VecDeque<StreamMessage>,
     unfinished: Vec<Letter>,
     /// Dead letters in several parts that are complete.
@@ -273,6 +288,42 @@ impl<'a> Letters<'a> {
         Ok(Self::between(selection, range, session))
     }
 
+    /// The dead letters of a preview that are still in the stream.
+    pub(super) fn only(
+        previewed: &'a Previewed,
+        selection: &'a Selection,
+        session: &Session,
+    ) -> Self {
+        let (first, last) = previewed.range();
+        let range = (
+            first.saturating_sub(AROUND).max(1),
+            last.min(session.state.last),
+        );
+        Self {
+            only: Some(previewed),
+            total: previewed.len(),
+            ..Self::between(selection, range, session)
+        }
+    }
+
+    /// Makes reading these dead letters a phase of the command, which takes at most `limit` of them.
+    pub(super) fn report_as(&mut self, phase: &'static str, limit: u64, session: &mut Session) {
+        self.measure = Some(if self.only.is_some() || limit < self.total {
+            Measure::LettersReturned
+        } else {
+            Measure::MessagesRead
+        });
+        session.reporter.begin(phase, Some(self.total.min(limit)));
+    }
+
+    fn report(&self, session: &mut Session) -> io::Result<()> {
+        match self.measure {
+            Some(Measure::MessagesRead) => session.reporter.so_far(self.tally.messages),
+            Some(Measure::LettersReturned) => session.reporter.so_far(self.returned),
+            None => Ok(()),
+        }
+    }
+
     /// The selected dead letters that begin between two sequences, both included.
     fn between(selection: &'a Selection, (first, last): (u64, u64), session: &Session) -> Self {
         Self {
@@ -291,12 +342,15 @@ impl<'a> Letters<'a> {
         Self {
             selection,
             named: VecDeque::new(),
+            only: None,
             last: after,
             parts_up_to: after,
             next: None,
             up_to: after,
             ahead: usize::MAX,
             total: 0,
+            measure: None,
+            returned: 0,
             read: VecDeque::new(),
             unfinished: Vec::new(),
             whole: VecDeque::new(),
@@ -332,8 +386,9 @@ impl<'a> Letters<'a> {
     /// The next letter; `None` at the end. A named sequence without a dead letter is an error.
     pub(super) async fn next(&mut self, session: &mut Session) -> Result<Option<Found>, Failure> {
         if let Some(sequence) = self.named.pop_front() {
-            session.console.so_far(self.tally.messages, self.total)?;
             self.tally.messages += 1;
+            self.returned += 1;
+            self.report(session)?;
             // Boxed, since `at` calls this function again.
             let found = Box::pin(at(session, sequence)).await?;
             // The operator may have named several parts of one dead letter.
@@ -342,13 +397,15 @@ impl<'a> Letters<'a> {
         }
         self.is_midway = true;
         loop {
+            if self.measure.is_some() && session.stop.is_cancelled() {
+                return Ok(None);
+            }
             let (letter, message) = if let Some(letter) = self.whole.pop_front() {
                 (letter, None)
             } else if let Some(message) = self.read.pop_front() {
-                session.console.so_far(self.tally.messages, self.total)?;
-                let Some(found) = self.take(message) else {
-                    continue;
-                };
+                let found = self.take(message);
+                self.report(session)?;
+                let Some(found) = found else { continue };
                 found
             } else if let Some(from) = self.next_page() {
                 let page = session.pages.read(from, self.up_to, self.ahead).await?;
@@ -359,7 +416,9 @@ impl<'a> Letters<'a> {
                 self.is_midway = false;
                 return Ok(None);
             };
-            if !self.selection.fits(&letter.summary, letter.stored_at) {
+            if !self.selection.fits(&letter.summary, letter.stored_at)
+                || self.only.is_some_and(|only| !only.contains(&letter))
+            {
                 continue;
             }
             if self.selection.needs_headers() {
@@ -371,6 +430,8 @@ impl<'a> Letters<'a> {
                     continue;
                 }
             }
+            self.returned += 1;
+            self.report(session)?;
             return Ok(Some((letter, message)));
         }
     }
@@ -381,7 +442,11 @@ impl<'a> Letters<'a> {
             self.next = Some(self.up_to + 1);
             self.up_to = self.parts_up_to;
         }
-        let next = self.next?;
+        let mut next = self.next?;
+        if let Some(only) = self.only.filter(|_| self.unfinished.is_empty()) {
+            // Begins a little earlier, to see another dead letter that claims the same parts.
+            next = next.max(only.first_from(next)?.saturating_sub(AROUND));
+        }
         let is_waiting = |letter: &Letter| {
             letter.sequence <= self.last && next <= letter.last_found().saturating_add(GAP)
         };
@@ -459,7 +524,7 @@ impl<'a> Letters<'a> {
         let unfinished = self.unfinished.iter().filter(lacks_parts).count();
         Tally {
             unfinished: self.tally.unfinished + u64::try_from(unfinished).unwrap_or(0),
-            orphans: if self.selection.sees_all() {
+            orphans: if self.selection.sees_all() && self.only.is_none() {
                 self.tally.orphans
             } else {
                 0
@@ -474,19 +539,20 @@ pub(super) async fn newest_first(
     session: &mut Session,
     selection: &Selection,
     limit: u64,
-    mut tell: impl FnMut(&mut Console, Letter) -> io::Result<()>,
+    mut tell: impl FnMut(&mut Reporter, Letter) -> io::Result<()>,
 ) -> Result<Tally, Failure> {
     let (first, mut high) = selection.range(session).await?;
     let total = high
         .saturating_add(1)
         .saturating_sub(first)
         .min(session.state.messages);
+    session.reporter.begin("reading", Some(total));
     let (mut tally, mut left, mut width) = (Tally::default(), limit, WINDOW);
-    while high >= first && high > 0 && left > 0 {
+    while high >= first && high > 0 && left > 0 && !session.stop.is_cancelled() {
         let low = first.max((high + 1).saturating_sub(width));
         let mut letters = Letters {
             tally,
-            total,
+            measure: Some(Measure::MessagesRead),
             ..Letters::between(selection, (low, high), session)
         };
         let (mut window, mut bytes) = (Vec::new(), 0);
@@ -515,7 +581,7 @@ pub(super) async fn newest_first(
             .into_iter()
             .take(usize::try_from(left).unwrap_or(usize::MAX))
         {
-            tell(&mut session.console, letter)?;
+            tell(&mut session.reporter, letter)?;
             left -= 1;
         }
     }

@@ -33,7 +33,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut session = arguments.target.open().await?;
     let layout = Layout::new(arguments.format);
-    session.console.answer(layout.head())?;
+    session.reporter.answer(layout.head())?;
     let is_cut =
         layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
     let limit = if is_cut {
@@ -46,13 +46,13 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         &mut session,
         &arguments.selection,
         limit,
-        |console, letter| {
+        |reporter, letter| {
             durables.add(&letter.summary);
-            console.answer(&layout.line(&letter))
+            reporter.answer(&layout.line(&letter))
         },
     )
     .await?;
-    session.console.flush()?;
+    session.reporter.flush()?;
     // The table has no column for the durable.
     if layout != Layout::Json {
         durables.report(&mut session);
@@ -60,12 +60,12 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let listed = durables.letters();
     if is_cut && listed == limit {
         session
-            .console
+            .reporter
             .say("these are the newest ones; --limit N shows more of them\n");
     }
     if listed == 0 && limit > 0 && layout != Layout::Json {
-        session.console.say("no dead letter matches\n");
+        session.reporter.say("no dead letter matches\n");
     }
-    session.console.say(&tally.remarks(session.pages.stream()));
+    session.reporter.say(&tally.remarks(session.pages.stream()));
     session.close().await
 }

@@ -9,9 +9,13 @@
 //! | `durables` | names the durables whose dead letters a command works on |
 //! | `frequent` | counts values for `stats` |
 //! | `original` | finds the complete original of a dead letter |
-//! | `print` | writes to the terminal: dead letters, notes, progress |
+//! | `previewed` | the exact set of dead letters that a preview has shown |
+//! | `print` | formats dead letters as a table or as JSON |
+//! | `reporter` | writes results, notes and progress to the terminal, or records them |
+//! | `examples` | the examples of `--help` |
 //! | `streams`, `creation` | the streams of `init`: what they should be, and what the server allows |
 //! | `redrive` | sends originals again |
+//! | `ui` | the console: serves the same work to a browser |
 //!
 //! The other files are one command each. The commands that read create no consumer and need only read permissions. `redrive`,
 //! `discard` and `import` ask the operator first. `redrive` deletes a letter only when its original is confirmed.
@@ -20,6 +24,7 @@ mod creation;
 mod delete;
 mod discard;
 mod durables;
+mod examples;
 mod export;
 mod frequent;
 mod import;
@@ -27,14 +32,17 @@ mod init;
 mod letters;
 mod ls;
 mod original;
+mod previewed;
 mod print;
 mod redrive;
+mod reporter;
 mod selection;
 mod session;
 mod show;
 mod stats;
 mod streams;
 mod tail;
+mod ui;
 
 use std::io;
 use std::path::Path;
@@ -51,22 +59,34 @@ use crate::nats::{NatsError, SendError};
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// List dead letters, newest first
+    #[command(after_help = examples::LS)]
     Ls(ls::Arguments),
     /// Count dead letters by reason, stage, origin and subject
+    #[command(after_help = examples::STATS)]
     Stats(stats::Arguments),
     /// Show one dead letter with its original
+    #[command(after_help = examples::SHOW)]
     Show(show::Arguments),
     /// Publish the originals again, and delete each dead letter when its original is confirmed
+    #[command(after_help = examples::REDRIVE)]
     Redrive(redrive::Arguments),
     /// Delete dead letters for good, with a reason
+    #[command(after_help = examples::DISCARD)]
     Discard(discard::Arguments),
     /// Write complete dead letters as lines of JSON
+    #[command(after_help = examples::EXPORT)]
     Export(export::Arguments),
     /// Publish exported dead letters again
+    #[command(after_help = examples::IMPORT)]
     Import(import::Arguments),
     /// Show the last dead letters, then each new one
+    #[command(after_help = examples::TAIL)]
     Tail(tail::Arguments),
+    /// Browse, redrive and discard dead letters in a browser
+    #[command(after_help = examples::UI)]
+    Ui(ui::Arguments),
     /// Create the streams for dead letters and for advisories, or print the commands for it
+    #[command(after_help = examples::INIT)]
     Init(init::Arguments),
 }
 
@@ -151,6 +171,7 @@ async fn dispatch(command: &Command) -> Result<(), Failure> {
         Command::Export(arguments) => export::run(arguments).await,
         Command::Import(arguments) => Box::pin(import::run(arguments)).await,
         Command::Tail(arguments) => tail::run(arguments).await,
+        Command::Ui(arguments) => Box::pin(ui::run(arguments)).await,
         Command::Init(arguments) => init::run(arguments).await,
     }
 }

@@ -1,121 +1,17 @@
-//! Writes to the terminal: dead letters as a table or as JSON, notes about single letters, and the progress of long work.
+//! Formats dead letters as a table or as JSON.
 
-use std::io::{self, BufWriter, IsTerminal as _, Write};
-use std::time::Duration;
+use std::io;
 
-use rustix::fs::{FileType, fstat};
 use rustix::termios::tcgetwinsize;
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
 use super::letters::Letter;
 use crate::base::clock::Timestamp;
 pub(super) use crate::cli::output::on_one_line as visible;
-use crate::cli::output::{Format, json_for_terminal, to_stderr};
+use crate::cli::output::{Format, json_for_terminal};
 
-/// Work that takes less time shows no progress.
-const SOON: Duration = Duration::from_secs(1);
-const EVERY: Duration = Duration::from_millis(200);
-/// Notes about single dead letters. Further ones are only counted.
-const NOTES: usize = 20;
 /// Columns that the wide table needs, with a short subject.
 const WIDE: u16 = 120;
-
-/// Writes the answer, and below it the notes and the progress on standard error. Both may be the same terminal, so the line of
-/// progress is removed before anything else is written.
-pub(super) struct Console {
-    answer: BufWriter<Box<dyn Write + Send + Sync>>,
-    began: Instant,
-    drawn: Instant,
-    /// Standard error is a terminal that only jetsink writes to. If standard output is a pipe, a pager may use the terminal.
-    is_watched: bool,
-    shows_progress: bool,
-    notes: usize,
-}
-
-impl Console {
-    pub(super) fn new() -> Self {
-        let now = Instant::now();
-        let stdout = fstat(io::stdout());
-        let is_pipe =
-            stdout.is_ok_and(|own| FileType::from_raw_mode(own.st_mode) == FileType::Fifo);
-        Self {
-            answer: BufWriter::new(Box::new(io::stdout())),
-            began: now,
-            drawn: now,
-            is_watched: io::stderr().is_terminal() && !is_pipe,
-            shows_progress: false,
-            notes: 0,
-        }
-    }
-
-    /// Writes the answer to this file instead of standard output.
-    pub(super) fn answer_to(&mut self, file: impl Write + Send + Sync + 'static) {
-        self.answer = BufWriter::new(Box::new(file));
-    }
-
-    /// Writes whole lines of the answer.
-    pub(super) fn answer(&mut self, text: &str) -> io::Result<()> {
-        self.clear();
-        self.answer.write_all(text.as_bytes())
-    }
-
-    /// Makes sure that the answer is written.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
-        self.clear();
-        self.answer.flush()
-    }
-
-    /// Shows how much is done, when the work takes long and a person can see it. `of` is 0 where the total is not known.
-    pub(super) fn so_far(&mut self, done: u64, of: u64) -> io::Result<()> {
-        let now = Instant::now();
-        if now.duration_since(self.drawn) < EVERY {
-            return Ok(());
-        }
-        self.drawn = now;
-        self.answer.flush()?;
-        if self.is_watched && now.duration_since(self.began) >= SOON {
-            self.shows_progress = true;
-            let total = if of > 0 {
-                format!(" of {of}")
-            } else {
-                String::new()
-            };
-            to_stderr(&format!("\r{done}{total}\x1b[K"));
-        }
-        Ok(())
-    }
-
-    /// Writes a note about one dead letter, without characters that control a terminal.
-    pub(super) fn note(&mut self, text: &str) {
-        self.notes += 1;
-        if self.notes <= NOTES {
-            self.say(&format!("{}\n", visible(text)));
-        } else if self.notes == NOTES + 1 {
-            self.say("further ones are only counted\n");
-        }
-    }
-
-    /// Writes lines to standard error.
-    pub(super) fn say(&mut self, text: &str) {
-        self.clear();
-        to_stderr(text);
-    }
-
-    /// Removes the line of progress.
-    fn clear(&mut self) {
-        if std::mem::take(&mut self.shows_progress) {
-            to_stderr("\r\x1b[K");
-        }
-    }
-}
-
-/// Removes the progress, so that an error has a line of its own.
-impl Drop for Console {
-    fn drop(&mut self) {
-        self.clear();
-    }
-}
 
 /// How dead letters are written. A narrow terminal gets fewer columns, since each letter would take two lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

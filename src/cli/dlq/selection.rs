@@ -122,10 +122,11 @@ impl Change {
         session: &mut Session,
     ) -> Result<Option<Letters<'_>>, Failure> {
         if self.yes {
-            Ok(None)
-        } else {
-            Letters::chosen(&self.chosen, session).await.map(Some)
+            return Ok(None);
         }
+        let mut letters = Letters::chosen(&self.chosen, session).await?;
+        letters.report_as("counting", self.limit(), session);
+        Ok(Some(letters))
     }
 }
 
@@ -136,7 +137,7 @@ pub(super) fn ask(
     how: &str,
     durables: &Durables,
 ) -> Result<(), Failure> {
-    session.console.flush()?;
+    session.reporter.flush()?;
     let (count, stream) = (durables.letters(), session.pages.stream());
     if count > 0 {
         output::to_stderr(&format!("dead letters by durable: {durables}\n"));

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use clap::Args;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::Failure;
-use super::print::Console;
+use super::reporter::Reporter;
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
-use crate::config::Settings;
+use crate::config::{Loaded, Settings};
 use crate::nats::{
     Answer, Connection, ConnectionSettings, JetStreamApi, NatsError, Observer, PublisherSettings,
     Refused, Requests, SignIn, StreamPages, StreamState, Ticket, TlsSettings, apply_context,
@@ -76,25 +77,32 @@ pub(super) fn without_wildcard(text: &str) -> Result<String, String> {
     }
 }
 
-/// The open connection, what is known about the stream, and the terminal.
+/// The open connection, what is known about the stream, and where to report.
 pub(super) struct Session {
     pub(super) connection: Connection,
     pub(super) pages: StreamPages,
     pub(super) state: StreamState,
     pub(super) settings: Option<Settings>,
     pub(super) request_timeout: Duration,
-    pub(super) console: Console,
+    pub(super) reporter: Reporter,
+    /// Ends the work before the next dead letter. What is in flight is still completed.
+    pub(super) stop: CancellationToken,
 }
 
 impl Target {
     /// Connects and looks at the stream.
     pub(super) async fn open(&self) -> Result<Session, Failure> {
+        self.open_with(self.settings()?).await
+    }
+
+    /// The same with settings that are loaded already.
+    pub(super) async fn open_with(&self, settings: Option<Settings>) -> Result<Session, Failure> {
         if self.config().is_none() && self.stream.is_none() {
             return Err(Failure::refused(
                 "which stream? Name it by --stream, or give the daemon's file by -c",
             ));
         }
-        let (connection, settings, request_timeout) = self.connect().await?;
+        let (connection, settings, request_timeout) = self.connect_with(settings).await?;
         let stream = self.stream(&connection, settings.as_ref()).await?;
         Ok(Session {
             settings,
@@ -107,7 +115,13 @@ impl Target {
     pub(super) async fn connect(
         &self,
     ) -> Result<(Connection, Option<Settings>, Duration), Failure> {
-        let mut settings = self.settings()?;
+        self.connect_with(self.settings()?).await
+    }
+
+    async fn connect_with(
+        &self,
+        mut settings: Option<Settings>,
+    ) -> Result<(Connection, Option<Settings>, Duration), Failure> {
         let observer = Arc::new(Denials::default());
         let (connection, timeout) = match &mut settings {
             Some(settings) => {
@@ -130,7 +144,7 @@ impl Target {
     }
 
     /// The file that -c names, or the usual one if no flag names a server or a stream.
-    fn config(&self) -> Option<PathBuf> {
+    pub(super) fn config(&self) -> Option<PathBuf> {
         let usual = || {
             Some(PathBuf::from(DEFAULT_CONFIG))
                 .filter(|path| *self == Self::default() && path.exists())
@@ -140,13 +154,13 @@ impl Target {
 
     /// The settings of the configuration, if one is given.
     pub(super) fn settings(&self) -> Result<Option<Settings>, Failure> {
-        let Some(config) = self.config() else {
-            return Ok(None);
-        };
-        let loaded = ConfigFile { config }
-            .load()
-            .map_err(|_| Failure::Configuration)?;
-        Ok(Some(loaded.settings))
+        Ok(self.load()?.map(|loaded| loaded.settings))
+    }
+
+    /// Loads the configuration, if one is given.
+    pub(super) fn load(&self) -> Result<Option<Loaded>, Failure> {
+        let loaded = self.config().map(|config| ConfigFile { config }.load());
+        loaded.transpose().map_err(|_| Failure::Configuration)
     }
 
     async fn stream(
@@ -247,14 +261,15 @@ impl Session {
     /// Looks at the stream.
     pub(super) async fn new(connection: Connection, stream: &str) -> Result<Self, NatsError> {
         let (pages, state) = StreamPages::open(&connection, stream).await?;
-        let console = Console::new();
+        let reporter = Reporter::new();
         Ok(Self {
             connection,
             pages,
             state,
             settings: None,
             request_timeout: REQUEST_TIMEOUT,
-            console,
+            reporter,
+            stop: CancellationToken::new(),
         })
     }
 
@@ -298,7 +313,7 @@ impl Session {
 
     /// Writes the rest of the answer, and closes the connection.
     pub(super) async fn close(mut self) -> Result<(), Failure> {
-        self.console.flush()?;
+        self.reporter.flush()?;
         self.connection.close(CLOSE).await;
         Ok(())
     }

@@ -131,17 +131,18 @@ fn json_of((value, Count { at_least, at_most }): (&str, Count)) -> Value {
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut session = arguments.target.open().await?;
     let mut letters = Letters::selected(&arguments.selection, &mut session).await?;
+    letters.report_as("counting", u64::MAX, &mut session);
     let mut stats = Stats::default();
     while let Some((letter, _)) = letters.next(&mut session).await? {
         stats.add(&letter);
     }
     let tally = letters.tally();
-    session.console.answer(&match arguments.format {
+    session.reporter.answer(&match arguments.format {
         Format::Text => stats.table(arguments.top),
         Format::Json => json_line(stats.json(&tally, arguments.top)),
     })?;
-    session.console.flush()?;
-    session.console.say(&tally.remarks(session.pages.stream()));
+    session.reporter.flush()?;
+    session.reporter.say(&tally.remarks(session.pages.stream()));
     session.close().await
 }
 

@@ -8,7 +8,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Failure;
 use super::letters::{Letter, Letters, newest_first, skipped_newer};
-use super::print::{Console, Layout, visible};
+use super::print::{Layout, visible};
+use super::reporter::Reporter;
 use super::selection::Selection;
 use super::session::{Session, Target};
 use crate::cli::output::Format;
@@ -44,7 +45,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut session = arguments.target.open().await?;
     let layout = Layout::new(arguments.format);
-    session.console.answer(layout.head())?;
+    session.reporter.answer(layout.head())?;
     let mut last = Vec::new();
     let existing = if arguments.new { 0 } else { arguments.last };
     let tally = newest_first(&mut session, &arguments.selection, existing, |_, letter| {
@@ -53,11 +54,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     })
     .await?;
     for letter in last.iter().rev() {
-        show(&mut session.console, layout, letter)?;
+        show(&mut session.reporter, layout, letter)?;
     }
-    session.console.flush()?;
+    session.reporter.flush()?;
     if tally.newer > 0 {
-        session.console.say(&skipped_newer(tally.newer));
+        session.reporter.say(&skipped_newer(tally.newer));
     }
     if !arguments.no_follow {
         follow(&arguments.selection, &mut session, layout).await?;
@@ -112,12 +113,12 @@ async fn show_new<'a>(
     session.state = state;
     let newer_before = letters.tally().newer;
     while let Some((letter, _)) = letters.next(session).await? {
-        show(&mut session.console, layout, &letter)?;
-        session.console.flush()?;
+        show(&mut session.reporter, layout, &letter)?;
+        session.reporter.flush()?;
     }
     let newer = letters.tally().newer - newer_before;
     if newer > 0 {
-        session.console.say(&skipped_newer(newer));
+        session.reporter.say(&skipped_newer(newer));
     }
     Ok(())
 }
@@ -128,8 +129,8 @@ async fn is_new(session: &Session) -> Result<bool, NatsError> {
     Ok(!stream.is_same_as(nanoseconds(&session.state.created)))
 }
 
-fn show(console: &mut Console, layout: Layout, letter: &Letter) -> io::Result<()> {
-    console.answer(&layout.line(letter))?;
+fn show(reporter: &mut Reporter, layout: Layout, letter: &Letter) -> io::Result<()> {
+    reporter.answer(&layout.line(letter))?;
     if layout == Layout::Json {
         return Ok(());
     }
@@ -140,7 +141,7 @@ fn show(console: &mut Console, layout: Layout, letter: &Letter) -> io::Result<()
         .as_ref()
         .map(|error| format!(": {error}"))
         .unwrap_or_default();
-    console.answer(&format!(
+    reporter.answer(&format!(
         "          {}\n",
         visible(&format!("durable {durable}{error}"))
     ))

@@ -64,12 +64,14 @@ async fn only_a_yes_on_the_terminal_is_one() {
 async fn long_work_says_how_far_it_is_on_a_terminal_and_never_in_a_pipe() {
     let rig = Rig::start().await;
     let words = ["redrive", "--stream", "DLQ", "--yes", "--rate", "4"];
-    letters(&rig, 1..=8).await;
-    let mut terminal = Terminal::dlq(&rig.server, &words);
-    terminal.shows(" of 8").await;
+    letters(&rig, 1..=12).await;
+    let mut terminal = Terminal::dlq(&rig.server, &[&words[..], &["--limit", "8"]].concat());
+    for part in ["redriving ", " of 8, ", "/s, ", "s left"] {
+        terminal.shows(part).await;
+    }
     assert_eq!(terminal.ends().await, Some(0), "{}", terminal.text());
-    terminal.shows("\r\u{1b}[Kredriven 8, kept 0").await;
-    letters(&rig, 9..=16).await;
+    terminal.shows("\r\u{1b}[2Kredriven 8, kept 0").await;
+    letters(&rig, 13..=16).await;
     let piped = timeout(SOON, start_dlq(&rig.server, &words).wait_with_output())
         .await
         .unwrap()

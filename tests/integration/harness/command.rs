@@ -64,6 +64,8 @@ pub(super) fn dlq_command(server: &Server, arguments: &[&str]) -> Command {
         .env_remove("NATS_URL")
         .env_remove("NATS_CONTEXT")
         .env("NATS_PASSWORD", "secret")
+        // Without it, a terminal shows no progress.
+        .env("TERM", "xterm")
         .kill_on_drop(true);
     command
 }

@@ -92,6 +92,6 @@ impl Audience {
 
 fn say(session: &mut Session, warning: &str) {
     session
-        .console
+        .reporter
         .say(&format!("warning: {}; {INSTEAD}\n", visible(warning)));
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Confirmed, Destination, Pass, Taken, skips};
+use super::{Confirmed, Destination, Forecast, Pass, Taken, skips};
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
@@ -22,7 +22,7 @@ use crate::cli::dlq::original::{Originals, carried};
 use crate::cli::dlq::session::Session;
 use crate::config::Settings;
 use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::{Rejection, Screened, Sink};
+use crate::delivery::{Rejection, Sink};
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::nats::replayed;
 use crate::pipeline::{OpenSinkError, open_sink};
@@ -36,7 +36,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends the originals of dead letters through the checks and into the sink of the configuration.
-pub(super) struct ThroughPipeline {
+pub(in crate::cli::dlq) struct ThroughPipeline {
     settings: Settings,
     originals: Originals,
     mode: Mode,
@@ -106,7 +106,9 @@ impl ThroughPipeline {
             return Err(Failure::Kept(why));
         }
         let recovered = letter.original(&mut pass.session, stored).await?;
-        let envelope = self.envelope(&recovered).await.map_err(Failure::Kept)?;
+        let envelope = envelope(&mut self.originals, &recovered, &self.settings)
+            .await
+            .map_err(Failure::Kept)?;
         let from_source_stream = carried(&recovered, false).is_err();
         let destination = Destination {
             subject: None,
@@ -145,25 +147,6 @@ impl ThroughPipeline {
             Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
         }
         Ok(destination)
-    }
-
-    /// The message as the pipeline would receive it now, or why the dead letter has to stay.
-    async fn envelope(&mut self, letter: &Recovered) -> Result<Envelope, String> {
-        let summary = &letter.summary;
-        let consumer = &self.settings.consumer;
-        let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
-        else {
-            return Err("it does not say when and where its original was stored".into());
-        };
-        let original = self.originals.proven(letter).await?;
-        let envelope = Envelope {
-            stream_sequence,
-            consumer_sequence: 0,
-            delivery_count: summary.delivery_count.unwrap_or(1).max(1),
-            stored_at,
-            ..original.envelope(SourceNames::shared(&consumer.stream, &consumer.durable))
-        };
-        Ok(envelope)
     }
 
     /// Writes the batch, and deletes the dead letters whose messages are committed.
@@ -206,12 +189,35 @@ impl ThroughPipeline {
         if let Mode::Write { sink, .. } = &self.mode
             && let Err(fault) = sink.close(CLOSE_TIMEOUT).await
         {
-            pass.session.console.say(&format!(
+            pass.session.reporter.say(&format!(
                 "the sink could not finish everything: {}\n",
                 fault.detail()
             ));
         }
     }
+}
+
+/// The message as the pipeline would receive it now, or why the dead letter has to stay.
+pub(super) async fn envelope(
+    originals: &mut Originals,
+    letter: &Recovered,
+    settings: &Settings,
+) -> Result<Envelope, String> {
+    let summary = &letter.summary;
+    let consumer = &settings.consumer;
+    let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
+    else {
+        return Err("it does not say when and where its original was stored".into());
+    };
+    let original = originals.proven(letter).await?;
+    let envelope = Envelope {
+        stream_sequence,
+        consumer_sequence: 0,
+        delivery_count: summary.delivery_count.unwrap_or(1).max(1),
+        stored_at,
+        ..original.envelope(SourceNames::shared(&consumer.stream, &consumer.durable))
+    };
+    Ok(envelope)
 }
 
 /// Why a dead letter belongs to another pipeline; `None` if it belongs to this one.
@@ -236,15 +242,14 @@ pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
 
 /// For a dry run: whether the checks and the sink would accept the message.
 fn predict(envelope: Envelope, gate: &Gate, settings: &Settings) -> Result<(), Failure> {
-    let admitted = match replayed(envelope).screen(gate) {
-        Screened::Admitted(admitted) => admitted,
-        Screened::Skipped(_) => return Err(skips::kept()),
-        Screened::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
-    };
-    let refusal = settings.sink.chosen().refuses(admitted.envelope());
-    refusal.map_or(Ok(()), |refusal| {
-        Err(Failure::Kept(refused(refusal.reason, &refusal.detail)))
-    })
+    match Forecast::of_envelope(envelope, gate, settings) {
+        Forecast::Stored(_) => Ok(()),
+        Forecast::Skipped => Err(skips::kept()),
+        Forecast::Rejected(rejection) => Err(rejected_again(&rejection)),
+        Forecast::Refused(rejection) => {
+            Err(Failure::Kept(refused(rejection.reason, &rejection.detail)))
+        }
+    }
 }
 
 fn rejected_again(rejection: &Rejection) -> Failure {

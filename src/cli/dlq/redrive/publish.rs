@@ -36,7 +36,7 @@ const WRONG_LAST_CONSTANT: u64 = 10164;
 const BODY_ONLY: &str = "; --without-headers sends the body only";
 
 /// Publishes messages.
-pub(super) struct Publisher {
+pub(in crate::cli::dlq) struct Publisher {
     plan: Plan,
     /// The subjects of the dead-letter stream. A message sent there would come back as a dead letter.
     forbidden: Vec<SubjectPattern>,
@@ -228,7 +228,7 @@ impl Publisher {
         }
         if message.is_bare() {
             let sequence = taken.letter.sequence;
-            pass.session.console.note(&format!(
+            pass.session.reporter.note(&format!(
                 "{sequence}: it fills max_payload, so it is sent without a message id and without {COUNT}"
             ));
         }

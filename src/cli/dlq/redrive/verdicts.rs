@@ -20,16 +20,18 @@ use crate::nats::{FactsReader, Stored};
 
 /// How often the durable is read.
 const EVERY: Duration = Duration::from_millis(250);
+/// A longer wait is named in the progress.
+const STALL: Duration = Duration::from_millis(500);
 /// How many messages jetsink waits for at once.
 const MOST: usize = 1000;
 
 /// What the pipeline did with the messages.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct Counts {
-    pub(super) accepted: u64,
-    pub(super) rejected_again: u64,
+pub(in crate::cli::dlq) struct Counts {
+    pub(in crate::cli::dlq) accepted: u64,
+    pub(in crate::cli::dlq) rejected_again: u64,
     /// The pipeline does not read them, or did not settle them in time.
-    pub(super) undecided: u64,
+    pub(in crate::cli::dlq) undecided: u64,
 }
 
 /// Messages that the pipeline has not judged yet.
@@ -112,7 +114,7 @@ impl Verdicts {
     ) {
         if stored.stream != self.stream {
             self.counts.undecided += 1;
-            session.console.note(&format!(
+            session.reporter.note(&format!(
                 "{letter}: sent to stream {}; --wait sees only what durable {} reads from stream {}",
                 stored.stream, self.durable, self.stream
             ));
@@ -121,7 +123,7 @@ impl Verdicts {
         // The ack floor also passes messages that the durable never delivers.
         if self.is_filtered_out(session, subject, stored).await {
             self.counts.undecided += 1;
-            session.console.note(&format!(
+            session.reporter.note(&format!(
                 "{letter}: sent as message {}, and the filter of durable {} does not match its subject",
                 stored.sequence, self.durable
             ));
@@ -155,14 +157,22 @@ impl Verdicts {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
             return Ok(());
         };
-        let ends = Instant::now() + self.max_wait;
+        let began = Instant::now();
         let floor = loop {
             let found = self.reader.consumer(&self.stream, &self.durable).await;
             let floor = found.found().map_or(0, |found| found.ack_floor.stream_seq);
-            if floor >= last || Instant::now() >= ends {
+            if floor >= last || began.elapsed() >= self.max_wait || session.stop.is_cancelled() {
                 break floor;
             }
+            if began.elapsed() >= STALL {
+                session.reporter.stalls("waiting for the pipeline")?;
+            }
             sleep(EVERY).await;
+        };
+        let waited = if session.stop.is_cancelled() {
+            "before the stop".to_owned()
+        } else {
+            format!("within {:?}", self.max_wait)
         };
         self.find_rejected(session).await?;
         for (sequence, letter) in std::mem::take(&mut self.sent) {
@@ -170,10 +180,10 @@ impl Verdicts {
                 self.counts.accepted += 1;
             } else {
                 self.counts.undecided += 1;
-                session.console.note(&format!(
-                    "{letter}: sent as message {sequence}, and not settled within {:?}: does the daemon run, and does durable {} \
+                session.reporter.note(&format!(
+                    "{letter}: sent as message {sequence}, and not settled {waited}: does the daemon run, and does durable {} \
                      filter its subject?",
-                    self.max_wait, self.durable
+                    self.durable
                 ));
             }
         }
@@ -194,7 +204,7 @@ impl Verdicts {
                 continue;
             };
             self.counts.rejected_again += 1;
-            session.console.note(&format!(
+            session.reporter.note(&format!(
                 "{letter}: rejected again, {}: see jetsink dlq show {}",
                 found.reason(),
                 found.sequence
