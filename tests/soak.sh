@@ -18,3 +18,4 @@ JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh
 tests/container.sh
 JETSINK_DLQ_LETTERS=100000 long --release --test integration dlq::scale
+JETSINK_CONSOLE_LETTERS=500000 long --release --test integration dlq::console::browsing::the_letters

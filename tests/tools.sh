@@ -3,7 +3,7 @@
 #
 #   tests/tools.sh                 everything the tests need
 #   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto nginx postgresql
-#                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace
+#                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint
 #
@@ -24,6 +24,7 @@
 # azurite           Microsoft's server for tests with Azure, from npm; skipped when npm is not installed
 # duckdb            2.0.1, which reads the objects, from the Python package duckdb-cli, pinned by hash
 # strace            from the system, installed with apt-get when it is missing
+# chromium          the browser for the tests of the console, the same way
 # faketime          Debian's library that shows a program another time
 # rotel             0.0.1a15, a collector of traces, from the Python package of this name, pinned by hash
 # promtool          checks metrics and alerts, from Debian's package prometheus
@@ -397,11 +398,12 @@ RUN
     place "$work/run-kubernetes-validate" kubernetes-validate
 }
 
-bring_strace() {
-    have apt-get || fail "strace is missing and there is no apt-get: install it"
-    as_root apt-get install -y --no-install-recommends strace >"$work/strace.log" 2>&1 ||
-        { as_root apt-get update && as_root apt-get install -y --no-install-recommends strace; } >"$work/strace.log" 2>&1 ||
-        { cat "$work/strace.log" >&2; fail "strace is missing and could not be installed; install it as root"; }
+# Installs a Debian package on the system.
+install_debian() {
+    have apt-get || fail "$1 is missing and there is no apt-get: install it"
+    as_root apt-get install -y --no-install-recommends "$1" >"$work/$1.log" 2>&1 ||
+        { as_root apt-get update && as_root apt-get install -y --no-install-recommends "$1"; } >"$work/$1.log" 2>&1 ||
+        { cat "$work/$1.log" >&2; fail "$1 is missing and could not be installed; install it as root"; }
 }
 
 # Moves a finished file to its place in one step, so that target/tools never contains an incomplete tool. More arguments ask it for its version.
@@ -513,7 +515,7 @@ bring() {
         kubectl) [ -x "$tools/$1" ] || bring_from_conda kubectl kubernetes-client 1.34.3 ;;
         helm) [ -x "$tools/$1" ] || bring_from_conda helm kubernetes-helm 4.2.0 ;;
         kubernetes-validate) [ -x "$tools/$1" ] || bring_kubernetes_validate ;;
-        strace) have strace || bring_strace ;;
+        strace | chromium) have "$1" || install_debian "$1" ;;
         nfpm) [ -x "$tools/$1" ] || bring_nfpm ;;
         cargo-cyclonedx) [ -x "$tools/$1" ] || bring_cargo_cyclonedx ;;
         rpm) [ -x "$tools/$1" ] || bring_rpm ;;
@@ -526,7 +528,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace
+[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 for tool in "$@"; do
     bring "$tool"
 done

@@ -44,7 +44,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
-          apt-get install --yes --no-install-recommends jq python3-pip strace
+          apt-get install --yes --no-install-recommends chromium jq python3-pip strace
           rustup component add clippy rustfmt
           cargo install --locked --version 0.19.0 cargo-deny
           GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12

@@ -1,5 +1,6 @@
 //! The `jetsink dlq` commands.
 
+mod console;
 mod edge_cases;
 mod init;
 pub(crate) mod list;

@@ -5,6 +5,7 @@
 //! ([`stays`]).
 
 mod admin;
+mod browser;
 mod bucket;
 mod clickhouse;
 mod client;
@@ -29,6 +30,7 @@ mod trace;
 pub(crate) mod wait;
 
 pub(crate) use admin::{Metrics, Readiness, request};
+pub(crate) use browser::Browser;
 pub(crate) use bucket::Bucket;
 pub(crate) use clickhouse::Clickhouse;
 pub(crate) use client::{Client, Stored};

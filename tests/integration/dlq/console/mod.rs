@@ -1,0 +1,7 @@
+//! `jetsink dlq ui`, in a real browser and over plain HTTP.
+
+mod access;
+mod browsing;
+mod causes;
+mod confirming;
+mod fixture;
