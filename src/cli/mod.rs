@@ -4,6 +4,7 @@
 //! warnings, or `consumer plan` has changes; 65 = an input cannot be read (`EX_DATAERR`); 69 = the server does not answer, or
 //! does not have what was asked for (`EX_UNAVAILABLE`); 78 = the configuration is not valid (`EX_CONFIG`). `run` has some more.
 
+mod audit;
 mod check;
 mod columns;
 mod completions;
@@ -84,6 +85,8 @@ enum Command {
     Explain(explain::Arguments),
     /// Propose typed columns for a table from the newest messages, without consuming them
     Columns(columns::Arguments),
+    /// Account for every message: compare the stream with the sink and the dead letters
+    Audit(audit::Arguments),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]
     Dlq(Box<dlq::Command>),
@@ -144,6 +147,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Test(arguments) => test_cases::run(arguments),
         Command::Explain(arguments) => explain::run(arguments),
         Command::Columns(arguments) => columns::run(arguments),
+        Command::Audit(arguments) => audit::run(arguments),
         Command::Dlq(command) => dlq::run(command),
         Command::Consumer(command) => consumer::run(command),
         Command::Config(command) => config_import::run(command),

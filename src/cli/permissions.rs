@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{ConfigFile, Done, one_of, output};
 use crate::base::error::chain;
-use crate::jetstream::preflight::{For, block, needed};
+use crate::jetstream::preflight::{For, block, needed, needed_for_audit};
 use crate::nats::apply_context;
 use crate::pipeline::plan;
 
@@ -12,9 +12,33 @@ use crate::pipeline::plan;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// For which command: `jetsink run` (daemon), `dlq`, `check --connect` or `consumer`
-    #[arg(long = "for", value_parser = one_of(For::ALL, For::as_str), default_value_t = For::Daemon)]
-    whom: For,
+    /// For which command: `jetsink run` (daemon), `dlq`, `check --connect`, `consumer` or `audit`
+    #[arg(long = "for", value_parser = one_of(Whom::ALL, Whom::as_str), default_value = For::Daemon.as_str())]
+    whom: Whom,
+}
+
+/// The command whose permissions are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Whom {
+    Command(For),
+    Audit,
+}
+
+impl Whom {
+    const ALL: &'static [Self] = &[
+        Self::Command(For::Daemon),
+        Self::Command(For::DeadLetters),
+        Self::Command(For::Check),
+        Self::Command(For::Consumer),
+        Self::Audit,
+    ];
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Command(command) => command.as_str(),
+            Self::Audit => "audit",
+        }
+    }
 }
 
 pub(super) fn print(arguments: &Arguments) -> Done {
@@ -31,7 +55,7 @@ pub(super) fn print(arguments: &Arguments) -> Done {
     let whom = arguments.whom;
     let plan = plan(&settings);
     let mut text = String::new();
-    if whom != For::Consumer
+    if whom != Whom::Command(For::Consumer)
         && plan
             .dead_letters
             .as_ref()
@@ -41,6 +65,9 @@ pub(super) fn print(arguments: &Arguments) -> Done {
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",
         );
     }
-    text.push_str(&block(&needed(&plan, whom)));
+    text.push_str(&block(&match whom {
+        Whom::Command(command) => needed(&plan, command),
+        Whom::Audit => needed_for_audit(&plan),
+    }));
     Ok(output::to_stdout(&text))
 }

@@ -20,19 +20,8 @@ impl Connection {
         stream: &StreamInfo,
         durable: Option<&ConsumerInfo>,
     ) {
-        let created = Timestamp(stream.created_at());
-        let is_earlier = |time: &Timestamp| self.is_before(*time, created);
-        let by_durable = durable
-            .map(|durable| Timestamp(nanoseconds(&durable.created)))
-            .filter(is_earlier);
-        let by_message = stream.first_received_at().map(Timestamp).filter(is_earlier);
-        let Some(existed_at) = by_durable.into_iter().chain(by_message).min() else {
-            return sink.note_stream(created.0).await;
-        };
-        let age = StreamAge {
-            created,
-            existed_at,
-            is_proof_lasting: by_durable.is_some(),
+        let Some(age) = self.older_than_stated(stream, durable) else {
+            return sink.note_stream(stream.created_at()).await;
         };
         let end = End {
             connection: self.clone(),
@@ -52,6 +41,25 @@ impl Connection {
             let durable = self.api.consumer(stream, durable).await.ok();
             self.describe_stream(sink, &info, durable.as_ref()).await;
         }
+    }
+
+    /// The proof that the stream is older than the server says; `None` if there is none.
+    pub(crate) fn older_than_stated(
+        &self,
+        stream: &StreamInfo,
+        durable: Option<&ConsumerInfo>,
+    ) -> Option<StreamAge> {
+        let created = Timestamp(stream.created_at());
+        let is_earlier = |time: &Timestamp| self.is_before(*time, created);
+        let by_durable = durable
+            .map(|durable| Timestamp(nanoseconds(&durable.created)))
+            .filter(is_earlier);
+        let by_message = stream.first_received_at().map(Timestamp).filter(is_earlier);
+        Some(StreamAge {
+            created,
+            existed_at: by_durable.into_iter().chain(by_message).min()?,
+            is_proof_lasting: by_durable.is_some(),
+        })
     }
 
     /// Whether one time of the servers is certainly before another. 0 is not known.

@@ -1,4 +1,5 @@
-//! Stores messages that belong to no durable, for `jetsink dlq redrive --through-pipeline`.
+//! Stores messages that belong to no durable, for `jetsink dlq redrive --through-pipeline` and
+//! `jetsink audit --repair`.
 //!
 //! They pass the same checks and rounds as deliveries. Nothing is settled and no dead letter is
 //! published: the caller gets the proofs and the rejections. A command must end, so a replay does
@@ -116,13 +117,18 @@ impl Replay {
             Recalled::Unknown(received) => *received,
             Recalled::NoAnswer(_) => return Err(RecallError),
         };
+        Ok(self.add_missing(received).await)
+    }
+
+    /// As [`add`](Self::add), for a message that is known to be missing: the sink is not asked.
+    pub(crate) async fn add_missing(&mut self, received: Received) -> Added {
         if let Some(record) = self.rounds.check(received).await {
             self.bytes += record.envelope().weight();
             self.batch.push(record);
-            return Ok(Added::Batched);
+            return Added::Batched;
         }
         let rejected = self.dead_letters.take_rejected().next();
-        Ok(rejected.map_or(Added::Skipped, Added::Rejected))
+        rejected.map_or(Added::Skipped, Added::Rejected)
     }
 
     /// Writes the batch. Each record that fails gets another try alone, since the cause may have

@@ -24,6 +24,7 @@ pub mod nats;
 pub mod object_store;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+mod read_back;
 mod registry;
 mod settings;
 #[cfg(feature = "sqlite")]
@@ -34,6 +35,9 @@ mod version_0_1;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+pub use read_back::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, StoredRecord,
+};
 pub use settings::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
 
 #[doc(hidden)]

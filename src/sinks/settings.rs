@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::read_back::{ReadBack, ReadBackError};
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
@@ -89,6 +90,23 @@ pub trait SinkSettings: Send + Sync {
         _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(std::future::ready(DestinationCheck::default()))
+    }
+
+    /// The reader of this durable's records, for `jetsink audit`.
+    ///
+    /// # Errors
+    /// The sink, or its output with these settings, cannot be read back.
+    fn read_back(&self, _source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Err(ReadBackError::Unsupported)
+    }
+
+    /// As [`open`](Self::open), for messages that the reader has found missing. A sink that keeps an
+    /// index apart from its data must write them even if the index lists them.
+    fn open_for_repair<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        self.open(source)
     }
 
     /// Opens the sink for the messages of this durable. This can take long, as long as it makes progress.

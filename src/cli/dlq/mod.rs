@@ -43,6 +43,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 pub(super) use self::original::{carried, original};
+pub(super) use self::selection::{range as parse_range, time as parse_time};
+pub(super) use self::session::captured;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail};
 use crate::base::error::chain;
 use crate::nats::{NatsError, SendError};

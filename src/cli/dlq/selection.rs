@@ -242,7 +242,7 @@ fn reason(text: &str) -> Result<String, String> {
     ))
 }
 
-fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
+pub(in crate::cli) fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()
             .map_err(|_| "a range is 7, 7.., ..9 or 7..9".to_owned())
@@ -270,7 +270,7 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
 }
 
 /// RFC 3339, or an age.
-fn time(text: &str) -> Result<Timestamp, String> {
+pub(in crate::cli) fn time(text: &str) -> Result<Timestamp, String> {
     if let Ok(at) = text.parse::<jiff::Timestamp>() {
         return i64::try_from(at.as_nanosecond())
             .map(Timestamp)

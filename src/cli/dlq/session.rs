@@ -234,7 +234,7 @@ impl Target {
 }
 
 /// The subjects of the dead letters of a configuration.
-pub(super) fn captured(dead_letter: &PublisherSettings) -> String {
+pub(in crate::cli) fn captured(dead_letter: &PublisherSettings) -> String {
     let subject = &dead_letter.subject;
     if dead_letter.subject_tokens.is_empty() {
         subject.clone()

@@ -37,6 +37,7 @@ pub use facts::{
 pub use finding::{Code, Finding, Level};
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::assess_skips;
+pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub use plan::{LeftOut, LetterPlan, Past, Plan};
 pub use retention::removed_schedule;

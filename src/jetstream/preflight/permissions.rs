@@ -218,6 +218,37 @@ const DEAD_LETTERS: &[Row] = &[
     ),
 ];
 
+const AUDIT: &[Row] = &[
+    (
+        Required,
+        "{api}.CONSUMER.INFO.{durable}",
+        "the ack floor and the filters are read",
+    ),
+    (Required, "{api}.STREAM.INFO.{stream}", "the stream is read"),
+    (
+        Required,
+        "{api}.STREAM.MSG.GET.{stream}",
+        "the stream is read",
+    ),
+    (
+        Required,
+        "{search}.STREAM.NAMES",
+        "the dead-letter stream is found",
+    ),
+    (
+        Required,
+        "{api}.STREAM.INFO.{dead}",
+        "dead letters are read",
+    ),
+    (
+        Required,
+        "{api}.STREAM.MSG.GET.{dead}",
+        "dead letters are read",
+    ),
+    (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
+    (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
+];
+
 /// The permissions that this configuration needs.
 #[must_use]
 pub fn needed(plan: &Plan, whom: For) -> Vec<Permission> {
@@ -233,6 +264,21 @@ pub fn needed(plan: &Plan, whom: For) -> Vec<Permission> {
         ),
         For::Consumer => (CONSUMER, &[], ""),
     };
+    permissions(plan, rows, subjects, purpose)
+}
+
+/// The permissions of `jetsink audit`. [`For`] is exhaustive and released, so it gets no member.
+pub(crate) fn needed_for_audit(plan: &Plan) -> Vec<Permission> {
+    permissions(plan, AUDIT, &[], "")
+}
+
+/// The permissions of these rows, and to publish to `subjects` for this purpose.
+fn permissions(
+    plan: &Plan,
+    rows: &[Row],
+    subjects: &[String],
+    purpose: &'static str,
+) -> Vec<Permission> {
     let rows = rows
         .iter()
         .filter_map(|(need, subject, purpose)| Some((*need, filled(subject, plan)?, *purpose)));
@@ -271,6 +317,13 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
         (
             "{domain}",
             Some(plan.api.clone()).filter(|api| api.starts_with("$JS.") && api != OWN_API),
+        ),
+        // The API, if the dead-letter stream must be found by its subject.
+        (
+            "{search}",
+            letters
+                .filter(|letters| letters.stream.is_none())
+                .map(|_| plan.api.clone()),
         ),
         ("{stream}", Some(plan.stream.clone())),
         ("{durable}", Some(durable.clone())),

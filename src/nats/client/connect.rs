@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 
 use crate::base::error::chain;
 use crate::base::secret::server_url;
-use crate::jetstream::api::StreamInfo;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
 use crate::nats::client::authentication::sign;
 use crate::nats::client::denied::Denied;
@@ -215,6 +215,15 @@ impl Connection {
     /// See [`ApiError`].
     pub async fn stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
         self.api.stream(name).await
+    }
+
+    /// Asks for a durable.
+    pub(crate) async fn durable_info(
+        &self,
+        stream: &str,
+        durable: &str,
+    ) -> Result<ConsumerInfo, ApiError> {
+        self.api.consumer(stream, durable).await
     }
 
     /// Waits until the server has denied anything on this connection.

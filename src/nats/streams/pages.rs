@@ -84,6 +84,11 @@ impl StreamPages {
         &self.stream
     }
 
+    /// How many reads may be in flight, so that their responses fit the memory.
+    pub(crate) const fn concurrency(&self) -> usize {
+        self.at_once
+    }
+
     /// The contents of the stream now.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 mod answer;
 mod known;
+mod read_back;
 mod row;
 mod schema;
 mod session;

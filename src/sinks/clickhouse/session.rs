@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::{Client, Url};
+use reqwest::{Client, Response, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
@@ -116,14 +116,26 @@ impl Server {
         url
     }
 
+    /// Runs a query whose result can have any size. An error can still follow in the body.
+    pub(super) async fn stream(&self, sql: String) -> Result<Response, Failure> {
+        let response = self.post(self.url_with(&READ), sql.into()).await?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        self.text(response).await?;
+        Err(Fault::sink_down("the server does not respond like ClickHouse").into())
+    }
+
     async fn send(&self, url: Url, body: Bytes) -> Result<String, Failure> {
-        let answer = self
-            .client
-            .post(url)
-            .body(body)
-            .send()
-            .await
-            .map_err(web::no_answer)?;
+        self.text(self.post(url, body).await?).await
+    }
+
+    async fn post(&self, url: Url, body: Bytes) -> Result<Response, Fault> {
+        let request = self.client.post(url).body(body);
+        request.send().await.map_err(web::no_answer)
+    }
+
+    async fn text(&self, answer: Response) -> Result<String, Failure> {
         let status = answer.status();
         let code = answer
             .headers()

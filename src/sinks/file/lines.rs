@@ -1,19 +1,14 @@
 //! Finds out which messages a data file contains, without its index. Each full record names its message.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-use serde::Deserialize;
-
 use super::index;
-use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
+use crate::sinks::kit::ndjson::{self, MAX_LINE_BYTES};
 
-/// The size of the largest batch. No line that jetsink writes is longer.
-const MAX_LINE_BYTES: u64 = 256 << 20;
 /// How many records one frame covers, at most.
 const FRAME_RECORDS: usize = 1_000;
 
@@ -29,16 +24,6 @@ pub(super) struct Lines {
     pub(super) others: Vec<Range<u64>>,
     /// The lines in `others` contain more than spaces and zeros.
     pub(super) others_say_something: bool,
-}
-
-/// What a full record says about its message.
-#[derive(Deserialize)]
-struct Told<'a> {
-    #[serde(borrow)]
-    stream: Cow<'a, str>,
-    stream_sequence: u64,
-    #[serde(borrow)]
-    timestamp: Cow<'a, str>,
 }
 
 impl Lines {
@@ -149,11 +134,6 @@ pub(super) fn whole_lines_end(data: &File) -> io::Result<u64> {
 }
 
 fn identity_of(line: &[u8], stream: &str) -> Option<Identity> {
-    let text = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
-    let told: Told<'_> = serde_json::from_str(text).ok()?;
-    let stored_at = Timestamp::from_rfc3339(&told.timestamp)?;
-    (told.stream == stream).then_some(Identity {
-        sequence: told.stream_sequence,
-        stored_at,
-    })
+    let (name, identity) = ndjson::identity_of(line.strip_suffix(b"\n")?)?;
+    (name == stream).then_some(identity)
 }

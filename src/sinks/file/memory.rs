@@ -134,6 +134,11 @@ impl Memory {
         }
     }
 
+    /// Takes every message for new until it is inserted again. The indexes stay as they are.
+    pub(super) fn forget_sequences(&mut self) {
+        self.sequences.clear();
+    }
+
     /// Returns the identities that are committed. Reads an index only for sequences that are in the bitmap.
     pub(super) fn committed(
         &self,

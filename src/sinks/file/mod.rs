@@ -16,6 +16,7 @@ mod indexed;
 mod lines;
 mod memory;
 mod mend;
+mod read_back;
 mod removed;
 mod repair;
 mod rotation;
@@ -53,6 +54,15 @@ impl FileSink {
     fn open(settings: &FileSettings, source: &SourceNames) -> Result<Self, OpenError> {
         Self::new(settings.as_directory(), source, |opened| {
             SegmentStore::open(settings, opened)
+        })
+    }
+
+    /// As [`open`](Self::open), but the sink also writes messages that the indexes list.
+    fn open_for_repair(settings: &FileSettings, source: &SourceNames) -> Result<Self, OpenError> {
+        Self::new(settings.as_directory(), source, |opened| {
+            let mut store = SegmentStore::open(settings, opened)?;
+            store.memory.forget_sequences();
+            Ok(store)
         })
     }
 }

@@ -8,13 +8,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FileSink;
+use super::read_back::SegmentReader;
 use crate::base::value::{ByteSize, Checks, Span, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, SinkSettings,
+};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const SMALLEST_SEGMENT: u64 = 64 << 10;
@@ -135,6 +138,20 @@ impl SinkSettings for FileSettings {
             &self.as_directory(),
             source,
         )))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Ok(Box::new(SegmentReader::new(self, source)?))
+    }
+
+    fn open_for_repair<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        let (settings, source) = (self.clone(), Arc::clone(source));
+        Box::pin(disk::open(move || {
+            FileSink::open_for_repair(&settings, &source)
+        }))
     }
 
     fn open<'a>(

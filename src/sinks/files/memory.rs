@@ -42,26 +42,7 @@ impl Memory {
 
     /// The name of a message's file.
     pub(super) fn name(&self, identity: Identity) -> String {
-        let ending = match self.record {
-            RecordContent::Full => "json",
-            RecordContent::Payload => "payload",
-        };
-        message_file(&self.stream_part, identity, ending)
-    }
-
-    /// The message of a file; `None` for any other name.
-    fn identity(&self, name: &str) -> Option<Identity> {
-        let numbers = name
-            .strip_prefix(&self.stream_part)?
-            .strip_prefix('-')?
-            .split_once('.')?
-            .0;
-        let (sequence, stored_at) = numbers.split_once('-')?;
-        let identity = Identity {
-            sequence: sequence.parse().ok()?,
-            stored_at: Timestamp(stored_at.parse().ok()?),
-        };
-        (self.name(identity) == name).then_some(identity)
+        file_name(&self.stream_part, identity, self.record)
     }
 
     /// Notes a message that gets a file.
@@ -117,7 +98,7 @@ impl Memory {
                 let Some(Identity {
                     sequence,
                     stored_at,
-                }) = self.identity(&name)
+                }) = identity_in_name(&name, &self.stream_part, self.record)
                 else {
                     continue;
                 };
@@ -157,6 +138,33 @@ impl Memory {
             }
         }
     }
+}
+
+fn file_name(stream_part: &str, identity: Identity, record: RecordContent) -> String {
+    let ending = match record {
+        RecordContent::Full => "json",
+        RecordContent::Payload => "payload",
+    };
+    message_file(stream_part, identity, ending)
+}
+
+/// The message of a file; `None` for any other name.
+pub(super) fn identity_in_name(
+    name: &str,
+    stream_part: &str,
+    record: RecordContent,
+) -> Option<Identity> {
+    let numbers = name
+        .strip_prefix(stream_part)?
+        .strip_prefix('-')?
+        .split_once('.')?
+        .0;
+    let (sequence, stored_at) = numbers.split_once('-')?;
+    let identity = Identity {
+        sequence: sequence.parse().ok()?,
+        stored_at: Timestamp(stored_at.parse().ok()?),
+    };
+    (file_name(stream_part, identity, record) == name).then_some(identity)
 }
 
 /// `None` where the operator moved the folder away, or took jetsink's right to read it.

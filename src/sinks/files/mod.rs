@@ -5,6 +5,7 @@
 //! interrupted copy.
 
 mod memory;
+mod read_back;
 mod settings;
 mod store;
 

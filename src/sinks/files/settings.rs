@@ -7,13 +7,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FilesSink;
+use super::read_back::FilesReader;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{DestinationCheck, OpenError, SinkSettings};
+use crate::sinks::{DestinationCheck, OpenError, ReadBack, ReadBackError, SinkSettings};
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -74,6 +75,10 @@ impl SinkSettings for FilesSettings {
             &self.as_directory(),
             source,
         )))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Ok(Box::new(FilesReader::new(self, source)?))
     }
 
     fn open<'a>(

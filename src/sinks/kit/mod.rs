@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `driver` | every sink | the write loop: requests, order, pacing, timeouts |
 //! | `disk` | sinks that write files | the locked directory, file names, syncs |
+//! | `ndjson` | sinks that write NDJSON | reading the identities of records back |
 //! | `table` | databases | columns, rows, SQL, the sink around a connection |
 //! | `url` | network sinks | the `url` setting and its secret forms |
 //! | `tls` | network sinks | certificates and the TLS client |
@@ -11,6 +12,7 @@
 
 pub(super) mod disk;
 pub(super) mod driver;
+pub(super) mod ndjson;
 #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
 pub mod table;
 #[cfg(any(

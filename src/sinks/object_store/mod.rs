@@ -10,6 +10,7 @@ mod memory;
 mod name;
 mod parquet;
 mod provider;
+mod read_back;
 mod settings;
 mod store;
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::Bucket;
 use super::format::{Format, Object};
 use super::parquet::Column;
 use super::provider::Provider;
+use super::read_back::BucketReader;
 use super::store::Store;
 use super::trial::{Access, is_new};
 use crate::base::error::chain;
@@ -27,7 +28,9 @@ use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Partition, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, Partition, ReadBack, ReadBackError, SinkSettings,
+};
 
 /// The folders of a table for DuckDB, Athena, Trino and Spark.
 const HOURS: &str = "dt={timestamp:%Y-%m-%d}/hour={timestamp:%H}";
@@ -363,6 +366,14 @@ impl SinkSettings for ObjectStoreSettings {
                 .await
                 .unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         })
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let store = self
+            .with_current_url()
+            .and_then(|settings| Store::open(&settings));
+        let store = store.map_err(ReadBackError::Refused)?;
+        Ok(Box::new(BucketReader::new(store, &source.stream)))
     }
 
     fn open<'a>(

@@ -8,6 +8,7 @@ mod copy_text;
 mod faults;
 mod options;
 mod password;
+mod read_back;
 mod schema;
 mod server;
 mod session;

@@ -17,10 +17,15 @@ use crate::disposition::{Fault, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::kit::table::{Layout, TableSettings, TableSink, check_tables, qualified};
+use crate::sinks::kit::table::{
+    Layout, TableReader, TableSettings, TableSink, check_tables, qualified,
+};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, SinkSettings,
+    TableRows,
+};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -161,6 +166,11 @@ impl SinkSettings for PostgresSettings {
         };
         let tables = self.each_table(source).into_iter();
         Box::pin(check_tables(tables.map(check).collect()))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let reader = TableReader::new(self.clone(), &self.table, &source.stream)?;
+        Ok(Box::new(reader))
     }
 
     fn open<'a>(

@@ -3,6 +3,7 @@
 mod connection;
 mod faults;
 mod insert;
+mod read_back;
 mod settings;
 mod types;
 

@@ -18,10 +18,12 @@ use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::table::{
-    Dialect, Layout, Repertoire, Replacement, Table, TableSettings, TableSink, TextRules,
-    check_tables, nullable_warning, quoted,
+    Dialect, Layout, Repertoire, Replacement, Table, TableReader, TableSettings, TableSink,
+    TextRules, check_tables, nullable_warning, quoted,
 };
-use crate::sinks::{DestinationCheck, OpenError, RowValue, SinkSettings, TableRows};
+use crate::sinks::{
+    DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, SinkSettings, TableRows,
+};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -211,6 +213,11 @@ impl SinkSettings for SqliteSettings {
         };
         let tables = self.each_table(source).into_iter();
         Box::pin(check_tables(tables.map(check).collect()))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let reader = TableReader::new(self.clone(), &self.table, &source.stream)?;
+        Ok(Box::new(reader))
     }
 
     fn open<'a>(

@@ -18,6 +18,7 @@ mod outcome;
 mod partition;
 mod sink;
 mod trouble;
+pub(in crate::sinks) mod walk;
 
 use std::path::PathBuf;
 

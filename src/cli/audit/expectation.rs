@@ -1,0 +1,104 @@
+//! What today's configuration makes of a stored message.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::snapshot::Snapshot;
+use crate::config::Settings;
+use crate::delivery::Screened;
+use crate::message::envelope::{Body, Envelope, SourceNames};
+use crate::nats::{StreamMessage, replayed};
+use crate::sinks::{RecordShape, SinkSettings};
+use crate::stages::{Gate, GateError};
+
+/// Predicts the records of messages.
+pub(super) struct Expectations<'a> {
+    sink: &'a dyn SinkSettings,
+    source: Arc<SourceNames>,
+    shape: RecordShape,
+    /// `None` if the records do not depend on the content. Then the audit needs no key files.
+    gate: Option<Gate>,
+    is_headers_only: bool,
+    skips_markers: bool,
+    hasher: RandomState,
+}
+
+impl<'a> Expectations<'a> {
+    pub(super) fn new(
+        settings: &'a Settings,
+        source: &Arc<SourceNames>,
+        snapshot: &Snapshot,
+        shape: RecordShape,
+    ) -> Result<Self, GateError> {
+        let needs_gate = !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
+        let gate = needs_gate.then(|| Gate::open(settings.gate.clone()));
+        let sink = settings.sink.chosen();
+        Ok(Self {
+            sink,
+            source: Arc::clone(source),
+            shape,
+            gate: gate.transpose()?,
+            is_headers_only: snapshot.durable.config.headers_only,
+            skips_markers: snapshot.stream.config.makes_markers()
+                && !sink.takes_markers(&source.stream),
+            hasher: RandomState::new(),
+        })
+    }
+
+    pub(super) const fn has_keys(&self) -> bool {
+        matches!(self.shape, RecordShape::OnePerKey(_))
+    }
+
+    /// The message as the durable would deliver it.
+    pub(super) fn envelope(&self, message: StreamMessage) -> Envelope {
+        let mut envelope = message.into_envelope(&self.source, 1);
+        if self.is_headers_only {
+            let size = std::mem::take(&mut envelope.payload).len();
+            let header = Bytes::from(size.to_string());
+            envelope.headers.append("Nats-Msg-Size", header);
+            envelope.body = Body::Omitted {
+                original_size: size.try_into().ok(),
+                malformed: false,
+            };
+        }
+        envelope.headers.sort_by_name();
+        envelope
+    }
+
+    /// How many records the message must have unless it has a dead letter; 0 if it is skipped.
+    pub(super) fn records(&self, message: StreamMessage) -> usize {
+        let envelope = self.envelope(message);
+        if self.skips_markers && envelope.looks_like_a_marker() {
+            return 0;
+        }
+        let Some(gate) = &self.gate else {
+            return 1;
+        };
+        match replayed(envelope).screen(gate) {
+            Screened::Skipped(_) => 0,
+            Screened::Admitted(admitted) if self.shape == RecordShape::OnePerItem => {
+                let rows = self.sink.rows(admitted.record()).ok().flatten();
+                rows.map_or(1, |found| found.rows.len())
+            }
+            Screened::Admitted(_) | Screened::Rejected(_) => 1,
+        }
+    }
+
+    /// A hash of the message's table and key; `None` if it gives no row.
+    pub(super) fn key(&self, message: StreamMessage) -> Option<u64> {
+        let RecordShape::OnePerKey(columns) = &self.shape else {
+            return None;
+        };
+        let screened = replayed(self.envelope(message)).screen(self.gate.as_ref()?);
+        let Screened::Admitted(admitted) = screened else {
+            return None;
+        };
+        let found = self.sink.rows(admitted.record()).ok()??;
+        let row = found.rows.first()?;
+        let key = row.iter().filter(|value| columns.contains(&value.column));
+        let key: Vec<_> = key.map(|value| &value.value).collect();
+        Some(self.hasher.hash_one((&found.table, key)))
+    }
+}

@@ -1,0 +1,229 @@
+//! Accounts for messages that have neither a record nor a dead letter, because a later message took
+//! their place: a redriven copy, or a newer message of the same key.
+
+use std::collections::HashMap;
+
+use roaring::RoaringTreemap;
+
+use super::AuditError;
+use super::auditor::Auditor;
+use super::messages::sequences_between;
+use super::snapshot::Snapshot;
+use super::tally::{Outcome, Tally};
+use crate::base::text::counted;
+use crate::message::envelope::{Identity, Origin, SourceNames};
+use crate::nats::StreamMessage;
+use crate::sinks::{RecordVisitor, StoredRecord};
+
+/// The most messages that are examined together. It bounds the memory.
+const GROUP: usize = 250_000;
+
+/// The redriven copies in the stream that the durable delivers.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    found: RoaringTreemap,
+    /// The sequences that need not be read again.
+    searched: RoaringTreemap,
+}
+
+impl Copies {
+    pub(super) fn note(
+        &mut self,
+        message: &StreamMessage,
+        source: &SourceNames,
+        snapshot: &Snapshot,
+    ) {
+        if Origin::of_redriven(&message.headers, &source.stream).is_some()
+            && snapshot.delivers(&message.subject)
+        {
+            self.found.insert(message.sequence);
+        }
+    }
+
+    pub(super) fn note_searched(&mut self, sequences: &RoaringTreemap) {
+        self.searched |= sequences;
+    }
+}
+
+/// A message without an outcome so far.
+#[derive(Debug)]
+struct Candidate {
+    sequence: u64,
+    /// The message itself, or the first original if it is a copy. A row has the sequence of that.
+    original: Identity,
+    key: Option<u64>,
+}
+
+/// The sequences in the rows of a table with a key.
+#[derive(Debug, Default)]
+struct RowSequences(RoaringTreemap);
+
+impl RecordVisitor for RowSequences {
+    fn record(&mut self, record: StoredRecord) {
+        self.0.insert(record.sequence);
+    }
+
+    /// The windows have reported the same.
+    fn warn(&mut self, _warning: String) {}
+}
+
+/// Adds the outcome of each of these messages to the tally.
+pub(super) async fn account_for(
+    auditor: &mut Auditor<'_>,
+    mut sequences: RoaringTreemap,
+    tally: &mut Tally,
+) -> Result<(), AuditError> {
+    while !sequences.is_empty() {
+        let group: RoaringTreemap = sequences.iter().take(GROUP).collect();
+        sequences -= &group;
+        let mut candidates = read_candidates(auditor, &group, tally).await?;
+        if auditor.expectations.has_keys() {
+            remove_superseded(auditor, &mut candidates, tally).await?;
+        }
+        remove_redriven(auditor, &mut candidates, tally).await?;
+        if auditor.expectations.has_keys() {
+            // A key-value bucket can have dropped a message together with its successor.
+            let rest = candidates.iter().map(|candidate| candidate.sequence);
+            candidates = read_candidates(auditor, &rest.collect(), tally).await?;
+        }
+        for candidate in candidates {
+            tally.add(candidate.sequence, Outcome::Missing);
+        }
+        tally.compact();
+    }
+    Ok(())
+}
+
+/// Reads the messages again, and counts those that the stream has removed meanwhile.
+async fn read_candidates(
+    auditor: &Auditor<'_>,
+    sequences: &RoaringTreemap,
+    tally: &mut Tally,
+) -> Result<Vec<Candidate>, AuditError> {
+    let (mut candidates, mut gone) = (Vec::new(), sequences.clone());
+    let mut messages = auditor
+        .stream
+        .read("reading messages without a record", sequences);
+    while let Some(message) = messages.next().await? {
+        gone.remove(message.sequence);
+        candidates.push(Candidate {
+            sequence: message.sequence,
+            original: original_of(&message, auditor.source),
+            key: auditor.expectations.key(message),
+        });
+    }
+    for sequence in gone {
+        tally.add_gone(sequence, false, false);
+    }
+    Ok(candidates)
+}
+
+/// Finds the row of each candidate's key. The key of a row is taken from its message, not from the
+/// table, so both keys have passed the same conversion.
+async fn remove_superseded(
+    auditor: &mut Auditor<'_>,
+    candidates: &mut Vec<Candidate>,
+    tally: &mut Tally,
+) -> Result<(), AuditError> {
+    let versions = candidates.iter().map(|one| one.original.sequence);
+    let Some(oldest) = versions.min() else {
+        return Ok(());
+    };
+    let mut rows = RowSequences::default();
+    auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
+    let RowSequences(rows) = rows;
+    let keys = candidates.iter().filter_map(|candidate| candidate.key);
+    let mut newest: HashMap<u64, u64> = keys.map(|key| (key, 0)).collect();
+    let mut without_message = rows.len();
+    let mut messages = auditor.stream.read("reading the keys of rows", &rows);
+    while let Some(message) = messages.next().await? {
+        without_message -= 1;
+        let sequence = message.sequence;
+        let key = auditor.expectations.key(message);
+        if let Some(row) = key.and_then(|key| newest.get_mut(&key)) {
+            *row = sequence;
+        }
+    }
+    candidates.retain(|candidate| {
+        let version = candidate.original.sequence;
+        let row = candidate.key.and_then(|key| newest.get(&key));
+        let outcome = if rows.contains(version) {
+            Outcome::Stored
+        } else if row.is_some_and(|row| *row > version) {
+            Outcome::Superseded
+        } else {
+            return true;
+        };
+        tally.add(candidate.sequence, outcome);
+        false
+    });
+    if without_message > 0 && !candidates.is_empty() {
+        tally.warnings.add(format!(
+            "the stream no longer has the messages of {}; older messages of their keys look missing",
+            counted(without_message, "row")
+        ));
+    }
+    Ok(())
+}
+
+/// Finds a later copy of each candidate. The copy has an outcome of its own.
+async fn remove_redriven(
+    auditor: &mut Auditor<'_>,
+    candidates: &mut Vec<Candidate>,
+    tally: &mut Tally,
+) -> Result<(), AuditError> {
+    let originals = || candidates.iter().map(|candidate| candidate.original);
+    let Some(oldest) = originals().min() else {
+        return Ok(());
+    };
+    if let Some(letters) = &auditor.letters
+        && letters.is_complete_since(oldest.stored_at).await?
+    {
+        return Ok(());
+    }
+    let copies = copies_after(auditor, oldest.sequence).await?;
+    let mut newest: HashMap<Identity, u64> = originals().map(|original| (original, 0)).collect();
+    let mut messages = auditor.stream.read("reading redriven messages", &copies);
+    while let Some(copy) = messages.next().await? {
+        if let Some(sequence) = newest.get_mut(&original_of(&copy, auditor.source)) {
+            *sequence = copy.sequence;
+        }
+    }
+    candidates.retain(|candidate| {
+        let copy = newest.get(&candidate.original);
+        let is_redriven = copy.is_some_and(|copy| *copy > candidate.sequence);
+        if is_redriven {
+            tally.add(candidate.sequence, Outcome::Redriven);
+        }
+        !is_redriven
+    });
+    Ok(())
+}
+
+/// The copies up to the present end of the stream, which can be far beyond the audited range.
+async fn copies_after(
+    auditor: &mut Auditor<'_>,
+    sequence: u64,
+) -> Result<RoaringTreemap, AuditError> {
+    let stream = auditor.connection.stream(&auditor.source.stream).await?;
+    let later = sequences_between(sequence.saturating_add(1), stream.state.last_seq);
+    let unread = &later - &auditor.copies.searched;
+    let mut messages = auditor
+        .stream
+        .read("searching for redriven messages", &unread);
+    while let Some(message) = messages.next().await? {
+        auditor
+            .copies
+            .note(&message, auditor.source, &auditor.snapshot);
+    }
+    auditor.copies.note_searched(&unread);
+    Ok(later & &auditor.copies.found)
+}
+
+fn original_of(message: &StreamMessage, source: &SourceNames) -> Identity {
+    let origin = Origin::of_redriven(&message.headers, &source.stream);
+    Identity {
+        sequence: origin.map_or(message.sequence, |origin| origin.sequence),
+        stored_at: origin.map_or(message.stored_at, |origin| origin.stored_at),
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads the records of all segments, while a daemon may rotate and compress them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::{File, Metadata};
+use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use tokio::task::block_in_place;
+
+use super::FileSettings;
+use crate::delivery::BoxFuture;
+use crate::message::envelope::SourceNames;
+use crate::message::record::RecordContent;
+use crate::sinks::kit::disk::walk::{cannot_read, each_file, each_folder, unless_gone};
+use crate::sinks::kit::ndjson::{self, Encoding};
+use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
+
+const OPEN: &str = ".ndjson.open";
+/// The names of a segment, in the order in which it gets them. It has the next name before it loses
+/// the previous one, so a reader that tries them in this order finds it.
+const EXTENSIONS: [(&str, Encoding); 6] = [
+    (OPEN, Encoding::Plain),
+    (".ndjson", Encoding::Plain),
+    (".ndjson.zst", Encoding::Zstd),
+    (".ndjson.gz", Encoding::Gzip),
+    (".ndjson.open.zst", Encoding::Zstd),
+    (".ndjson.open.gz", Encoding::Gzip),
+];
+/// How often a folder is listed at most, if each listing shows new segments.
+const MAX_LISTINGS: usize = 5;
+/// The most files whose sequences are cached.
+const MAX_CACHED: usize = 100_000;
+
+/// Reads a directory of segments.
+#[derive(Debug)]
+pub(super) struct SegmentReader {
+    directory: PathBuf,
+    stream: String,
+    /// The lowest and highest sequence of intact files. A long audit reads the directory once for
+    /// each part of its range, and can then skip most of them.
+    spans: HashMap<FileVersion, (u64, u64)>,
+}
+
+/// Device, inode, size and change time: they differ after any write.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct FileVersion(u64, u64, u64, i64, i64);
+
+impl FileVersion {
+    fn of(file: &Metadata) -> Self {
+        let (seconds, nanoseconds) = (file.ctime(), file.ctime_nsec());
+        Self(file.dev(), file.ino(), file.len(), seconds, nanoseconds)
+    }
+}
+
+impl SegmentReader {
+    pub(super) fn new(
+        settings: &FileSettings,
+        source: &SourceNames,
+    ) -> Result<Self, ReadBackError> {
+        if settings.record == RecordContent::Payload {
+            return Err(ReadBackError::Refused(
+                "with sink.file.record = \"payload\" a line does not identify its message, so these \
+                 files cannot be audited; write record = \"full\" into a new directory"
+                    .into(),
+            ));
+        }
+        settings.as_directory().check_readable(source)?;
+        Ok(Self {
+            directory: settings.directory.clone(),
+            stream: source.stream.clone(),
+            spans: HashMap::new(),
+        })
+    }
+
+    /// Reads one segment under the first name that it has.
+    fn read_segment(
+        &mut self,
+        folder: &Path,
+        stem: &str,
+        scope: &ReadScope,
+        visitor: &mut dyn RecordVisitor,
+    ) -> Result<(), ReadBackError> {
+        let mut found: Option<PathBuf> = None;
+        for (extension, encoding) in EXTENSIONS {
+            let path = folder.join(format!("{stem}{extension}"));
+            match &found {
+                None => {
+                    let is_open = extension == OPEN;
+                    let was_read = self.read_file(&path, encoding, is_open, scope, visitor);
+                    if was_read.map_err(|cause| cannot_read(&path, &cause))? {
+                        found = Some(path);
+                    }
+                }
+                Some(first) if path.exists() && first.exists() => visitor.warn(format!(
+                    "{} was not read, since it is the same segment as {}; if both stay, compare them \
+                     and remove one",
+                    path.display(),
+                    first.display()
+                )),
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the file does not exist.
+    fn read_file(
+        &mut self,
+        path: &Path,
+        encoding: Encoding,
+        is_open: bool,
+        scope: &ReadScope,
+        visitor: &mut dyn RecordVisitor,
+    ) -> std::io::Result<bool> {
+        let Some(file) = unless_gone(File::open(path))? else {
+            return Ok(false);
+        };
+        let metadata = file.metadata()?;
+        let version = FileVersion::of(&metadata);
+        let is_outside = |(lowest, highest): &(u64, u64)| {
+            highest < scope.sequences.start() || lowest > scope.sequences.end()
+        };
+        if self.spans.get(&version).is_some_and(is_outside) {
+            return Ok(true);
+        }
+        let (mut lowest, mut highest) = (u64::MAX, 0);
+        // What the daemon appends from now on was unsettled when the audit began.
+        let data = file.take(metadata.len());
+        let mut damage = ndjson::scan(data, encoding, &self.stream, |identity| {
+            lowest = lowest.min(identity.sequence);
+            highest = highest.max(identity.sequence);
+            visitor.record(identity.into());
+        })?;
+        // A write is in progress, or the next start removes the line. It is not acknowledged.
+        damage.has_torn_end &= !is_open;
+        match damage.describe() {
+            Some(damage) => visitor.warn(format!("{} {damage}", path.display())),
+            None if self.spans.len() < MAX_CACHED => {
+                self.spans.insert(version, (lowest, highest));
+            }
+            None => {}
+        }
+        Ok(true)
+    }
+}
+
+impl ReadBack for SegmentReader {
+    fn read<'a>(
+        &'a mut self,
+        scope: &'a ReadScope,
+        visitor: &'a mut dyn RecordVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move {
+            let directory = self.directory.clone();
+            block_in_place(|| {
+                each_folder(&directory, &mut |folder| {
+                    stems(folder, visitor)?
+                        .iter()
+                        .try_for_each(|stem| self.read_segment(folder, stem, scope, visitor))
+                })
+            })
+        })
+    }
+}
+
+/// The segments of a folder. A listing can miss a file that is renamed meanwhile, so it is repeated
+/// until it shows nothing new.
+fn stems(
+    folder: &Path,
+    visitor: &mut dyn RecordVisitor,
+) -> Result<BTreeSet<String>, ReadBackError> {
+    let mut stems = BTreeSet::new();
+    for listing in 0..MAX_LISTINGS {
+        let known = stems.len();
+        each_file(folder, &mut |name| {
+            let mut extensions = EXTENSIONS.iter();
+            match extensions.find_map(|(extension, _)| name.strip_suffix(extension)) {
+                Some(stem) => drop(stems.insert(stem.to_owned())),
+                None if listing == 0 && name.contains(".ndjson.") => visitor.warn(format!(
+                    "{} was not read: its name does not end in .ndjson, .ndjson.gz or .ndjson.zst",
+                    folder.join(name).display()
+                )),
+                None => {}
+            }
+            Ok(())
+        })?;
+        if listing > 0 && stems.len() == known {
+            break;
+        }
+    }
+    Ok(stems)
+}

@@ -1,0 +1,90 @@
+//! Lists the files of messages. Their names identify the messages, also with `record = "payload"`.
+
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+use serde::de::IgnoredAny;
+use tokio::task::block_in_place;
+
+use super::FilesSettings;
+use super::memory::identity_in_name;
+use crate::delivery::BoxFuture;
+use crate::message::envelope::SourceNames;
+use crate::message::record::RecordContent;
+use crate::sinks::kit::disk::stream_part;
+use crate::sinks::kit::disk::walk::{cannot_read, each_file, each_folder, unless_gone};
+use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
+
+/// Reads a directory with one file for every message.
+#[derive(Debug)]
+pub(super) struct FilesReader {
+    directory: PathBuf,
+    stream_part: String,
+    record: RecordContent,
+}
+
+impl FilesReader {
+    pub(super) fn new(
+        settings: &FilesSettings,
+        source: &SourceNames,
+    ) -> Result<Self, ReadBackError> {
+        settings.as_directory().check_readable(source)?;
+        Ok(Self {
+            directory: settings.directory.clone(),
+            stream_part: stream_part(&source.stream),
+            record: settings.record,
+        })
+    }
+
+    fn read_folder(
+        &self,
+        folder: &Path,
+        scope: &ReadScope,
+        visitor: &mut dyn RecordVisitor,
+    ) -> Result<(), ReadBackError> {
+        each_file(folder, &mut |name| {
+            let identity = identity_in_name(name, &self.stream_part, self.record);
+            let Some(identity) = identity.filter(|found| scope.sequences.contains(&found.sequence))
+            else {
+                return Ok(());
+            };
+            let path = folder.join(name);
+            match unless_gone(self.is_complete(&path))
+                .map_err(|cause| cannot_read(&path, &cause))?
+            {
+                Some(true) => visitor.record(identity.into()),
+                Some(false) => visitor.warn(format!("{} is not a complete record", path.display())),
+                None => {}
+            }
+            Ok(())
+        })
+    }
+
+    /// A payload can be any bytes, so only a full record shows that it was truncated.
+    fn is_complete(&self, path: &Path) -> io::Result<bool> {
+        if self.record == RecordContent::Payload {
+            return Ok(true);
+        }
+        match serde_json::from_reader::<_, IgnoredAny>(BufReader::new(File::open(path)?)) {
+            Err(error) if error.is_io() => Err(error.into()),
+            parsed => Ok(parsed.is_ok()),
+        }
+    }
+}
+
+impl ReadBack for FilesReader {
+    fn read<'a>(
+        &'a mut self,
+        scope: &'a ReadScope,
+        visitor: &'a mut dyn RecordVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move {
+            block_in_place(|| {
+                each_folder(&self.directory, &mut |folder| {
+                    self.read_folder(folder, scope, visitor)
+                })
+            })
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! Visits the folders of a directory for a reader that holds no lock.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::Directory;
+use super::lock::belongs_to_another;
+use crate::message::envelope::SourceNames;
+use crate::sinks::ReadBackError;
+
+impl Directory {
+    /// Refuses a directory that is not there or belongs to another pipeline. Every message would
+    /// look missing.
+    pub(in crate::sinks) fn check_readable(
+        &self,
+        source: &SourceNames,
+    ) -> Result<(), ReadBackError> {
+        fs::read_dir(&self.path).map_err(|cause| cannot_read(&self.path, &cause))?;
+        belongs_to_another(self, source).map_or(Ok(()), |refusal| {
+            Err(ReadBackError::Refused(refusal.to_string()))
+        })
+    }
+}
+
+/// Calls `visit` for `base` and each folder below it, at any depth: `partition` may have changed.
+/// It skips hidden folders and follows no link to a folder. Blocks.
+pub(in crate::sinks) fn each_folder(
+    base: &Path,
+    visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
+) -> Result<(), ReadBackError> {
+    let mut pending: Vec<PathBuf> = vec![base.to_owned()];
+    while let Some(folder) = pending.pop() {
+        visit(&folder)?;
+        each_entry(&folder, &mut |name, is_folder| {
+            // Only root can read this folder at the top of a file system.
+            if is_folder && name != "lost+found" {
+                pending.push(folder.join(name));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Calls `visit` with the name of each visible file in a folder. Blocks.
+pub(in crate::sinks) fn each_file(
+    folder: &Path,
+    visit: &mut dyn FnMut(&str) -> Result<(), ReadBackError>,
+) -> Result<(), ReadBackError> {
+    each_entry(folder, &mut |name, is_folder| {
+        if is_folder { Ok(()) } else { visit(name) }
+    })
+}
+
+/// Calls `visit` with the name of each visible folder and file, and whether it is a folder.
+fn each_entry(
+    folder: &Path,
+    visit: &mut dyn FnMut(&str, bool) -> Result<(), ReadBackError>,
+) -> Result<(), ReadBackError> {
+    let failure = |cause| cannot_read(folder, &cause);
+    let Some(entries) = unless_gone(fs::read_dir(folder)).map_err(failure)? else {
+        return Ok(());
+    };
+    for entry in entries {
+        let entry = entry.map_err(failure)?;
+        let name = entry.file_name();
+        let Some(name) = name.to_str().filter(|name| !name.starts_with('.')) else {
+            continue;
+        };
+        match unless_gone(entry.file_type()).map_err(failure)? {
+            Some(kind) if kind.is_dir() => visit(name, true)?,
+            // Opening a pipe would block.
+            Some(kind) if !kind.is_file() && !entry.path().is_file() => {}
+            // A file that was renamed meanwhile is reported too, so that its reader can follow it.
+            Some(_) | None => visit(name, false)?,
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the file or folder does not exist any more.
+pub(in crate::sinks) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The error for a file or folder that cannot be read.
+pub(in crate::sinks) fn cannot_read(path: &Path, cause: &io::Error) -> ReadBackError {
+    let remedy = if cause.kind() == ErrorKind::PermissionDenied {
+        "; run the command as the user of the daemon"
+    } else {
+        ""
+    };
+    ReadBackError::Unavailable(format!("cannot read {}: {cause}{remedy}", path.display()))
+}

@@ -1,0 +1,116 @@
+//! Reads the identities of full records from NDJSON.
+
+use std::borrow::Cow;
+use std::io::{self, BufRead as _, BufReader, Read};
+
+use flate2::read::MultiGzDecoder;
+use serde::Deserialize;
+
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+
+/// The size of the largest batch. No line that jetsink writes is longer.
+pub(in crate::sinks) const MAX_LINE_BYTES: u64 = 256 << 20;
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// The fields by which a full record names its message.
+#[derive(Deserialize)]
+struct IdentityFields<'a> {
+    #[serde(borrow)]
+    stream: Cow<'a, str>,
+    stream_sequence: u64,
+    #[serde(borrow)]
+    timestamp: Cow<'a, str>,
+}
+
+/// The stream and the message of a full record; `None` for any other text.
+pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Identity)> {
+    let text = std::str::from_utf8(record).ok()?;
+    let fields: IdentityFields<'_> = serde_json::from_str(text).ok()?;
+    let identity = Identity {
+        sequence: fields.stream_sequence,
+        stored_at: Timestamp::from_rfc3339(&fields.timestamp)?,
+    };
+    Some((fields.stream, identity))
+}
+
+/// The compression of an NDJSON file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Encoding {
+    Plain,
+    Gzip,
+    Zstd,
+}
+
+/// What a scan has found besides records.
+#[derive(Debug, Default)]
+pub(in crate::sinks) struct Damage {
+    /// How many complete lines are not records.
+    invalid_lines: u64,
+    /// The number of the first of them, from 1.
+    first_invalid: u64,
+    /// The last line has no line break and is not a record.
+    pub(in crate::sinks) has_torn_end: bool,
+    /// Why the rest could not be decompressed.
+    corrupt: Option<io::Error>,
+}
+
+impl Damage {
+    /// The damage as the end of a sentence about the file; `None` if there is none.
+    pub(in crate::sinks) fn describe(&self) -> Option<String> {
+        let first = self.first_invalid;
+        match (&self.corrupt, self.invalid_lines) {
+            (Some(cause), _) => Some(format!("cannot be decompressed to its end: {cause}")),
+            (None, 0) => self
+                .has_torn_end
+                .then(|| "ends with an incomplete line".to_owned()),
+            (None, 1) => Some(format!("has no record in line {first}")),
+            (None, count) => Some(format!("has no record in {count} lines, from line {first}")),
+        }
+    }
+}
+
+/// Calls `visit` for each record of `stream`. Blocks.
+///
+/// # Errors
+/// The operating system cannot read the data. Corrupt data is not an error.
+pub(in crate::sinks) fn scan(
+    data: impl Read,
+    encoding: Encoding,
+    stream: &str,
+    mut visit: impl FnMut(Identity),
+) -> io::Result<Damage> {
+    let decoded: Box<dyn Read + '_> = match encoding {
+        Encoding::Plain => Box::new(data),
+        Encoding::Gzip => Box::new(MultiGzDecoder::new(data)),
+        Encoding::Zstd => Box::new(zstd::stream::read::Decoder::new(data)?),
+    };
+    let mut reader = BufReader::with_capacity(BUFFER_BYTES, decoded);
+    let (mut damage, mut line) = (Damage::default(), Vec::new());
+    for number in 1.. {
+        line.clear();
+        let mut limited = reader.by_ref().take(MAX_LINE_BYTES);
+        match limited.read_until(b'\n', &mut line) {
+            Ok(0) => break,
+            Ok(_) => {}
+            Err(error) if error.raw_os_error().is_some() => return Err(error),
+            Err(error) => {
+                damage.corrupt = Some(error);
+                break;
+            }
+        }
+        match identity_of(&line) {
+            Some((name, identity)) if name == stream => visit(identity),
+            Some(_) => {}
+            None if line.trim_ascii().is_empty() => {}
+            None if !line.ends_with(b"\n") => damage.has_torn_end = true,
+            None => {
+                if damage.invalid_lines == 0 {
+                    damage.first_invalid = number;
+                }
+                damage.invalid_lines += 1;
+            }
+        }
+    }
+    Ok(damage)
+}

@@ -1,0 +1,174 @@
+//! Reads back which messages have rows, with SQL that all databases understand.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::layout::{Layout, Source};
+use super::settings::TableSettings;
+use super::sql::{literal, quoted};
+use crate::base::clock::Timestamp;
+use crate::delivery::BoxFuture;
+use crate::sinks::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, StoredRecord,
+};
+
+/// How long a query may send nothing. It can have to scan a large table first.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
+/// `None` is NULL, or a value that is not an integer.
+pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
+
+/// Runs queries without changing the database.
+pub(in crate::sinks) trait Select: Send + Sync {
+    /// As [`Database::microseconds`](super::Database::microseconds).
+    fn microseconds(time: &str) -> String;
+
+    /// The name of a table in SQL.
+    fn table(name: &str) -> String;
+
+    /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
+    /// a row that the daemon replaces meanwhile appears exactly once.
+    fn select<'a>(
+        &'a self,
+        table: &'a str,
+        sql: String,
+        visit: &'a mut (dyn FnMut(IntegerRow) + Send),
+    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
+}
+
+/// Reads the tables of a sink.
+pub(in crate::sinks) struct TableReader<D> {
+    database: D,
+    tables: Vec<String>,
+    layout: Layout,
+    stream: String,
+}
+
+impl<D: Select> TableReader<D> {
+    pub(in crate::sinks) fn new(
+        database: D,
+        settings: &TableSettings,
+        stream: &str,
+    ) -> Result<Self, ReadBackError> {
+        let layout = Layout::new(settings);
+        if layout.has_items() && !layout.key.is_empty() {
+            return Err(ReadBackError::Refused(
+                "a table with both rows and key cannot be audited: it does not show which items of a \
+                 message were replaced and which are missing"
+                    .into(),
+            ));
+        }
+        Ok(Self {
+            database,
+            tables: settings.table_names().to_vec(),
+            layout,
+            stream: stream.to_owned(),
+        })
+    }
+
+    fn column(&self, source: &Source) -> Option<String> {
+        self.layout.column_of(source).map(quoted)
+    }
+
+    fn query(&self, table: &str, scope: &ReadScope) -> String {
+        let sequence = self.column(&Source::StreamSequence).unwrap_or_default();
+        let [first, last] = [scope.sequences.start(), scope.sequences.end()]
+            .map(|bound| i64::try_from(*bound).unwrap_or(i64::MAX));
+        let of_stream = self.column(&Source::Stream).map_or_else(
+            || "1 = 1".to_owned(),
+            |column| format!("{column} = {}", literal(&self.stream)),
+        );
+        let rows = format!("FROM {table} WHERE {of_stream}");
+        let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
+        let select = format!("SELECT CAST({sequence} AS bigint)");
+        if let Some(created) = self.column(&Source::StreamCreated) {
+            let is_current = is_of_present_stream(&D::microseconds(&created), &rows, scope);
+            return format!("{select}, NULL, 1, 1 {in_scope} AND {is_current}");
+        }
+        let time = self.column(&Source::Timestamp).unwrap_or_default();
+        let select = format!("{select}, {}", D::microseconds(&time));
+        match self.column(&Source::ItemIndex) {
+            Some(item) => format!(
+                "{select}, count(DISTINCT {item}), count(*) {in_scope} GROUP BY {sequence}, {time}"
+            ),
+            None => format!("{select}, 1, 1 {in_scope}"),
+        }
+    }
+}
+
+impl<D: Select> ReadBack for TableReader<D> {
+    fn shape(&self) -> RecordShape {
+        if self.layout.has_items() {
+            RecordShape::OnePerItem
+        } else if self.layout.key.is_empty() {
+            RecordShape::OnePerMessage
+        } else {
+            RecordShape::OnePerKey(self.layout.key.clone())
+        }
+    }
+
+    fn read<'a>(
+        &'a mut self,
+        scope: &'a ReadScope,
+        visitor: &'a mut dyn RecordVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move {
+            let has_key = !self.layout.key.is_empty();
+            let mut visit = |row| {
+                if let Some(record) = record_of(row, has_key) {
+                    visitor.record(record);
+                }
+            };
+            for table in &self.tables {
+                let sql = self.query(&D::table(table), scope);
+                self.database.select(table, sql, &mut visit).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The SQL condition that a row with a key comes from the present stream. `created` is the SQL for
+/// its `stream_created`, `rows` the FROM clause for all rows of the stream's name.
+///
+/// If the server has moved the creation time, the stream's rows begin with the last time before it
+/// is known to have existed (`epochs.rs`).
+fn is_of_present_stream(created: &str, rows: &str, scope: &ReadScope) -> String {
+    let microseconds = |Timestamp(time)| time.div_euclid(1000);
+    let latest = microseconds(scope.stream_created);
+    let existed_at = microseconds(scope.stream_existed_at);
+    if existed_at >= latest {
+        return format!("{created} = {latest}");
+    }
+    let earliest = format!("SELECT max({created}) {rows} AND {created} <= {existed_at}");
+    format!("{created} BETWEEN coalesce(({earliest}), {existed_at}) AND {latest}")
+}
+
+/// `None` for a row that jetsink has not written.
+fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option<StoredRecord> {
+    let stored_at = if has_key {
+        RecordTime::Unrecorded
+    } else {
+        RecordTime::Microseconds(time?)
+    };
+    Some(StoredRecord {
+        sequence: sequence?.try_into().ok()?,
+        stored_at,
+        items: items?.try_into().ok()?,
+        has_duplicates: rows > items,
+    })
+}
+
+/// Waits for the next part of a query's result.
+pub(in crate::sinks) async fn next_in_time<T>(
+    table: &str,
+    next: impl Future<Output = T> + Send,
+) -> Result<T, ReadBackError> {
+    timeout(IDLE_TIMEOUT, next).await.map_err(|_| {
+        ReadBackError::Unavailable(format!(
+            "the query of table {table} returned nothing for {IDLE_TIMEOUT:?}; is the table locked?"
+        ))
+    })
+}

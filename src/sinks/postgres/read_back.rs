@@ -1,0 +1,64 @@
+//! Runs the query of `jetsink audit` on a connection of its own.
+
+use std::pin::pin;
+
+use futures_util::TryStreamExt as _;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Error, SimpleQueryMessage};
+
+use super::connect::connect;
+use super::faults::cannot_use;
+use super::{Postgres, PostgresSettings};
+use crate::delivery::BoxFuture;
+use crate::sinks::ReadBackError;
+use crate::sinks::kit::table::{Database as _, IntegerRow, Select, next_in_time, qualified};
+
+impl Select for PostgresSettings {
+    fn microseconds(time: &str) -> String {
+        Postgres::microseconds(time)
+    }
+
+    fn table(name: &str) -> String {
+        qualified(name)
+    }
+
+    fn select<'a>(
+        &'a self,
+        table: &'a str,
+        sql: String,
+        visit: &'a mut (dyn FnMut(IntegerRow) + Send),
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move {
+            let failure = |error: Error| query_error(self, table, &error);
+            let (client, _connection) = connect(self).await?;
+            let response = next_in_time(table, client.simple_query_raw(&sql)).await?;
+            let mut response = pin!(response.map_err(failure)?);
+            while let Some(message) = next_in_time(table, response.try_next())
+                .await?
+                .map_err(failure)?
+            {
+                if let SimpleQueryMessage::Row(row) = message {
+                    visit(std::array::from_fn(|column| {
+                        row.try_get(column).ok()??.parse().ok()
+                    }));
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+fn query_error(settings: &PostgresSettings, table: &str, error: &Error) -> ReadBackError {
+    let problem = match error.code() {
+        Some(&SqlState::UNDEFINED_TABLE) => "does not exist",
+        Some(&SqlState::UNDEFINED_COLUMN) => {
+            "lacks a column that identifies messages; jetsink check --connect names it"
+        }
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => "cannot be read; grant SELECT on it",
+        Some(&SqlState::QUERY_CANCELED) => {
+            "was not read to its end; raise statement_timeout, or audit fewer sequences"
+        }
+        Some(_) | None => return cannot_use(settings, error).into(),
+    };
+    ReadBackError::Unavailable(format!("table {table} {problem}"))
+}

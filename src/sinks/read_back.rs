@@ -1,0 +1,131 @@
+//! Reads back which messages a destination holds, for `jetsink audit`.
+
+use std::ops::RangeInclusive;
+
+use crate::base::clock::Timestamp;
+use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
+use crate::message::envelope::Identity;
+
+/// Lists the records of one stream at a destination.
+///
+/// A reader trusts only the data, not an index of the sink. It changes nothing and takes no lock, so
+/// a daemon can write meanwhile.
+pub trait ReadBack: Send + Sync {
+    /// How messages map to records.
+    fn shape(&self) -> RecordShape {
+        RecordShape::OnePerMessage
+    }
+
+    /// Reports every record in the scope that was stored before the call, once and in any order.
+    /// It may report other records of the stream too. Memory must not grow with their number.
+    ///
+    /// # Errors
+    /// Some records could not be read, so the caller must not take them for missing.
+    fn read<'a>(
+        &'a mut self,
+        scope: &'a ReadScope,
+        visitor: &'a mut dyn RecordVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
+}
+
+/// Receives what a [`ReadBack`] finds.
+pub trait RecordVisitor: Send {
+    /// A record of the stream.
+    fn record(&mut self, record: StoredRecord);
+
+    /// Data that may hold records, but is damaged or was not read. The text names its location.
+    fn warn(&mut self, warning: String);
+}
+
+/// How messages map to records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordShape {
+    /// Each message has one record.
+    OnePerMessage,
+    /// Each message has one row for each of its items.
+    OnePerItem,
+    /// A message replaces the row that has the same values in these columns.
+    OnePerKey(Vec<String>),
+}
+
+/// The records to read.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReadScope {
+    /// Their stream sequences.
+    pub sequences: RangeInclusive<u64>,
+    /// When the server says that the stream was created.
+    pub stream_created: Timestamp,
+    /// The earliest time at which the stream is known to have existed. It is before
+    /// `stream_created` if the server has moved that time.
+    pub stream_existed_at: Timestamp,
+}
+
+/// The record of one message, or all rows of its items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredRecord {
+    /// The stream sequence of the message.
+    pub sequence: u64,
+    /// When the stream stored the message.
+    pub stored_at: RecordTime,
+    /// How many different items have a row; 1 for a plain record.
+    pub items: u64,
+    /// Whether one of the items has several rows.
+    pub has_duplicates: bool,
+}
+
+impl StoredRecord {
+    /// A plain record.
+    #[must_use]
+    pub const fn new(sequence: u64, stored_at: RecordTime) -> Self {
+        Self {
+            sequence,
+            stored_at,
+            items: 1,
+            has_duplicates: false,
+        }
+    }
+}
+
+impl From<Identity> for StoredRecord {
+    fn from(identity: Identity) -> Self {
+        Self::new(identity.sequence, RecordTime::Exact(identity.stored_at))
+    }
+}
+
+/// The timestamp of a message, as a record has it. It tells messages with the same sequence apart
+/// after a stream was recreated or restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordTime {
+    /// With nanoseconds.
+    Exact(Timestamp),
+    /// Truncated to microseconds since 1970.
+    Microseconds(i64),
+    /// The record has none, and the reader has verified that it comes from the present stream.
+    Unrecorded,
+}
+
+/// Why a destination cannot be read back.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReadBackError {
+    /// This kind of sink has no reader.
+    #[error("this sink cannot be read back")]
+    Unsupported,
+    /// The settings or the data rule it out. The text names the remedy.
+    #[error("{0}")]
+    Refused(String),
+    /// The destination does not work now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Fault> for ReadBackError {
+    fn from(fault: Fault) -> Self {
+        Self::Unavailable(fault.detail().to_owned())
+    }
+}
