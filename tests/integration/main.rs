@@ -2,6 +2,8 @@
 //! file for each behaviour.
 
 #[cfg(test)]
+mod audit;
+#[cfg(test)]
 mod authentication;
 #[cfg(test)]
 mod blame;

@@ -1,0 +1,203 @@
+//! Audits of directories: beside a daemon, with damaged files, and what is refused.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{
+    audit, counts, edit_records, files_below, finds_and_repairs, jetsink, lose_next, store,
+};
+use crate::harness::{Daemon, RigPlan, SOON, ServerKind, sequences, small};
+use crate::preflight::bench::Bench;
+use crate::preflight::granted::restricted;
+
+#[tokio::test]
+async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {
+    let rig = RigPlan::patient().start().await;
+    let mut settings = rig.settings_with_usual_limits();
+    settings
+        .set("sink.file.rotate_bytes", "64 KiB")
+        .set("sink.file.compression", "zstd")
+        .set("sink.file.partition", "subject")
+        .set("delivery.rate_limit", 200);
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    let body = format!("{{\"pad\":\"{}\"}}", "x".repeat(8000)).into_bytes();
+    for round in 0..6 {
+        let subject = format!("src.{}", round % 2);
+        rig.client
+            .publish_many(&subject, vec![body.clone(); 80])
+            .await;
+        let report = audit(&settings, &[]).await;
+        assert_eq!(report["clean"], true, "{report}");
+        assert_eq!(report["counts"]["stored"], report["ack_floor"], "{report}");
+    }
+    rig.drained(SOON).await;
+    assert_eq!(
+        counts(&audit(&settings, &[]).await),
+        json!({ "stored": 480 })
+    );
+    daemon.stop().await;
+
+    let files = files_below(&rig.sink());
+    let compressed = files.iter().find(|path| path.extension().unwrap() == "zst");
+    let (path, bytes) = compressed
+        .map(|path| (path, fs::read(path).unwrap()))
+        .unwrap();
+    fs::write(path, &bytes[..bytes.len() / 2]).unwrap();
+    let report = audit(&settings, &[]).await;
+    assert_ne!(report["counts"]["missing"], 0);
+    let warning = report["warnings"][0].as_str().unwrap();
+    assert!(warning.starts_with(path.to_str().unwrap()), "{warning}");
+}
+
+#[tokio::test]
+async fn a_repair_of_files_needs_a_yes_and_a_stopped_daemon() {
+    let rig = RigPlan::patient().start().await;
+    let settings = rig.settings();
+    rig.client.publish_many("src.a", small(5)).await;
+    store(&rig, &settings).await;
+    edit_records(&rig.sink(), &[2], &[]);
+    // A torn last line is no record. It deserves a warning only in a closed file.
+    let segment = files_below(&rig.sink()).remove(0);
+    let text = fs::read_to_string(&segment).unwrap();
+    fs::remove_file(&segment).unwrap();
+    fs::write(rig.sink().join("old.ndjson"), &text[..text.len() - 5]).unwrap();
+    let torn = rig.sink().join("torn.ndjson.open");
+    fs::write(&torn, &text[..20]).unwrap();
+
+    let ran = jetsink(&settings, &["audit"]).await;
+    let report = ran.text();
+    assert_eq!(ran.code, Some(1));
+    for words in [
+        "missing: 2,5\n",
+        "--repair 2,5\n",
+        "old.ndjson ends with an incomplete line",
+        "dead letter was discarded",
+        "somebody removed",
+        "earlier filter",
+    ] {
+        assert!(report.contains(words), "{words}: {report}");
+    }
+    assert!(!report.contains("torn.ndjson"), "{report}");
+    fs::remove_file(torn).unwrap();
+
+    let unasked = jetsink(&settings, &["audit", "--repair", "1..2"]).await;
+    assert_eq!(unasked.code, Some(1));
+    for words in [
+        "leaving out 1 message: stored",
+        "src.a",
+        "Write 1 message",
+        "--yes",
+    ] {
+        assert!(unasked.err.contains(words), "{words}: {}", unasked.err);
+    }
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    let locked = jetsink(&settings, &["audit", "--repair", "2", "--yes"]).await;
+    assert_eq!(locked.code, Some(1));
+    assert!(locked.err.contains("stop the daemon"), "{}", locked.err);
+    daemon.stop().await;
+
+    let mut strict = settings.clone();
+    strict.set("size_policy.max_payload_bytes", "2 B");
+    let rejected = jetsink(&strict, &["audit", "--repair", "2", "--yes"]).await;
+    assert_eq!(rejected.code, Some(1));
+    assert!(
+        rejected.err.contains("payload_too_large"),
+        "{}",
+        rejected.err
+    );
+    finds_and_repairs(&settings, &["2", "5"]).await;
+}
+
+#[tokio::test]
+async fn one_file_per_message_is_audited_by_name_also_on_a_headers_only_durable() {
+    for (record, is_headers_only) in [("full", true), ("payload", false)] {
+        let plan = RigPlan::patient().durable("headers_only", is_headers_only);
+        let rig = plan.start().await;
+        let mut settings = rig.settings();
+        settings
+            .unset("sink")
+            .set("sink.type", "files")
+            .set("sink.files.record", record)
+            .set("sink.files.directory", rig.sink().to_str().unwrap());
+        if is_headers_only {
+            settings.set("consumer.headers_only", true);
+        }
+        rig.client.publish_many("src.a", small(3)).await;
+        store(&rig, &settings).await;
+        let files = files_below(&rig.sink());
+        let content = fs::read_to_string(&files[1]).unwrap();
+        fs::remove_file(&files[1]).unwrap();
+        let backup = rig.sink().join("backup");
+        fs::create_dir(&backup).unwrap();
+        fs::copy(&files[2], backup.join(files[2].file_name().unwrap())).unwrap();
+        let after = finds_and_repairs(&settings, &["2"]).await;
+        assert_eq!(after["doubled"], json!(["3"]));
+        assert_eq!(fs::read_to_string(&files[1]).unwrap(), content);
+    }
+}
+
+#[tokio::test]
+async fn the_records_of_an_earlier_stream_do_not_count() {
+    let plan = RigPlan::patient();
+    let rig = plan.clone().start().await;
+    rig.client.publish_many("src.a", small(4)).await;
+    store(&rig, &rig.settings()).await;
+    rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
+    plan.make(&rig.client).await;
+    rig.client.publish_many("src.a", small(3)).await;
+    let before = audit(&rig.settings(), &[]).await;
+    assert_eq!(counts(&before), json!({ "unsettled": 3 }));
+    lose_next(&rig.client, "SRC").await;
+    store(&rig, &rig.settings()).await;
+    let after = finds_and_repairs(&rig.settings(), &["1"]).await;
+    assert_eq!(counts(&after), json!({ "stored": 3 }));
+    assert_eq!(sequences(&rig.sink()), [1, 1, 2, 2, 3, 3, 4]);
+}
+
+#[tokio::test]
+async fn an_audit_runs_under_its_permissions_and_refuses_what_it_cannot_read() {
+    let mut bench = Bench::start(ServerKind::New).await;
+    bench.stream("A", json!({})).await;
+    bench.durable("A", "w", json!({})).await;
+    bench.client.publish_many("a.x", small(2)).await;
+    let mut settings = bench.settings("A");
+    let absent = bench.run(&settings, &["audit"]).await;
+    assert_eq!(absent.code, Some(69), "{}", absent.err);
+    fs::create_dir(bench.sink()).unwrap();
+    for (key, value, code, words) in [
+        (
+            "sink.file.record",
+            "payload",
+            78,
+            "does not identify its message",
+        ),
+        ("consumer.durable", "other", 69, "has no durable other"),
+    ] {
+        let ran = bench
+            .run(settings.clone().set(key, value), &["audit"])
+            .await;
+        assert_eq!(ran.code, Some(code), "{}", ran.err);
+        assert!(ran.err.contains(words), "{}", ran.err);
+    }
+    let mut stdout = settings.clone();
+    stdout.unset("sink").set("sink.type", "stdout");
+    let unsupported = bench.run(&stdout, &["audit"]).await;
+    assert_eq!(unsupported.code, Some(78));
+    assert!(unsupported.err.contains("stdout sink cannot be read back"));
+    let beyond = bench.run(&settings, &["audit", "--sequence", "3.."]).await;
+    assert_eq!(beyond.code, Some(69), "{}", beyond.text());
+    let open_ended = bench.run(&settings, &["audit", "--repair", "1.."]).await;
+    assert_eq!(open_ended.code, Some(2));
+
+    lose_next(&bench.client, "A").await;
+    let block = bench
+        .run(&settings, &["permissions", "--for", "audit"])
+        .await;
+    restricted(&mut bench, &mut settings, &block.fine().text()).await;
+    let report = audit(&settings, &[]).await;
+    assert_eq!(counts(&report), json!({ "missing": 1, "unsettled": 1 }));
+    assert_eq!(fs::read_dir(bench.sink()).unwrap().count(), 0);
+}
