@@ -186,7 +186,11 @@ impl Report {
             return Some(format!("Wrote {}; {rest}.", counted(written, "message")));
         }
         if missing.is_empty() {
-            let verdict = "Nothing is missing or doubled.";
+            let verdict = if self.tally.untraced.is_empty() {
+                "Nothing is missing or doubled."
+            } else {
+                "Of the messages that can be checked, none is missing or doubled."
+            };
             return self.is_clean().then(|| verdict.to_owned());
         }
         let sequences = if ranges(missing).nth(TEXT_RANGES).is_some() {

@@ -123,7 +123,7 @@ async fn one_file_per_message_is_audited_by_name_also_on_a_headers_only_durable(
             .set("sink.files.record", record)
             .set("sink.files.directory", rig.sink().to_str().unwrap());
         if is_headers_only {
-            settings.set("consumer.headers_only", true);
+            settings.set("consumer.headers_only", "expected");
         }
         rig.client.publish_many("src.a", small(3)).await;
         store(&rig, &settings).await;

@@ -19,12 +19,15 @@ async fn each_message_has_one_outcome() {
             .durable("filter_subject", "src.a")
             .durable("deliver_policy", "by_start_sequence")
             .durable("opt_start_seq", 2);
-        let rig = plan.start().await;
+        let rig = plan.clone().start().await;
         let mut settings = rig.settings_for_small();
         settings.merge(&Settings::parse(KEEP));
         let (client, good) = (&rig.client, "{\"number\":1}");
         client.publish("src.a", good).await;
         client.publish("src.b", good).await;
+        // Some servers move a start that is beyond the end of the stream.
+        client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+        client.create_consumer("SRC", &plan.durable).await;
         client.publish("src.a", "{\"number\":-1}").await;
         let rejected = client.publish_many("src.a", oversized(3)).await;
         let stored = client.publish_many("src.a", small(200)).await;
