@@ -244,7 +244,7 @@ fn reason(text: &str) -> Result<String, String> {
     ))
 }
 
-fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
+pub(in crate::cli) fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let number = |text: &str| {
         text.parse::<u64>()
             .map_err(|_| "a range is 7, 7.., ..9 or 7..9".to_owned())

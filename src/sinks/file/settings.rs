@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::FileSink;
+use super::read_back::SegmentReader;
 use crate::base::value::{ByteSize, Checks, Span, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::Refusal;
@@ -15,7 +16,7 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Shorthand, SinkSettings,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand, SinkSettings,
 };
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
@@ -145,6 +146,20 @@ impl SinkSettings for FileSettings {
             &self.as_directory(),
             source,
         )))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        Ok(Box::new(SegmentReader::new(self, source)?))
+    }
+
+    fn open_for_repair<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        let (settings, source) = (self.clone(), Arc::clone(source));
+        Box::pin(disk::open(move || {
+            FileSink::open_for_repair(&settings, &source)
+        }))
     }
 
     fn open<'a>(
