@@ -82,6 +82,10 @@ impl Pipeline {
         health: Health,
         spans: Option<Spans>,
     ) -> Result<Self, SetupError> {
+        metrics.pipeline_info.set(
+            &settings.consumer.stream.to_string(),
+            &settings.consumer.durable.to_string(),
+        );
         if let Some(context) = &settings.context {
             apply_context(context, &mut settings.connection)?;
         }

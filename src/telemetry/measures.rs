@@ -8,7 +8,7 @@ use std::time::Duration;
 use prometheus::core::Collector;
 use prometheus::{
     CounterVec, Error, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
-    Opts, Registry,
+    IntGaugeVec, Opts, Registry,
 };
 
 /// A closed set of label values.
@@ -168,6 +168,28 @@ impl<L: Label> GaugeBy<L> {
             label,
             f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0,
         );
+    }
+}
+
+/// One series with the value 1, whose labels name the stream and the durable of a pipeline.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PipelineInfo(IntGaugeVec);
+
+impl PipelineInfo {
+    /// The labels are empty at first, so that a query which joins on this series also finds a
+    /// pipeline that could not be set up.
+    pub(super) fn register(registry: &Registry, name: &str, help: &str) -> Result<Self, Error> {
+        let gauges = IntGaugeVec::new(Opts::new(name, help), &["stream", "durable"])?;
+        let info = Self(registered(registry, gauges)?);
+        info.set("", "");
+        Ok(info)
+    }
+
+    /// Replaces the series.
+    pub(crate) fn set(&self, stream: &str, durable: &str) {
+        self.0.reset();
+        self.0.with_label_values(&[stream, durable]).set(1);
     }
 }
 

@@ -9,7 +9,7 @@ use super::labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
 use super::measures::{
-    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, SecondsBy, SizeHistogram,
+    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, PipelineInfo, SecondsBy, SizeHistogram,
 };
 use super::warning::Warning;
 use crate::base::reason::{ReasonCode, Stage};
@@ -209,6 +209,8 @@ metrics! {
     leader_changes: Counter = "jetsink_leader_changes_total",
     /// Failed attempts to read the state of stream and durable.
     watch_failures: Counter = "jetsink_watch_failures_total",
+    /// Always 1; the labels name the stream and the durable. They are empty until the pipeline is set up.
+    pipeline_info: PipelineInfo = "jetsink_pipeline_info",
     /// 1 while the daemon is ready, else 0.
     ready: Gauge = "jetsink_ready",
     /// 1 for each reason why the daemon is not ready, else 0.

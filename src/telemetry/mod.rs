@@ -1,5 +1,5 @@
 //! Logs, metrics and health: what others can learn about this daemon. Nothing here has a payload, a header value or a secret, and
-//! metric labels come only from closed sets.
+//! metric labels come only from closed sets and from names in the configuration.
 
 mod build;
 mod health;
@@ -20,7 +20,8 @@ pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
 pub use measures::{
-    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label, SecondsBy, SizeHistogram,
+    Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label, PipelineInfo, SecondsBy,
+    SizeHistogram,
 };
 pub use metrics::{Metrics, MetricsError};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
