@@ -14,7 +14,11 @@ spec:
     - type: prometheus
       metadata:
         serverAddress: http://prometheus-operated.monitoring:9090
-        # Each pod reports the same number, that of the durable.
-        query: max(jetsink_consumer_pending_messages{pod=~"jetsink-.+"})
+        # Each pod reports the same number, that of the durable. With a folder, the largest backlog counts.
+        # The pattern matches the pods of this Deployment, and not those of "jetsink-payments".
+        # If another namespace has a Deployment of this name, add namespace="…".
+        query: max(jetsink_consumer_pending_messages{pod=~"jetsink-[a-z0-9]+-[a-z0-9]{5}"})
+        # Without metrics, keep the pods and report an error. By default KEDA would see no backlog and scale down.
+        ignoreNullValues: "false"
         # One more pod for each so many messages.
         threshold: "50000"

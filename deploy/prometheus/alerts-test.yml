@@ -65,3 +65,146 @@ tests:
       - eval_time: 45m
         alertname: JetsinkThrottled
         exp_alerts: [{ exp_labels: { instance: a, severity: ticket }, exp_annotations: { summary: "The destination throttles jetsink, and messages pile up.", remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts." } }]
+
+  - name: three pipelines of one daemon at different rates neither raise nor hide each other's alerts
+    interval: 1m
+    input_series:
+      # archive stores 100/s and keeps up.
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="archive",stream="ORDERS",durable="archive"}', values: '1x90' }
+      - { series: 'jetsink_messages_committed_total{instance="a",pipeline="archive"}', values: '0+6000x90' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",pipeline="archive"}', values: '40x90' }
+      - { series: 'jetsink_throttled_total{instance="a",pipeline="archive"}', values: '0+90x90' }
+      - { series: 'jetsink_consumer_paused{instance="a",pipeline="archive"}', values: '0x90' }
+      - { series: 'jetsink_ready{instance="a",pipeline="archive"}', values: '1x90' }
+      # billing stores 10/s, is throttled and falls behind.
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="billing",stream="ORDERS",durable="billing"}', values: '1x90' }
+      - { series: 'jetsink_messages_committed_total{instance="a",pipeline="billing"}', values: '0+600x90' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",pipeline="billing"}', values: '20000+100x90' }
+      - { series: 'jetsink_throttled_total{instance="a",pipeline="billing"}', values: '0+90x90' }
+      - { series: 'jetsink_consumer_paused{instance="a",pipeline="billing"}', values: '0x90' }
+      - { series: 'jetsink_ready{instance="a",pipeline="billing"}', values: '1x90' }
+      # search stores nothing.
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="search",stream="ORDERS",durable="search"}', values: '1x90' }
+      - { series: 'jetsink_messages_committed_total{instance="a",pipeline="search"}', values: '7x90' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",pipeline="search"}', values: '9x90' }
+      - { series: 'jetsink_throttled_total{instance="a",pipeline="search"}', values: '0x90' }
+      - { series: 'jetsink_consumer_paused{instance="a",pipeline="search"}', values: '0x90' }
+      - { series: 'jetsink_ready{instance="a",pipeline="search"}', values: '1x90' }
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: JetsinkStoresNothing
+        exp_alerts:
+          - exp_labels: { instance: a, pipeline: search, severity: page }
+            exp_annotations:
+              summary: "search: Messages wait, and jetsink stores none."
+              remedy: "Another client may have them: nats consumer report STREAM."
+      - eval_time: 80m
+        alertname: JetsinkFallsBehind
+        exp_alerts:
+          - exp_labels: { instance: a, pipeline: billing, severity: ticket }
+            exp_annotations:
+              summary: "billing: More messages arrive than jetsink stores."
+              remedy: "Find out what is slow: docs/guides/troubleshooting.md, It is too slow."
+      - eval_time: 80m
+        alertname: JetsinkThrottled
+        exp_alerts:
+          - exp_labels: { instance: a, pipeline: billing, severity: ticket }
+            exp_annotations:
+              summary: "billing: The destination throttles jetsink, and messages pile up."
+              remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts."
+      - eval_time: 80m
+        alertname: JetsinkVanished
+
+  - name: reasons and warnings name their pipeline, and unread messages that were removed page once
+    interval: 1m
+    input_series:
+      - { series: 'jetsink_not_ready{instance="a",pipeline="archive",reason="sink_down"}', values: '0x30' }
+      - { series: 'jetsink_not_ready{instance="a",pipeline="billing",reason="sink_down"}', values: '1x30' }
+      - { series: 'jetsink_warning{instance="a",pipeline="archive",warning="removed_unread"}', values: '0x30' }
+      - { series: 'jetsink_warning{instance="a",pipeline="billing",warning="removed_unread"}', values: '0x10 1x20' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: JetsinkNotReady
+        exp_alerts:
+          - exp_labels: { instance: a, pipeline: billing, reason: sink_down, severity: page }
+            exp_annotations:
+              summary: "billing: jetsink is not ready: sink_down."
+              remedy: "Run jetsink status. docs/guides/troubleshooting.md explains sink_down."
+      - eval_time: 10m
+        alertname: JetsinkLosesMessages
+      - eval_time: 11m
+        alertname: JetsinkLosesMessages
+        exp_alerts:
+          - exp_labels: { instance: a, pipeline: billing, warning: removed_unread, severity: page }
+            exp_annotations:
+              summary: "billing: Messages are lost: removed_unread."
+              remedy: "Run jetsink status. docs/guides/troubleshooting.md explains removed_unread."
+      - eval_time: 25m
+        alertname: JetsinkWarns
+
+  - name: a standby is fine while a replica stores, but a durable of the same name elsewhere is no replica
+    interval: 1m
+    input_series:
+      - { series: 'jetsink_pipeline_info{namespace="shop",instance="active",stream="ORDERS",durable="archive"}', values: '1x40' }
+      - { series: 'jetsink_messages_committed_total{namespace="shop",instance="active"}', values: '0+600x40' }
+      - { series: 'jetsink_consumer_pending_messages{namespace="shop",instance="active"}', values: '9x40' }
+      - { series: 'jetsink_consumer_paused{namespace="shop",instance="active"}', values: '0x40' }
+      - { series: 'jetsink_ready{namespace="shop",instance="active"}', values: '1x40' }
+      - { series: 'jetsink_pipeline_info{namespace="shop",instance="standby",stream="ORDERS",durable="archive"}', values: '1x40' }
+      - { series: 'jetsink_messages_committed_total{namespace="shop",instance="standby"}', values: '0x40' }
+      - { series: 'jetsink_consumer_pending_messages{namespace="shop",instance="standby"}', values: '9x40' }
+      - { series: 'jetsink_consumer_paused{namespace="shop",instance="standby"}', values: '0x40' }
+      - { series: 'jetsink_ready{namespace="shop",instance="standby"}', values: '1x40' }
+      - { series: 'jetsink_pipeline_info{namespace="staging",instance="stuck",stream="ORDERS",durable="archive"}', values: '1x40' }
+      - { series: 'jetsink_messages_committed_total{namespace="staging",instance="stuck"}', values: '0x40' }
+      - { series: 'jetsink_consumer_pending_messages{namespace="staging",instance="stuck"}', values: '9x40' }
+      - { series: 'jetsink_consumer_paused{namespace="staging",instance="stuck"}', values: '0x40' }
+      - { series: 'jetsink_ready{namespace="staging",instance="stuck"}', values: '1x40' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: JetsinkStoresNothing
+        exp_alerts:
+          - exp_labels: { namespace: staging, instance: stuck, severity: page }
+            exp_annotations:
+              summary: "Messages wait, and jetsink stores none."
+              remedy: "Another client may have them: nats consumer report STREAM."
+
+  - name: a durable that has lost its last daemon pages, and a rollout or a scale-down does not
+    interval: 1m
+    input_series:
+      # The pod is deleted.
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="deleted",stream="ORDERS",durable="archive"}', values: '1x10 stale' }
+      # The file is removed from a folder whose daemon keeps running.
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="folder",pipeline="search",stream="ORDERS",durable="search"}', values: '1x10 stale' }
+      - { series: 'up{job="jetsink",instance="folder"}', values: '1x60' }
+      # The pod is replaced, with a gap of three minutes. The first scrape finds the pipeline not set up.
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="old",stream="ORDERS",durable="rolled"}', values: '1x10 stale' }
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="new"}', values: '_x13 1 stale' }
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="new",stream="ORDERS",durable="rolled"}', values: '_x14 1x46' }
+      # One of two replicas is removed.
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="first",stream="ORDERS",durable="scaled"}', values: '1x60' }
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="second",stream="ORDERS",durable="scaled"}', values: '1x10 stale' }
+      # The daemon has crashed, and its target remains.
+      - { series: 'jetsink_pipeline_info{job="jetsink",instance="crashed",stream="ORDERS",durable="billing"}', values: '1x10 stale' }
+      - { series: 'up{job="jetsink",instance="crashed"}', values: '1x10 0x50' }
+    alert_rule_test:
+      - eval_time: 13m
+        alertname: JetsinkVanished
+      - eval_time: 30m
+        alertname: JetsinkVanished
+        exp_alerts:
+          - exp_labels: { stream: ORDERS, durable: archive, severity: page }
+            exp_annotations:
+              summary: "No daemon reads durable archive of stream ORDERS any more."
+              remedy: "Find out why its pod, target or file is gone. If that was intended, silence this alert for a day."
+          - exp_labels: { stream: ORDERS, durable: search, severity: page }
+            exp_annotations:
+              summary: "No daemon reads durable search of stream ORDERS any more."
+              remedy: "Find out why its pod, target or file is gone. If that was intended, silence this alert for a day."
+      - eval_time: 30m
+        alertname: JetsinkDown
+        exp_alerts:
+          - exp_labels: { job: jetsink, instance: crashed, severity: page }
+            exp_annotations:
+              summary: "Prometheus cannot reach jetsink."
+              remedy: "Look at the service and its log."

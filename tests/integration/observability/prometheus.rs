@@ -12,6 +12,10 @@ fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
 }
 
+fn read(path: &str) -> String {
+    std::fs::read_to_string(project().join(path)).unwrap()
+}
+
 /// Runs promtool in the folder of the alerts. It must find nothing to complain about.
 fn promtool(arguments: &[&str], input: &str) {
     let tool = project().join("target/tools/promtool");
@@ -49,7 +53,6 @@ fn promtool(arguments: &[&str], input: &str) {
 fn each_alert_fires_and_is_explained() {
     promtool(&["check", "rules", "--lint-fatal", "alerts.yml"], "");
     promtool(&["test", "rules", "alerts-test.yml"], "");
-    let read = |path: &str| std::fs::read_to_string(project().join(path)).unwrap();
     let [rules, tests, page] = [
         "deploy/prometheus/alerts.yml",
         "deploy/prometheus/alerts-test.yml",
@@ -73,20 +76,62 @@ fn each_alert_fires_and_is_explained() {
     }
 }
 
-/// The queries of the dashboard. Grafana replaces the variables in the same way.
-fn queries() -> Vec<String> {
-    let text = std::fs::read_to_string(project().join("deploy/prometheus/dashboard.json")).unwrap();
-    let dashboard: Value = serde_json::from_str(&text).unwrap();
+/// The values of the dashboard's variables when it is opened.
+const VARIABLES: [(&str, &str); 7] = [
+    ("$__rate_interval", "5m"),
+    ("$__range", "1h"),
+    ("$namespace", ".*"),
+    ("$stream", ".*"),
+    ("$durable", ".*"),
+    ("$pipeline", ".*"),
+    ("$instance", ".*"),
+];
+
+/// The queries of the dashboard, each named `PANEL/REF_ID`.
+fn dashboard_queries() -> Vec<(String, String)> {
+    let dashboard: Value = serde_json::from_str(&read("deploy/prometheus/dashboard.json")).unwrap();
+    let mut queries = Vec::new();
     let panels = dashboard["panels"].as_array().unwrap().iter();
-    let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
-    let queries = targets.map(|target| target["expr"].as_str().unwrap());
+    for panel in panels.filter(|panel| panel["type"] != "row") {
+        let title = panel["title"].as_str().unwrap();
+        assert!(
+            panel["description"].is_string(),
+            "{title} has no description"
+        );
+        for target in panel["targets"].as_array().unwrap() {
+            let name = format!("{title}/{}", target["refId"].as_str().unwrap());
+            queries.push((name, target["expr"].as_str().unwrap().replace('\n', " ")));
+        }
+    }
     queries
-        .map(|query| {
-            query
-                .replace("$__rate_interval", "5m")
-                .replace("$instance", ".*")
-        })
-        .collect()
+}
+
+/// Replaces the variables as Grafana does. `selected` overrides [`VARIABLES`].
+fn interpolate(query: &str, selected: &[(&str, &str)]) -> String {
+    let variables = selected.iter().chain(&VARIABLES);
+    variables.fold(query.to_owned(), |query, (name, value)| {
+        query.replace(name, value)
+    })
+}
+
+#[test]
+fn dashboard_and_autoscaler_are_right_for_several_pipelines_and_replicas() {
+    let mut tests = read("tests/integration/observability/queries.yml");
+    for (name, query) in dashboard_queries() {
+        let of_billing = interpolate(&query, &[("$durable", "billing")]);
+        tests = tests
+            .replace(&format!("<{name}>"), &interpolate(&query, &[]))
+            .replace(&format!("<{name} of billing>"), &of_billing);
+    }
+    let autoscaler = read("deploy/kubernetes/scaledobject.yaml");
+    let query = autoscaler
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("query: "))
+        .unwrap();
+    promtool(
+        &["test", "rules", "/dev/stdin"],
+        &tests.replace("<autoscaler>", query),
+    );
 }
 
 #[tokio::test]
@@ -97,13 +142,21 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
     let metrics = daemon.metrics_text().await.unwrap();
     daemon.stop().await;
     promtool(&["check", "metrics"], &metrics);
-    let rules = queries().into_iter().enumerate();
+    let info = r#"jetsink_pipeline_info{durable="w",stream="SRC"} 1"#;
+    let infos: Vec<_> = metrics
+        .lines()
+        .filter(|line| line.starts_with("jetsink_pipeline_info"))
+        .collect();
+    assert_eq!(infos, [info]);
+    let queries = dashboard_queries();
+    let rules = queries.iter().map(|(_, query)| interpolate(query, &[]));
+    let rules = rules.enumerate();
     let rules: Vec<_> = rules
         .map(|(n, query)| json!({ "record": format!("panel:{n}"), "expr": query }))
         .collect();
     let rules = json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string();
     promtool(&["check", "rules", "/dev/stdin"], &rules);
-    let alerts = std::fs::read_to_string(project().join("deploy/prometheus/alerts.yml")).unwrap();
+    let alerts = read("deploy/prometheus/alerts.yml");
     let used = alerts + &rules;
     let names = used.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
     for name in names.filter(|name| name.starts_with("jetsink_") || name.starts_with("process_")) {
