@@ -5,8 +5,8 @@
 #
 #   deploy/release.sh [OUTPUT-FOLDER]     [target/dist]
 #
-# For a new version: set it in Cargo.toml and deploy/helm/Chart.yaml, give it a section in docs/CHANGELOG.md, commit, and run
-# tests/compatibility/record.sh HEAD VERSION.
+# For a new version: set it in Cargo.toml and deploy/helm/Chart.yaml (version and appVersion), give it a section in
+# docs/CHANGELOG.md, commit, and run tests/compatibility/record.sh HEAD VERSION.
 set -euo pipefail
 
 output=$(realpath -m "${1:-"$(dirname "${BASH_SOURCE[0]}")/../target/dist"}")

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Checks deploy/kubernetes and deploy/helm: Kubernetes knows every field, and both make the same objects.
+# tests/manifests/chart.py checks the values of the chart, and upgrades from its previous version.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -14,6 +15,7 @@ for kind in statefulset deployment; do
     "$tools/helm" template jetsink deploy/helm --set "image=jetsink,persistence.enabled=$has_volume" \
         --set-file "config=deploy/kubernetes/$kind/jetsink.toml" >"$work/$kind-helm.yaml"
 done
+PYTHONPATH=$tools/kubernetes-validate-files python3 tests/manifests/chart.py
 "$tools/kubernetes-validate" --quiet --strict "$work"/*.yaml
 
 PYTHONPATH=$tools/kubernetes-validate-files python3 - "$work" <<'PYTHON'
@@ -31,6 +33,9 @@ for kind in "StatefulSet", "Deployment":
     volume["name"] = ours["ConfigMap"]["metadata"]["name"] = "jetsink"
     digest = hashlib.sha256(chart["ConfigMap"]["data"]["jetsink.toml"].encode()).hexdigest()
     assert chart[kind]["spec"]["template"]["metadata"].pop("annotations") == {"checksum/config": digest}
+    for labelled in *chart.values(), chart[kind]["spec"]["template"]:
+        for label in "app.kubernetes.io/managed-by", "app.kubernetes.io/version", "helm.sh/chart":
+            del labelled["metadata"]["labels"][label]
 
     texts = [yaml.safe_dump(found).splitlines() for found in (ours, chart)]
     different = list(difflib.unified_diff(*texts, "deploy/kubernetes", "deploy/helm", lineterm=""))

@@ -1,4 +1,7 @@
 apiVersion: v2
 name: jetsink
 description: Brings NATS JetStream messages into files, databases and HTTP endpoints without losing one
+type: application
 version: 0.2.0
+appVersion: "0.2.0"
+keywords: [nats, jetstream, sink, archive]

@@ -1,0 +1,54 @@
+{{- /* The jetsink container with the fields of .Values.container. */}}
+{{- define "jetsink.container" -}}
+{{- $base := include "jetsink.baseContainer" . | fromYaml }}
+{{- $container := mustMergeOverwrite (deepCopy $base) (deepCopy .Values.container) }}
+{{- include "jetsink.keepEntries" (list $container $base "volumeMounts") }}
+{{- include "jetsink.keepEntries" (list $container $base "env") }}
+
+{{- /* Probes and Prometheus cannot reach a listener on loopback, on another port, or none at all. */}}
+{{- range $container.ports }}
+{{- if eq (toString .name) "admin" }}
+{{- $port := int .containerPort }}
+{{- $reachable := printf `listen\s*=\s*["'](0\.0\.0\.0|\[::\]):%d["']` $port }}
+{{- if not (include "jetsink.configHas" (list $ $reachable)) }}
+{{- $listen := dict "name" "JETSINK_ADMIN__LISTEN" "value" (printf "0.0.0.0:%d" $port) }}
+{{- include "jetsink.keepEntries" (list $container (dict "env" (list $listen)) "env") }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* /readyz of a folder fails if any pipeline is down, and a pod that is not ready stops a rollout. */}}
+{{- with ($container.readinessProbe).httpGet }}
+{{- $_ := set . "path" (.path | default (empty $.Values.pipelines | ternary "/readyz" "/livez")) }}
+{{- end }}
+{{- toYaml $container }}
+{{- end }}
+
+{{- define "jetsink.baseContainer" }}
+name: jetsink
+image: {{ include "jetsink.image" . | quote }}
+args: [run, -c, {{ include "jetsink.configPath" . }}]
+ports:
+  - { name: admin, containerPort: 9464 }
+{{- $optional := dict
+  "env" .Values.extraEnv
+  "envFrom" .Values.extraEnvFrom
+  "livenessProbe" .Values.livenessProbe
+  "readinessProbe" .Values.readinessProbe
+  "resources" .Values.resources
+  "securityContext" .Values.securityContext
+}}
+{{- if kindIs "map" .Values.image }}
+{{- $_ := set $optional "imagePullPolicy" .Values.image.pullPolicy }}
+{{- end }}
+{{- include "jetsink.fieldsThatAreSet" $optional }}
+volumeMounts:
+  - { name: config, mountPath: /etc/jetsink }
+  - { name: secret, mountPath: /run/secrets/jetsink }
+  {{- if .Values.persistence.enabled }}
+  - { name: data, mountPath: /var/lib/jetsink }
+  {{- end }}
+  {{- range .Values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,4 @@
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "jetsink.metadata" . | nindent 2 }}
+data: {{- include "jetsink.configData" . | nindent 2 }}
