@@ -229,8 +229,13 @@ class ChartTest(unittest.TestCase):
             '[admin]\nlisten = "0.0.0.0:9000"',
         ):
             self.assertEqual(container_of(render(MINIMAL | {"config": config}))["env"], [listen])
-        chosen = [listen | {"value": "[::]:9464"}]
-        self.assertEqual(container_of(render(FOLDER | {"extraEnv": chosen}))["env"], chosen)
+        ipv6 = [listen | {"value": "[::]:9464"}]
+        for change, expected in (
+            ({"common": CONFIG}, [listen]),
+            ({"common": 'admin.listen = "[::]:9464"'}, ipv6),
+            ({"extraEnv": ipv6}, ipv6),
+        ):
+            self.assertEqual(container_of(render(FOLDER | change))["env"], expected)
 
     def test_an_added_volume_keeps_those_of_the_chart(self) -> None:
         volumes = [{"name": "more", "emptyDir": {}}]

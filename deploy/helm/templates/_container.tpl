@@ -5,13 +5,18 @@
 {{- include "jetsink.keepEntries" (list $container $base "volumeMounts") }}
 {{- include "jetsink.keepEntries" (list $container $base "env") }}
 
-{{- /* Probes and Prometheus cannot reach a listener on loopback, on another port, or none at all. */}}
+{{- /*
+Probes and Prometheus cannot reach a listener on loopback or on another port. A folder always gets the
+variable: the file with [admin] could be wrong, and failing probes would stop the other pipelines.
+*/}}
 {{- range $container.ports }}
 {{- if eq (toString .name) "admin" }}
 {{- $port := int .containerPort }}
-{{- $reachable := printf `listen\s*=\s*["'](0\.0\.0\.0|\[::\]):%d["']` $port }}
-{{- if not (include "jetsink.configHas" (list $ $reachable)) }}
-{{- $listen := dict "name" "JETSINK_ADMIN__LISTEN" "value" (printf "0.0.0.0:%d" $port) }}
+{{- $pattern := printf `listen\s*=\s*["'](0\.0\.0\.0|\[::\]):%d["']` $port }}
+{{- $reachable := include "jetsink.configHas" (list $ $pattern) }}
+{{- if or $.Values.pipelines (not $reachable) }}
+{{- $host := contains "[::]" $reachable | ternary "[::]" "0.0.0.0" }}
+{{- $listen := dict "name" "JETSINK_ADMIN__LISTEN" "value" (printf "%s:%d" $host $port) }}
 {{- include "jetsink.keepEntries" (list $container (dict "env" (list $listen)) "env") }}
 {{- end }}
 {{- end }}
