@@ -49,6 +49,10 @@ tests:
       - { series: 'jetsink_write_seconds_bucket{instance="replica-2",le="1"}', values: '0x60' }
       - { series: 'jetsink_write_seconds_bucket{instance="replica-2",le="3"}', values: '0+60x60' }
       - { series: 'jetsink_write_seconds_bucket{instance="replica-2",le="+Inf"}', values: '0+60x60' }
+      # A pipeline whose file is wrong has no durable. It gets a state, and no lines.
+      - { series: 'jetsink_pipeline_info{instance="folder",pipeline="typo"}', values: '1x60' }
+      - { series: 'jetsink_ready{instance="folder",pipeline="typo"}', values: '0x60' }
+      - { series: 'jetsink_consumer_pending_messages{instance="folder",pipeline="typo"}', values: '0x60' }
       # The metrics of a process have no label pipeline.
       - { series: 'process_resident_memory_bytes{instance="folder"}', values: '50x60' }
       - { series: 'process_resident_memory_bytes{instance="replica-1"}', values: '20x60' }
@@ -60,6 +64,7 @@ tests:
           - { labels: '{stream="ORDERS",durable="archive",pipeline="archive"}', value: 1 }
           - { labels: '{stream="ORDERS",durable="billing",pipeline="billing"}', value: 1 }
           - { labels: '{stream="CLICKS",durable="search"}', value: 0 }
+          - { labels: '{pipeline="typo"}', value: 0 }
       - expr: <Readiness and warnings/A>
         eval_time: 60m
         exp_samples:
