@@ -32,7 +32,8 @@ use clap::Args;
 
 use self::auditor::Auditor;
 use self::report::Report;
-use super::dlq::{parse_range, parse_time};
+use super::dlq::parse_range;
+use super::flags::parse_time;
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::clock::Timestamp;

@@ -22,7 +22,10 @@ use crate::sinks::kit::table::{
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand, SinkSettings, TableRows};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
+    SinkSettings, TableRows,
+};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

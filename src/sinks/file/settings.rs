@@ -16,7 +16,8 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand, SinkSettings,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand,
+    SinkSettings,
 };
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.

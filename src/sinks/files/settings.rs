@@ -14,7 +14,9 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
-use crate::sinks::{DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings};
+use crate::sinks::{
+    DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings,
+};
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

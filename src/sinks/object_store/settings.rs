@@ -29,7 +29,8 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, Partition, Shorthand, SinkSettings,
+    BatchDefaults, DestinationCheck, OpenError, Partition, ReadBack, ReadBackError, Shorthand,
+    SinkSettings,
 };
 
 /// The folders of a table for DuckDB, Athena, Trino and Spark.

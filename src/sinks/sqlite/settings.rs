@@ -22,7 +22,8 @@ use crate::sinks::kit::table::{
     TextRules, check_tables, nullable_warning, quoted,
 };
 use crate::sinks::{
-    DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand, SinkSettings, TableRows,
+    DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand, SinkSettings,
+    TableRows,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
