@@ -12,10 +12,21 @@ const MANUAL: &str = "`jetsink COMMAND --help` has more examples. The manual is 
 #[rustfmt::skip]
 const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink", &[
-        ("Check ./jetsink.toml, also against the server", "jetsink check --connect"),
+        ("Archive a stream into a folder, without a file", "jetsink run --stream ORDERS --to archive"),
+        ("Write ./jetsink.toml for the same job", "jetsink init --stream ORDERS --to archive"),
+        ("Check it, also against the server", "jetsink check --connect"),
         ("Create the dead-letter stream, once", "jetsink dlq init"),
         ("Run the daemon", "jetsink run"),
         ("Watch it from another terminal", "jetsink top"),
+    ]),
+    ("jetsink run", &[
+        ("One pipeline", "jetsink run -c orders.toml"),
+        ("Each file of a folder as a pipeline", "jetsink run -c pipelines/"),
+        ("Without a file", "jetsink run --stream ORDERS --to postgres://jetsink@db.example/shop"),
+        ("Store the last day, then exit", "jetsink run --stream ORDERS --to sqlite:orders.db --since 1d --until-end"),
+    ]),
+    ("jetsink init", &[
+        ("Write ./jetsink.toml", "jetsink init --stream ORDERS --to s3://events/orders"),
     ]),
     ("jetsink status", &[
         ("The daemon that runs this file", "jetsink status -c orders.toml"),
@@ -29,6 +40,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink check", &[
         ("Without a server", "jetsink check -c orders.toml"),
+        ("A folder of pipelines, also for conflicts between them", "jetsink check -c pipelines/"),
         ("With the server, for scripts", "jetsink check -c orders.toml --connect --format json"),
     ]),
     ("jetsink permissions", &[
@@ -59,6 +71,56 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink columns", &[
         ("From the newest 5,000 messages", "jetsink columns -c orders.toml --messages 5000"),
+    ]),
+    ("jetsink audit", &[
+        ("The whole stream", "jetsink audit -c orders.toml"),
+        ("The last day, for scripts", "jetsink audit -c orders.toml --since 24h --format json"),
+        ("Write these messages if they are missing", "jetsink audit -c orders.toml --repair 1017,1500..1502"),
+    ]),
+    ("jetsink dlq", &[
+        ("In a browser", "jetsink dlq ui"),
+        ("Count by reason and subject", "jetsink dlq stats"),
+    ]),
+    ("jetsink dlq ls", &[
+        ("The last two hours", "jetsink dlq ls --since 2h"),
+        ("By reason and subject, for scripts", "jetsink dlq ls --reason sink_refused --subject 'orders.eu.>' --format json"),
+        ("Without a configuration", "jetsink dlq ls --server nats://127.0.0.1:4222 --stream ORDERS_DLQ"),
+    ]),
+    ("jetsink dlq stats", &[
+        ("The five most frequent subjects of the last day", "jetsink dlq stats --since 1d --top 5"),
+    ]),
+    ("jetsink dlq show", &[
+        ("One dead letter", "jetsink dlq show 17"),
+        ("Only its body", "jetsink dlq show 17 --raw > body.json"),
+    ]),
+    ("jetsink dlq redrive", &[
+        ("See what would be published", "jetsink dlq redrive --reason sink_refused --dry-run"),
+        ("Publish 100 per second, and wait for the outcome", "jetsink dlq redrive --reason sink_refused --rate 100 --wait"),
+        ("Write to this pipeline's sink, unseen by other consumers", "jetsink dlq redrive 17 18 --through-pipeline"),
+    ]),
+    ("jetsink dlq discard", &[
+        ("One dead letter", "jetsink dlq discard 17 --because obsolete"),
+        ("Those older than 90 days, with a record of each", "jetsink dlq discard --until 90d --because expired --audit-file audit.jsonl"),
+    ]),
+    ("jetsink dlq export", &[
+        ("All dead letters", "jetsink dlq export -o letters.jsonl"),
+        ("Those of one reason, compressed", "jetsink dlq export --reason schema_violation | gzip > letters.jsonl.gz"),
+    ]),
+    ("jetsink dlq import", &[
+        ("Back into the dead-letter stream", "jetsink dlq import letters.jsonl"),
+        ("Into another stream", "jetsink dlq import letters.jsonl --stream COPY --to copy.dlq --yes"),
+    ]),
+    ("jetsink dlq tail", &[
+        ("Follow new dead letters of the sink", "jetsink dlq tail --new --stage sink"),
+    ]),
+    ("jetsink dlq ui", &[
+        ("With ./jetsink.toml", "jetsink dlq ui"),
+        ("Without a configuration", "jetsink dlq ui --context production --stream ORDERS_DLQ"),
+        ("On a fixed port, as for an SSH tunnel", "jetsink dlq ui --listen 127.0.0.1:8400"),
+    ]),
+    ("jetsink dlq init", &[
+        ("Keep dead letters for 90 days", "jetsink dlq init --max-age 90d"),
+        ("Print what would be created", "jetsink dlq init -c orders.toml --print"),
     ]),
     ("jetsink consumer", &[
         ("Compare the durable with the file", "jetsink consumer plan -c orders.toml"),
@@ -120,7 +182,9 @@ mod tests {
     fn every_example_is_a_valid_call_of_its_command() {
         for (path, examples) in EXAMPLES {
             for (_, line) in *examples {
-                let words = line.split(' ').take_while(|word| *word != ">");
+                let words = line
+                    .split(' ')
+                    .take_while(|word| ![">", "|"].contains(word));
                 let parsed = Cli::try_parse_from(words);
                 assert!(
                     line.starts_with(path) && parsed.is_ok(),

@@ -91,7 +91,7 @@ enum Command {
     Explain(explain::Arguments),
     /// Propose typed columns for a table from the newest messages, without consuming them
     Columns(columns::Arguments),
-    /// Account for every message: compare the stream with the sink and the dead letters
+    /// Account for every message: compare the stream with the sink and the dead letters; exit code 1 = some are missing or doubled
     Audit(audit::Arguments),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]
@@ -112,6 +112,13 @@ struct ConfigFile {
     /// The configuration: TOML, YAML or JSON; `-` for standard input
     #[arg(short = 'c', long = "config", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     config: PathBuf,
+}
+
+/// Rewords `-c` for a command that also takes a folder.
+fn or_folder(config: clap::Arg) -> clap::Arg {
+    config.value_name("FILE|FOLDER").help(
+        "The configuration (TOML, YAML or JSON), `-` for standard input, or a folder of pipelines",
+    )
 }
 
 /// Runs the command in the arguments of this process.

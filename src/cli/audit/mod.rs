@@ -46,18 +46,7 @@ use crate::stages::GateError;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-const EXAMPLES: &str = "\
-Examples:
-  jetsink audit -c orders.toml                          the whole stream
-  jetsink audit -c orders.toml --since 24h              the last day
-  jetsink audit -c orders.toml --sequence 1000..2000 --format json
-  jetsink audit -c orders.toml --repair 1017,1500..1502 write these if they are missing
-
-Exit codes: 0 = nothing is missing or doubled, 1 = something is, 69 = the server or the sink cannot
-be read, 78 = this configuration cannot be audited.";
-
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,

@@ -36,6 +36,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
+#[command(mut_arg("config", super::or_folder))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,

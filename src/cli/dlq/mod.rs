@@ -12,7 +12,6 @@
 //! | `previewed` | the exact set of dead letters that a preview has shown |
 //! | `print` | formats dead letters as a table or as JSON |
 //! | `reporter` | writes results, notes and progress to the terminal, or records them |
-//! | `examples` | the examples of `--help` |
 //! | `streams`, `creation` | the streams of `init`: what they should be, and what the server allows |
 //! | `redrive` | sends originals again |
 //! | `ui` | the console: serves the same work to a browser |
@@ -24,7 +23,6 @@ mod creation;
 mod delete;
 mod discard;
 mod durables;
-mod examples;
 mod export;
 mod frequent;
 mod import;
@@ -61,34 +59,24 @@ use crate::nats::{NatsError, SendError};
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// List dead letters, newest first
-    #[command(after_help = examples::LS)]
     Ls(ls::Arguments),
     /// Count dead letters by reason, stage, origin and subject
-    #[command(after_help = examples::STATS)]
     Stats(stats::Arguments),
     /// Show one dead letter with its original
-    #[command(after_help = examples::SHOW)]
     Show(show::Arguments),
     /// Publish the originals again, and delete each dead letter when its original is confirmed
-    #[command(after_help = examples::REDRIVE)]
     Redrive(redrive::Arguments),
     /// Delete dead letters for good, with a reason
-    #[command(after_help = examples::DISCARD)]
     Discard(discard::Arguments),
     /// Write complete dead letters as lines of JSON
-    #[command(after_help = examples::EXPORT)]
     Export(export::Arguments),
     /// Publish exported dead letters again
-    #[command(after_help = examples::IMPORT)]
     Import(import::Arguments),
     /// Show the last dead letters, then each new one
-    #[command(after_help = examples::TAIL)]
     Tail(tail::Arguments),
     /// Browse, redrive and discard dead letters in a browser
-    #[command(after_help = examples::UI)]
     Ui(ui::Arguments),
     /// Create the streams for dead letters and for advisories, or print the commands for it
-    #[command(after_help = examples::INIT)]
     Init(init::Arguments),
 }
 

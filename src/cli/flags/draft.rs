@@ -103,13 +103,14 @@ impl Draft {
             text.comment("Rejected messages go here. `jetsink dlq init` creates their stream.");
             text.set("--dead-letter", "subject", self.dead_letter.as_str());
         }
-        self.write_sink(&mut text, secrets);
         text.section("admin");
         text.comment("For `jetsink status`, the status page and metrics.");
         match &self.admin {
             Some(address) => text.set("--admin", "listen", address.as_str()),
             None => text.comment("listen = \"127.0.0.1:9464\""),
         }
+        // Last, so that keys which the user appends belong to the sink.
+        self.write_sink(&mut text, secrets);
         text
     }
 

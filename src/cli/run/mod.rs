@@ -13,6 +13,7 @@ use crate::pipeline::Until;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
+#[command(mut_arg("config", super::or_folder))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
