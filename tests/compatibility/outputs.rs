@@ -152,6 +152,9 @@ async fn observe(program: &Program) -> Facts {
             add_metrics(&body, &mut facts);
         }
     }
+    if facts.contains("GET /status | .flow.behind_seconds") {
+        add_age_of_backlog(program, &rig, port, &mut facts).await;
+    }
     facts.insert(format!(
         "run, then SIGTERM | exit {}",
         daemon.stop().await.unwrap()
@@ -175,6 +178,32 @@ async fn observe(program: &Program) -> Facts {
         facts.extend(names.map(|(name, _)| format!("dead letter | header {name}")));
     }
     facts
+}
+
+/// `behind_seconds` is a number only while a message waits, so this holds one back.
+async fn add_age_of_backlog(program: &Program, rig: &Rig, port: u16, facts: &mut Facts) {
+    let pause = "CONSUMER.PAUSE.ORDERS.archive";
+    let until = json!({ "pause_until": "2100-01-01T00:00:00Z" });
+    rig.client.api(pause, &until).await;
+    rig.client.publish("orders.new", r#"{"order":4}"#).await;
+    let body = eventually(SOON, "the status shows the backlog", async || {
+        let (_, body) = request(port, "GET /status", "", SOON).await?;
+        let status: Value = serde_json::from_str(&body).unwrap();
+        if status["flow"]["waiting"] == 1 {
+            Ok(body)
+        } else {
+            Err(body)
+        }
+    })
+    .await;
+    let mut with_backlog = Facts::new();
+    add_json("GET /status", &body, &mut with_backlog);
+    let command = "status -c jetsink.toml --format json";
+    run_all(program, &[command], &mut with_backlog).await;
+    with_backlog.retain(|fact| fact.contains(".flow.behind_seconds"));
+    facts.append(&mut with_backlog);
+    rig.client.api(pause, &json!({})).await;
+    rig.settled("ORDERS", "archive", SOON).await;
 }
 
 fn write_inputs(program: &Program, rig: &Rig, admin_port: u16) -> Settings {
