@@ -15,6 +15,7 @@ JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long -
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
 JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_KILLS=100 long --test integration guides::table_recipes::kills
+JETSINK_KILLS=100 long --test integration encryption::kills
 JETSINK_AUDIT_MESSAGES=100000 JETSINK_KILLS=20 long --test integration audit::damage
 JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh

@@ -42,6 +42,11 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink keygen", &[
         ("A key pair", "jetsink keygen --algorithm ed25519 --out producer.key --public producer.pub"),
         ("A shared key", "jetsink keygen --algorithm hmac-sha256 --key-id shop --out shop.key"),
+        ("A key pair for encryption", "jetsink keygen --algorithm x25519 --key-id archive --out archive.key --public archive.pub"),
+    ]),
+    ("jetsink decrypt", &[
+        ("Records of the file sink, with an old and a new key", "jetsink decrypt --key 2026.key --key 2027.key orders.ndjson"),
+        ("The body in the file of one message", "jetsink decrypt --key archive.key --raw 42.json > body.bin"),
     ]),
     ("jetsink sign", &[
         ("Sign a body by the rule for its subject", "jetsink sign --key-id shop --key-file shop.key --subject orders.eu --payload order.json"),

@@ -9,19 +9,45 @@ use clap::Args;
 
 use super::{Done, one_of, output, refuse_input};
 use crate::stages::authenticity::{Algorithm, KeyError, SigningKey};
+use crate::stages::encryption::{EncryptionKeyError, NewKey};
+
+/// What a key is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Signing(Algorithm),
+    X25519,
+    Aes,
+}
+
+impl Kind {
+    const ALL: &[Self] = &[
+        Self::Signing(Algorithm::HmacSha256),
+        Self::Signing(Algorithm::Ed25519),
+        Self::X25519,
+        Self::Aes,
+    ];
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Signing(algorithm) => algorithm.as_str(),
+            Self::X25519 => "x25519",
+            Self::Aes => "aes-256-gcm",
+        }
+    }
+}
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// The algorithm
-    #[arg(long, value_name = "ALGORITHM", value_parser = one_of(Algorithm::ALL, Algorithm::as_str))]
-    algorithm: Algorithm,
-    /// The id of the key in the rule and in signatures
-    #[arg(long, value_name = "ID", default_value = "producer-1")]
-    key_id: String,
+    /// For signatures hmac-sha256 or ed25519; for encryption x25519, or aes-256-gcm for the envelope of nats-sinks
+    #[arg(long, value_name = "ALGORITHM", value_parser = one_of(Kind::ALL, Kind::as_str))]
+    algorithm: Kind,
+    /// The id of the key in the rule, and in signatures or envelopes; without it producer-1, or key-1 for encryption
+    #[arg(long, value_name = "ID")]
+    key_id: Option<String>,
     /// New file for the private or shared key; an existing file is not changed
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// New file for the public key (ed25519); without it the public key is printed
+    /// New file for the public key (ed25519, x25519); without it the public key is printed
     #[arg(long, value_name = "FILE")]
     public: Option<PathBuf>,
 }
@@ -31,6 +57,8 @@ pub(super) struct Arguments {
 enum KeygenError {
     #[error(transparent)]
     Key(#[from] KeyError),
+    #[error(transparent)]
+    EncryptionKey(#[from] EncryptionKeyError),
     #[error("cannot write {}: {source}", path.display())]
     Unwritable { path: PathBuf, source: io::Error },
     #[error("a shared key has no public part: leave out --public")]
@@ -44,28 +72,47 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 }
 
 fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
-    let algorithm = arguments.algorithm;
-    let key = SigningKey::generate(algorithm)?;
-    let public = key.public_text();
+    let kind = arguments.algorithm;
+    let key_id = arguments.key_id.as_deref().unwrap_or(match kind {
+        Kind::Signing(_) => "producer-1",
+        Kind::X25519 | Kind::Aes => "key-1",
+    });
+    let NewKey { secret, public } = match kind {
+        Kind::Signing(algorithm) => {
+            let key = SigningKey::generate(algorithm)?;
+            NewKey {
+                secret: key.secret_text(),
+                public: key.public_text(),
+            }
+        }
+        Kind::X25519 => NewKey::x25519()?,
+        Kind::Aes => NewKey::shared()?,
+    };
     if public.is_none() && arguments.public.is_some() {
         return Err(KeygenError::NothingPublic);
     }
-    write_new(&arguments.out, key.secret_text().expose(), 0o600)?;
+    write_new(&arguments.out, secret.expose(), 0o600)?;
     let mut answer = String::new();
-    let verified_by = match (&public, &arguments.public) {
+    let rule_file = match (&public, &arguments.public) {
         (None, _) => arguments.out.clone(),
         (Some(public), Some(path)) => {
             write_new(path, public, 0o644)?;
             path.clone()
         }
         (Some(public), None) => {
+            let setting = if kind == Kind::X25519 {
+                "public_key_file"
+            } else {
+                "key_file"
+            };
+            let public = public.replace('\n', "\n# ");
             answer.push_str(&format!(
-                "# The public key, for the file that key_file names:\n# {public}\n\n"
+                "# The public key, for the file that {setting} names:\n# {public}\n\n"
             ));
-            PathBuf::from(format!("{}.pub", arguments.key_id))
+            PathBuf::from(format!("{key_id}.pub"))
         }
     };
-    answer.push_str(&snippet(algorithm, &arguments.key_id, &verified_by));
+    answer.push_str(&snippet(kind, key_id, &rule_file));
     Ok(answer)
 }
 
@@ -87,19 +134,35 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), KeygenError> {
 }
 
 /// The rule to paste into a configuration.
-fn snippet(algorithm: Algorithm, key_id: &str, key_file: &Path) -> String {
+fn snippet(kind: Kind, key_id: &str, key_file: &Path) -> String {
     let text = |text: &str| toml::Value::String(text.to_owned()).to_string();
-    format!(
-        "[message_authenticity]\n\
-         enabled = true\n\
-         \n\
-         [[message_authenticity.rules]]\n\
-         subject = \">\"\n\
-         algorithm = {}\n\
-         key_id = {}\n\
-         key_file = {}\n",
-        text(algorithm.as_str()),
-        text(key_id),
-        text(&key_file.display().to_string())
-    )
+    let (key_id, key_file) = (text(key_id), text(&key_file.display().to_string()));
+    match kind {
+        Kind::Signing(algorithm) => format!(
+            "[message_authenticity]\n\
+             enabled = true\n\
+             \n\
+             [[message_authenticity.rules]]\n\
+             subject = \">\"\n\
+             algorithm = {}\n\
+             key_id = {key_id}\n\
+             key_file = {key_file}\n",
+            text(algorithm.as_str()),
+        ),
+        Kind::X25519 => format!(
+            "# The daemon needs only the public key. Without a private key the data is lost, so add a\n\
+             # second recipient whose key is kept elsewhere.\n\
+             [[encryption.rules]]\n\
+             subject = \">\"\n\
+             recipients = [{{ key_id = {key_id}, public_key_file = {key_file} }}]\n"
+        ),
+        Kind::Aes => format!(
+            "# Without this key the data is lost, so keep a copy elsewhere.\n\
+             [[encryption.rules]]\n\
+             subject = \">\"\n\
+             format = \"nats-sinks\"\n\
+             key_id = {key_id}\n\
+             key_file = {key_file}\n"
+        ),
+    }
 }

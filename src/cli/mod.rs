@@ -10,6 +10,7 @@ mod columns;
 mod completions;
 mod config_import;
 mod consumer;
+mod decrypt;
 mod dlq;
 mod examples;
 mod explain;
@@ -79,8 +80,10 @@ enum Command {
     Permissions(permissions::Arguments),
     /// Show every setting with its value and where the value comes from, without secrets
     ShowConfig(show_config::Arguments),
-    /// Create a key for signatures, and show the rule for it
+    /// Create a key for signatures or for encryption, and show the rule for it
     Keygen(keygen::Arguments),
+    /// Decrypt the bodies in records, rows or envelopes: lines of JSON in, lines of JSON out
+    Decrypt(decrypt::Arguments),
     /// Sign a message: print the headers to publish with it
     Sign(sign::Arguments),
     /// Verify a message, a stored message, or the original of a dead letter
@@ -149,6 +152,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Permissions(arguments) => permissions::print(arguments),
         Command::ShowConfig(arguments) => show_config::show(arguments),
         Command::Keygen(arguments) => keygen::run(arguments),
+        Command::Decrypt(arguments) => decrypt::run(arguments),
         Command::Sign(arguments) => sign::run(arguments),
         Command::Verify(arguments) => verify::run(arguments),
         Command::Test(arguments) => test_cases::run(arguments),

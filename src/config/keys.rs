@@ -290,7 +290,7 @@ mod tests {
     #[test]
     fn every_key_has_a_kind_and_a_description() {
         let root = table();
-        assert_eq!(root.len(), 13);
+        assert_eq!(root.len(), 14);
         for (path, key) in all(root) {
             let innermost = if let Kind::List(member) = &key.kind {
                 member

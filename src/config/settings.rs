@@ -8,6 +8,7 @@ use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
 use crate::runner::{DeliverySettings, RejectionSettings};
 use crate::sinks::SinkTable;
 use crate::stages::authenticity::AuthenticityTable;
+use crate::stages::encryption::EncryptionTable;
 use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
 use crate::stages::policy::PolicyTable;
 use crate::stages::transform::TransformTable;
@@ -29,7 +30,7 @@ pub struct Settings {
     /// `[dead_letter]`; `None` = rejected messages stay on the stream.
     pub dead_letter: Option<PublisherSettings>,
     /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`,
-    /// `[transform]`.
+    /// `[transform]`, `[encryption]`.
     pub gate: GateSettings,
     /// `[sink]`.
     pub sink: Box<SinkTable>,
@@ -81,6 +82,9 @@ pub(super) struct Sections {
     /// Rules that skip messages, or change what the sink gets. They run after the checks. See
     /// docs/guides/transform.md.
     pub(super) transform: TransformTable,
+    /// Rules that encrypt bodies, in the sink and in dead letters. They run last. See
+    /// docs/guides/encryption.md.
+    pub(super) encryption: EncryptionTable,
     /// Where jetsink stores messages.
     pub(super) sink: SinkTable,
     /// The HTTP listener for `/status`, `/metrics`, `/livez` and `/readyz`.

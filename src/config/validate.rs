@@ -8,11 +8,12 @@ use super::settings::{Sections, Settings};
 use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
-use crate::dead_letter::Redaction;
+use crate::dead_letter::{Format, Redaction};
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
 use crate::sinks::SinkTable;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{Authenticity, SignedField};
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::metadata::MetadataSettings;
 use crate::stages::policy::Policy;
 use crate::stages::transform::TransformSettings;
@@ -56,8 +57,12 @@ pub(super) fn validate(
         let signature = &sections.message_authenticity.headers;
         sections.transform.read(signature, checks)
     });
+    let encryption = run.section("encryption", |checks| {
+        let signature = &sections.message_authenticity.headers;
+        sections.encryption.read(signature, checks)
+    });
     let dead_letter = dead_letter(&sections, &mut run).map(|letters| PublisherSettings {
-        has_transform: !transform.is_off(),
+        has_transform: !(transform.is_off() && encryption.is_off()),
         ..letters
     });
     let sink = Box::new(sink(&sections, instance, &mut run));
@@ -70,8 +75,10 @@ pub(super) fn validate(
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
         check_transform(&sections, &transform, checks);
+        check_encryption(&sections, &encryption, &sink, dead_letter.as_ref(), checks);
         if let Some(letters) = &dead_letter {
-            warn_of_originals(&transform, letters, checks);
+            let are_encrypted = encryption.covers_all(&sections.consumer.filter_subjects);
+            warn_of_originals(&transform, letters, are_encrypted, checks);
         }
     });
     let Sections {
@@ -102,6 +109,7 @@ pub(super) fn validate(
             policy,
             metadata,
             transform,
+            encryption,
         },
         sink,
         admin,
@@ -378,14 +386,58 @@ fn check_transform(sections: &Sections, transform: &TransformSettings, checks: &
     }
 }
 
+/// Refuses what needs a body in plain text, if a rule can encrypt messages of the durable.
+fn check_encryption(
+    sections: &Sections,
+    encryption: &EncryptionSettings,
+    sink: &SinkTable,
+    letters: Option<&PublisherSettings>,
+    checks: &mut Checks<'_>,
+) {
+    let Some(index) = encryption.rule_within(&sections.consumer.filter_subjects) else {
+        return;
+    };
+    for key in sink.keys_reading_body() {
+        checks.refuse(
+            &key,
+            format!("reads the body, which encryption.rules[{index}] encrypts"),
+            "take the value from the subject or a header, or keep the encrypted subjects out of consumer.filter_subjects",
+        );
+    }
+    let Some(record) = letters.map(|letters| &letters.record) else {
+        return;
+    };
+    checks.require(
+        record.format != Format::Original,
+        &["dead_letter.format"],
+        &format!("promises the original body, which encryption.rules[{index}] encrypts"),
+        "remove it",
+    );
+    let signature = &sections.message_authenticity.headers.signature;
+    let shows_signatures = record.include_headers && !record.redact_headers.covers(signature);
+    if shows_signatures
+        && sections
+            .message_authenticity
+            .rules
+            .iter()
+            .any(|rule| rule.enabled)
+    {
+        checks.warn(format!(
+            "dead letters have the header {signature}, with which a guess of an encrypted body can be confirmed: add it to \
+             dead_letter.redact_headers"
+        ));
+    }
+}
+
 /// Warns where a dead letter, which has the original message, shows what a transform hides.
 fn warn_of_originals(
     transform: &TransformSettings,
     letters: &PublisherSettings,
+    are_encrypted: bool,
     checks: &mut Checks<'_>,
 ) {
     let record = &letters.record;
-    if record.include_payload && transform.redacts_body() {
+    if record.include_payload && !are_encrypted && transform.redacts_body() {
         checks.warn(
             "dead letters have the original body, with the values that transform hides: restrict who reads \
              their stream, or set dead_letter.include_payload = false",

@@ -40,6 +40,12 @@ use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
 /// The `schema` of the record.
 pub const SCHEMA: &str = "jetsink.dead_letter.v1";
 
+/// The `schema` of a letter with an encrypted body. Versions that do not know it leave the letter
+/// alone, so none publishes the envelope as the original.
+const SEALED_SCHEMA: &str = "jetsink.dead_letter.sealed.v1";
+/// What `Jetsink-Part` of such a letter begins with, for versions that do not look at the schema.
+const SEALED_PART: &str = "sealed:";
+
 /// Why a piece of the original is missing: the settings exclude it.
 const NOT_INCLUDED: &str = "not_included";
 /// This header of one part has the digest of the next part.
@@ -106,6 +112,17 @@ pub fn render(
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
+    render_with(letter, None, settings, budget)
+}
+
+/// As [`render`]. If a rule of encryption covers the message, `sealed` is its encrypted body, which
+/// is empty if it has none. The letter then has nothing else that comes from the body.
+pub(crate) fn render_with(
+    letter: &Letter<'_>,
+    sealed: Option<&Bytes>,
+    settings: &RecordSettings,
+    budget: SizeBudget,
+) -> Result<Vec<Part>, TooLarge> {
     let changed = match depth(letter.envelope) {
         MAX_DEPTH.. => Some(settings.flat()),
         // This dead letter is JSON, so that it has all fields. The flat letters that jetsink makes of it later have fewer
@@ -117,7 +134,7 @@ pub fn render(
         _ => None,
     };
     let settings = changed.as_ref().unwrap_or(settings);
-    let record = Record::of(letter, settings);
+    let record = Record::of(letter, sealed, settings);
     // The JSON objects of the metadata can be large. They are left out before the message itself is.
     let lean = record.clone().without_objects();
     let mut records = vec![record.clone(), lean.clone()];
@@ -130,15 +147,17 @@ pub fn render(
             without_headers.without_objects(),
         ]);
     }
-    let forms: [fn(&Record<'_>) -> Vec<Part>; 3] = match settings.format {
-        Format::Json => [record::json, original::whole, original::halves],
+    let forms: &[fn(&Record<'_>) -> Vec<Part>] = match settings.format {
+        // Readers of the other form take the body of the letter for the original's.
+        _ if sealed.is_some_and(|sealed| !sealed.is_empty()) => &[record::json, original::halves],
+        Format::Json => &[record::json, original::whole, original::halves],
         // The MQTT gateway accepts subjects of tens of kilobytes. They fit into a JSON body, but not into a header block.
-        Format::Original => [original::whole, record::json, original::halves],
+        Format::Original => &[original::whole, record::json, original::halves],
     };
     let mut needed = usize::MAX;
     let few_parts = records
         .iter()
-        .flat_map(|record| forms.into_iter().map(move |form| form(record)));
+        .flat_map(|record| forms.iter().map(move |form| form(record)));
     let many_parts = PART_COUNTS
         .into_iter()
         .map(|count| original::parts(&lean, count));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::record::Record;
-use super::{NEXT_SHA256, Part, PartNumber, SCHEMA, common_headers, text};
+use super::{NEXT_SHA256, Part, PartNumber, SEALED_PART, common_headers, text};
 use crate::message::envelope::Headers;
 
 /// The dead letter in one message: `Jetsink-Original-Headers` holds the original's header block in base64.
@@ -45,14 +45,10 @@ pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
         record.subject.as_bytes()
     };
     let block = header_block(record);
-    let data = Bytes::from(
-        [
-            subject,
-            &block,
-            record.payload_base64.as_deref().unwrap_or_default(),
-        ]
-        .concat(),
-    );
+    let sealed = record.payload_sealed.as_deref();
+    let body = sealed.or(record.payload_base64.as_deref());
+    let data = Bytes::from([subject, &block, body.unwrap_or_default()].concat());
+    let mark = sealed.map_or("", |_| SEALED_PART);
     let size = data.len();
     if size < 2 {
         return Vec::new();
@@ -69,7 +65,10 @@ pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
         let body = data.slice(offset..size.min(offset + length));
         let mut headers = common_headers(record.letter, PartNumber::Part { number, of, size });
         headers.extend([
-            (Cow::Borrowed("Jetsink-Part"), format!("{number}/{of}")),
+            (
+                Cow::Borrowed("Jetsink-Part"),
+                format!("{mark}{number}/{of}"),
+            ),
             (Cow::Borrowed("Jetsink-Part-Offset"), offset.to_string()),
             (Cow::Borrowed("Jetsink-Data-Bytes"), size.to_string()),
         ]);
@@ -92,6 +91,8 @@ pub(super) fn parts(record: &Record<'_>, count: usize) -> Vec<Part> {
             }
             headers
                 .extend(fact_headers(record).filter(|(name, _)| name != "Jetsink-Subject-Base64"));
+        } else if sealed.is_some() {
+            headers.push((Cow::Borrowed("Jetsink-Schema"), record.schema.to_owned()));
         }
         parts.push(Part { headers, body });
     }
@@ -131,7 +132,7 @@ fn fact_headers(record: &Record<'_>) -> impl Iterator<Item = (Cow<'static, str>,
     let subject = (!has_plain_subject(record)).then(|| STANDARD.encode(record.subject));
     let labels = record.labels.iter().map(String::as_str).collect();
     [
-        ("Jetsink-Schema", Some(SCHEMA.to_owned())),
+        ("Jetsink-Schema", Some(record.schema.to_owned())),
         ("Jetsink-Subject-Base64", subject),
         (
             "Jetsink-Consumer-Sequence",

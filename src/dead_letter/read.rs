@@ -10,10 +10,11 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use serde::de::{Deserializer, IgnoredAny};
 use serde::{Deserialize, Serialize, Serializer};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::text::part_sha256;
-use super::{MOST_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA};
+use super::{MOST_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA, SEALED_PART, SEALED_SCHEMA};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Headers;
 
@@ -28,7 +29,10 @@ const OFFSET: &str = "Jetsink-Part-Offset";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Form {
     /// One JSON object.
-    #[serde(rename(deserialize = "jetsink.dead_letter.v1", serialize = "json"))]
+    #[serde(
+        rename(deserialize = "jetsink.dead_letter.v1", serialize = "json"),
+        alias = "jetsink.dead_letter.sealed.v1"
+    )]
     Json,
     /// The body of the original, with all other fields as headers.
     #[serde(skip_deserializing, rename = "original")]
@@ -101,6 +105,14 @@ pub struct Summary {
         skip_serializing
     )]
     pub has_body: bool,
+    /// The dead letter has the body in encrypted form.
+    #[serde(
+        rename(deserialize = "payload_sealed", serialize = "encrypted"),
+        default,
+        deserialize_with = "is_there",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_encrypted: bool,
     /// Why the dead letter does not have the body.
     #[serde(rename = "payload_unavailable_reason")]
     pub body_unavailable: Option<String>,
@@ -124,8 +136,11 @@ pub struct Recovered {
     pub headers: Option<Headers>,
     /// Names of headers whose values were replaced by a mark. Such a message is not the original.
     pub redacted: Vec<String>,
-    /// The body of the original; `None` where the dead letter does not have it.
+    /// The body of the original; `None` where the dead letter does not have it, or only in
+    /// encrypted form.
     pub body: Option<Bytes>,
+    /// The encrypted envelope of the body, until somebody has opened it.
+    pub sealed: Option<Bytes>,
 }
 
 /// Why something is not a dead letter.
@@ -193,7 +208,9 @@ pub(crate) fn is_newer(headers: &Headers, body: &[u8]) -> bool {
     } else {
         text(headers, "Jetsink-Schema")
     };
-    schema.is_some_and(|schema| schema.starts_with(ANY_SCHEMA) && schema != SCHEMA)
+    schema.is_some_and(|schema| {
+        schema.starts_with(ANY_SCHEMA) && ![SCHEMA, SEALED_SCHEMA].contains(&&*schema)
+    })
 }
 
 /// Whether a dead letter with these headers has its fields in its body. Otherwise the body is the original's.
@@ -204,7 +221,8 @@ fn is_json(headers: &Headers) -> bool {
 /// Which part of its dead letter a stored message is, from 1. `None` where it is not a part.
 pub(crate) fn part_number(headers: &Headers) -> Option<usize> {
     let header = text(headers, "Jetsink-Part")?;
-    let (number, of) = header.split_once('/')?;
+    let position = header.strip_prefix(SEALED_PART).unwrap_or(&header);
+    let (number, of) = position.split_once('/')?;
     let (number, of) = (number.parse().ok()?, of.parse().ok()?);
     ((2..=MOST_PARTS).contains(&of) && (1..=of).contains(&number)).then_some(number)
 }
@@ -216,6 +234,7 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         let mut summary: Summary = body
             .starts_with(b"{")
             .then(|| serde_json::from_slice(body).ok())??;
+        summary.has_body |= summary.is_encrypted;
         if !summary.has_body {
             summary
                 .body_unavailable
@@ -265,6 +284,7 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         delivery_count: number(headers, "Jetsink-Delivery-Count"),
         body_bytes: number(headers, "Jetsink-Payload-Original-Bytes"),
         has_body: body_unavailable.is_none(),
+        is_encrypted: text(headers, "Jetsink-Schema").is_some_and(|schema| schema == SEALED_SCHEMA),
         body_unavailable,
         headers_unread: headers.get("Jetsink-Headers-Unread").is_some(),
     })
@@ -355,6 +375,7 @@ struct Pieces {
     #[serde(default)]
     headers_redacted: Vec<String>,
     payload_base64: Option<String>,
+    payload_sealed: Option<Box<RawValue>>,
 }
 
 fn of_json(summary: Summary, body: &[u8]) -> Result<Recovered, ParseError> {
@@ -391,6 +412,8 @@ fn of_json(summary: Summary, body: &[u8]) -> Result<Recovered, ParseError> {
         headers,
         redacted: pieces.headers_redacted,
         body,
+        sealed: (pieces.payload_sealed)
+            .map(|sealed| Bytes::copy_from_slice(sealed.get().as_bytes())),
     })
 }
 
@@ -414,6 +437,14 @@ fn of_headers(
             Some(wire_headers(block).ok_or(ParseError::Malformed("the header block"))?)
         }
     };
+    let (body, sealed) = if summary.is_encrypted {
+        (None, Some(body))
+    } else {
+        (
+            Some(body).filter(|body| summary.has_body && body.len() == delivered),
+            None,
+        )
+    };
     Ok(Recovered {
         headers: own,
         redacted: redacted
@@ -421,7 +452,8 @@ fn of_headers(
             .flat_map(|names| names.split(", "))
             .map(str::to_owned)
             .collect(),
-        body: Some(body).filter(|body| summary.has_body && body.len() == delivered),
+        body,
+        sealed,
         summary,
     })
 }
@@ -469,6 +501,7 @@ pub fn carries_the_same(parts: &[Part], number: usize, stored: Part) -> bool {
             headers,
             redacted,
             body,
+            sealed,
         } = parse(parts).ok()?;
         let Summary {
             subject,
@@ -487,6 +520,7 @@ pub fn carries_the_same(parts: &[Part], number: usize, stored: Part) -> bool {
             headers,
             redacted,
             body,
+            sealed,
         ))
     };
     original(&others).is_some_and(|found| original(parts) == Some(found))

@@ -9,7 +9,11 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use super::{Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, common_headers, text};
+use super::{
+    Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, SEALED_SCHEMA, common_headers,
+    text,
+};
+use crate::base::reason::ReasonCode;
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Headers};
 
@@ -17,6 +21,9 @@ use crate::message::envelope::{Body, Headers};
 const TOO_LARGE: &str = "exceeds_max_payload";
 /// Why all pieces of the original are missing: the stream no longer has the message.
 const LOST: &str = "message_lost";
+
+/// Why a malformed header block is missing: it may reach into a body that must be encrypted.
+const ENCRYPTED: &str = "encrypted";
 
 /// A dead letter. The fields are in the order of their names, as the JSON object has them.
 #[derive(Clone, Serialize)]
@@ -53,13 +60,16 @@ pub(super) struct Record<'a> {
     pub(super) payload: Payload<'a>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "in_base64")]
     pub(super) payload_base64: Option<Bytes>,
+    /// The encrypted body. It replaces `payload_base64`.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_json")]
+    pub(super) payload_sealed: Option<Bytes>,
     #[serde(skip_serializing_if = "is_no_news")]
     pub(super) payload_unavailable_reason: Option<&'static str>,
     pub(super) pending: u64,
     pub(super) priority: Option<&'a str>,
     reason: &'static str,
     pub(super) redelivered: bool,
-    schema: &'static str,
+    pub(super) schema: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) security_labels: Option<&'a RawValue>,
     pub(super) sink: Option<&'a str>,
@@ -94,7 +104,12 @@ pub(super) struct Payload<'a> {
 
 impl<'a> Record<'a> {
     /// The record with everything that the settings ask for.
-    pub(super) fn of(letter: &'a Letter<'a>, settings: &'a RecordSettings) -> Self {
+    pub(super) fn of(
+        letter: &'a Letter<'a>,
+        sealed: Option<&Bytes>,
+        settings: &'a RecordSettings,
+    ) -> Self {
+        let is_covered = sealed.is_some();
         let (envelope, rejection) = (letter.envelope, letter.rejection);
         let (metadata, is_lost) = (&envelope.metadata, envelope.body == Body::Lost);
         // The JSON keeps the spelling of the metadata, since signatures cover it.
@@ -104,17 +119,23 @@ impl<'a> Record<'a> {
         };
         let (headers, headers_redacted, headers_unavailable_reason) = if is_lost {
             (None, Vec::new(), Some(LOST))
+        } else if settings.include_headers && is_covered && envelope.headers.raw_block().is_some() {
+            (None, Vec::new(), Some(ENCRYPTED))
         } else if settings.include_headers {
             let (headers, redacted) = settings.redact_headers.applied(&envelope.headers);
             (Some(headers), redacted, None)
         } else {
             (None, Vec::new(), Some(NOT_INCLUDED))
         };
-        let (payload_base64, payload_unavailable_reason) = match envelope.body {
+        let (body, payload_unavailable_reason) = match envelope.body {
             Body::Lost => (None, Some(LOST)),
             _ if !settings.include_payload => (None, Some(NOT_INCLUDED)),
             Body::Omitted { .. } => (None, Some("headers_only")),
             Body::Present => (Some(envelope.payload.clone()), None),
+        };
+        let (payload_base64, payload_sealed) = match (body, sealed) {
+            (Some(body), Some(sealed)) if !body.is_empty() => (None, Some(sealed.clone())),
+            (body, _) => (body, None),
         };
         let headers_base64 = headers.as_ref().and_then(Headers::raw_block).cloned();
         Self {
@@ -124,9 +145,13 @@ impl<'a> Record<'a> {
             consumer_sequence: (envelope.consumer_sequence > 0)
                 .then_some(envelope.consumer_sequence),
             delivery_count: envelope.delivery_count,
-            error: settings
-                .include_error
-                .then(|| error(rejection, payload_base64.is_some())),
+            error: settings.include_error.then(|| {
+                if is_covered {
+                    error_without_quotes(rejection)
+                } else {
+                    error(rejection, payload_base64.is_some())
+                }
+            }),
             error_type: settings
                 .include_error
                 .then_some(rejection.error_type.as_str()),
@@ -146,14 +171,19 @@ impl<'a> Record<'a> {
                     .topic()
                     .filter(|topic| topic.len() <= text::MAX_SUBJECT),
             }),
-            payload: Payload::of(letter),
+            payload: Payload::of(letter, is_covered),
             payload_base64,
             payload_unavailable_reason,
             pending: envelope.pending,
             priority: metadata.priority.as_deref(),
             reason: rejection.reason.as_str(),
             redelivered: envelope.delivery_count > 1,
-            schema: SCHEMA,
+            schema: if payload_sealed.is_some() {
+                SEALED_SCHEMA
+            } else {
+                SCHEMA
+            },
+            payload_sealed,
             security_labels: object(metadata.security_labels.as_deref()),
             sink: letter.sink,
             stage: rejection.stage.as_str(),
@@ -177,7 +207,14 @@ impl<'a> Record<'a> {
     pub(super) fn without_body(mut self) -> Self {
         if self.payload_base64.take().is_some() {
             self.payload_unavailable_reason = Some(TOO_LARGE);
-            self.error = self.error.map(|_| error(self.letter.rejection, false));
+            // Only the letter of a covered message has a body and no hash. Its error quotes nothing.
+            if self.payload.sha256.is_some() {
+                self.error = self.error.map(|_| error(self.letter.rejection, false));
+            }
+        }
+        if self.payload_sealed.take().is_some() {
+            self.payload_unavailable_reason = Some(TOO_LARGE);
+            self.schema = SCHEMA;
         }
         self
     }
@@ -205,6 +242,17 @@ fn error(rejection: &Rejection, has_body: bool) -> String {
     }
 }
 
+/// The reason without the words of the destination, or of a client that has terminated the message.
+fn error_without_quotes(rejection: &Rejection) -> String {
+    let detail = rejection.detail.as_str();
+    let is_from_advisory = matches!(
+        rejection.reason,
+        ReasonCode::TerminatedElsewhere | ReasonCode::MessageLost
+    );
+    let unquoted = detail.split_once(": ").filter(|_| is_from_advisory);
+    text::clean(unquoted.map_or(detail, |(ours, _)| ours), text::MAX_ERROR)
+}
+
 /// The dead letter as one JSON object.
 pub(super) fn json(record: &Record<'_>) -> Vec<Part> {
     let headers = common_headers(record.letter, PartNumber::Whole);
@@ -215,7 +263,7 @@ pub(super) fn json(record: &Record<'_>) -> Vec<Part> {
 }
 
 impl<'a> Payload<'a> {
-    fn of(letter: &'a Letter<'_>) -> Self {
+    fn of(letter: &'a Letter<'_>, is_covered: bool) -> Self {
         let envelope = letter.envelope;
         let delivered = envelope.payload.len();
         let (omitted, original_size_bytes, malformed) = match envelope.body {
@@ -241,7 +289,8 @@ impl<'a> Payload<'a> {
             omitted_reason: omitted.then_some("headers_only"),
             original_size_bytes,
             present,
-            sha256: present.then(|| text::sha256_hex(&envelope.payload)),
+            // A hash would confirm a guess of the body.
+            sha256: (present && !is_covered).then(|| text::sha256_hex(&envelope.payload)),
         }
     }
 }
@@ -256,6 +305,12 @@ fn in_base64<S: Serializer>(bytes: &Option<Bytes>, serializer: S) -> Result<S::O
         bytes.as_deref().unwrap_or_default(),
         &STANDARD,
     ))
+}
+
+fn as_json<S: Serializer>(json: &Option<Bytes>, serializer: S) -> Result<S::Ok, S::Error> {
+    let json = serde_json::from_slice::<&RawValue>(json.as_deref().unwrap_or_default());
+    json.map_err(serde::ser::Error::custom)?
+        .serialize(serializer)
 }
 
 /// Each name with its value, or with the list of its values. Bytes that are not UTF-8 become `{"base64": …}`, so that nothing is

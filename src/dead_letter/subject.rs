@@ -6,8 +6,9 @@ use crate::base::reason::{ReasonCode, Stage};
 use crate::base::subject::{SubjectError, SubjectPattern};
 use crate::delivery::Rejection;
 
-/// The reasons that only a transform gives.
-const TRANSFORM_REASONS: [ReasonCode; 3] = [
+/// The reasons that only a transform or encryption gives.
+const TRANSFORM_REASONS: [ReasonCode; 4] = [
+    ReasonCode::EncryptionFailed,
     ReasonCode::DecodeFailed,
     ReasonCode::ExpressionFailed,
     ReasonCode::PathMismatch,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::batch::{BatchOrder, Circumstances, Slot, WriteBatch, WriteReport};
-use super::ports::Sink;
+use super::ports::{Gate, Sink};
 use super::received::Received;
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Settlement, SettlementKind};
@@ -22,7 +22,7 @@ use crate::message::record::{Content, Record};
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub struct Admitted {
     record: Box<Record>,
-    /// What a transform has replaced. No sink sees it, and a dead letter gets it back.
+    /// What transform and encryption have replaced. No sink sees it, and a dead letter gets it back.
     original: Option<Box<Content>>,
     handle: Handle,
     warning: Option<Box<Rejection>>,
@@ -73,7 +73,7 @@ impl Admitted {
         self.handle.identity
     }
 
-    /// The bytes that a transform has made, which are in memory beside the original.
+    /// The bytes that transform and encryption have made, which are in memory beside the original.
     pub(crate) fn added_bytes(&self) -> usize {
         let Some(original) = &self.original else {
             return 0;
@@ -88,6 +88,23 @@ impl Admitted {
         self.original
             .as_ref()
             .map_or(0, |content| content.unknown_fields)
+    }
+
+    /// Encrypts a record in plain text that a reload has brought under a rule since it was admitted.
+    pub(crate) fn encrypt(mut self, gate: &dyn Gate) -> Result<Self, Box<Rejected>> {
+        if self.record.is_encrypted() {
+            return Ok(self);
+        }
+        let mut content = match gate.encrypt(&self.record) {
+            Ok(Some(content)) if content.is_encrypted => content,
+            Ok(_) => return Ok(self),
+            Err(rejection) => return Err(Box::new(self.reject(*rejection))),
+        };
+        self.record.transform(&mut content);
+        let original = self.original.get_or_insert_default();
+        original.headers = original.headers.take().or(content.headers);
+        original.payload = original.payload.take().or(content.payload);
+        Ok(self)
     }
 
     /// Where the last failed write sent the record.

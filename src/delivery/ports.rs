@@ -157,6 +157,16 @@ pub trait Gate: Send + Sync {
         self.judge(record)
     }
 
+    /// Encrypts a message without any other stage: one that is rejected, or that passed the stages
+    /// before a rule covered it. `None`: no rule covers it. The content has no payload if the
+    /// message has an empty body or none.
+    ///
+    /// # Errors
+    /// The body must be encrypted, and that has failed.
+    fn encrypt(&self, _envelope: &Envelope) -> Result<Option<Content>, Box<Rejection>> {
+        Ok(None)
+    }
+
     /// Whether a stage is so slow (a public-key signature) that batches belong on the blocking pool.
     fn is_heavy(&self) -> bool {
         false
@@ -174,7 +184,7 @@ pub struct Judgement {
     pub effect: Effect,
 }
 
-/// What the transform does with a message that has passed the checks.
+/// What transform and encryption do with a message that has passed the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {

@@ -17,8 +17,8 @@ use crate::jetstream::api::limit;
 use crate::jetstream::preflight::Past;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
-    NatsAcker, NatsError, NatsPublisher, NoDeadLetters, PullSettings, Quarantine, advisory_durable,
-    bind,
+    LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, PullSettings, Quarantine,
+    advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -50,12 +50,13 @@ pub(super) struct Binder<'a> {
     quarantine: Arc<Quarantine>,
     /// What the reader of advisories remembers over all connections.
     advisories: Arc<AdvisoryMemory>,
+    letter_encryption: Arc<LetterEncryption>,
 }
 
 impl<'a> Binder<'a> {
     pub(super) fn new(
         settings: &'a Settings,
-        gate: &'a Gate,
+        gate: &'a Arc<Gate>,
         sink: Arc<dyn Sink>,
         metrics: &'a Arc<Metrics>,
         health: &'a Health,
@@ -70,6 +71,7 @@ impl<'a> Binder<'a> {
             last_bound: None,
             quarantine: Arc::default(),
             advisories: Arc::default(),
+            letter_encryption: Arc::new(LetterEncryption::new(Arc::<Gate>::clone(gate))),
         }
     }
 
@@ -219,11 +221,8 @@ impl<'a> Binder<'a> {
         let Some(settings) = &self.settings.dead_letter else {
             return Ok(Arc::new(NoDeadLetters));
         };
-        let publisher = Arc::new(NatsPublisher::new(
-            bound,
-            settings.clone(),
-            self.sink.name(),
-        ));
+        let publisher = NatsPublisher::new(bound, settings.clone(), self.sink.name());
+        let publisher = Arc::new(publisher.with_encryption(Arc::clone(&self.letter_encryption)));
         match publisher.look().await {
             // The dead-letter stream was usable when jetsink started, and broke later. So jetsink
             // stores good messages, keeps rejected ones waiting, and is not ready.

@@ -30,11 +30,13 @@ use self::task::Task;
 use crate::config::Settings;
 use crate::nats::{NatsError, OnGone, apply_context};
 use crate::runner::Turns;
+use crate::stages::encryption::{EncryptionError, EncryptionSettings};
 use crate::stages::{Gate, GateError};
 use crate::telemetry::{Health, Metrics, Spans};
 
 /// The sections and keys that [`Pipeline::reload`] replaces.
-const RELOADABLE: [&str; 7] = [
+const RELOADABLE: [&str; 8] = [
+    "encryption",
     "message_authenticity",
     "message_metadata",
     "pre_sink_policy",
@@ -63,6 +65,9 @@ pub enum SetupError {
 #[derive(Debug)]
 pub struct Pipeline {
     gate: Arc<Gate>,
+    /// The filters of the durable, and the keys for which the sink reads bodies. No reload changes them.
+    filter_subjects: Vec<String>,
+    keys_reading_body: Vec<String>,
     dead_letter_sequences: watch::Sender<Vec<u64>>,
     state: watch::Sender<State>,
     stop: CancellationToken,
@@ -94,6 +99,9 @@ impl Pipeline {
         }
         let gate = Arc::new(Gate::open(settings.gate.clone())?);
         log_checks(&gate);
+        log_encryption(&settings.gate.encryption);
+        let filter_subjects = settings.consumer.filter_subjects.clone();
+        let keys_reading_body = settings.sink.keys_reading_body();
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
         let state = watch::Sender::new(State::Created);
@@ -114,6 +122,8 @@ impl Pipeline {
         };
         Ok(Self {
             gate,
+            filter_subjects,
+            keys_reading_body,
             dead_letter_sequences,
             state,
             stop,
@@ -204,13 +214,24 @@ impl Pipeline {
         self.pings.send(ping).await.is_ok() && response.await.is_ok()
     }
 
-    /// Replaces the checks and the transform, with their keys and JSON Schemas, and
+    /// Replaces the stages, with their keys and JSON Schemas, and
     /// `delivery.dead_letter_sequences`. It reads files, so it blocks.
     ///
     /// # Errors
     /// The new checks cannot be used. Nothing has changed.
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), GateError> {
+        let encryption = settings.gate.encryption.clone();
+        if let Some(key) = self.keys_reading_body.first()
+            && encryption.rule_within(&self.filter_subjects).is_some()
+        {
+            return Err(EncryptionError::SinkReadsBody(key.clone()).into());
+        }
+        let had_rules = self.gate.encrypts();
         self.gate.replace(settings.gate)?;
+        if had_rules && !self.gate.encrypts() {
+            tracing::warn!("no rule of encryption is left: bodies are now stored in plain text");
+        }
+        log_encryption(&encryption);
         self.dead_letter_sequences
             .send_replace(settings.delivery.dead_letter_sequences);
         Ok(())
@@ -254,5 +275,12 @@ fn log_checks(gate: &Gate) {
             ?key_ids,
             "jetsink has read the keys of the authenticity rules"
         );
+    }
+}
+
+fn log_encryption(encryption: &EncryptionSettings) {
+    let key_ids = encryption.key_ids();
+    if !key_ids.is_empty() {
+        info!(?key_ids, "jetsink encrypts bodies for these keys");
     }
 }

@@ -72,6 +72,9 @@ impl Task {
             backfill,
         } = *self;
         let backfill = backfill.as_ref();
+        // Dropping the set ends its task.
+        let mut key_expiry = tokio::task::JoinSet::new();
+        key_expiry.spawn(expire_data_keys(Arc::clone(&gate)));
         let mut running = Box::pin(async {
             let sink = match open_sink(&settings, &health, &stop).await {
                 Ok(sink) => sink,
@@ -146,4 +149,13 @@ async fn close(sink: &dyn Sink, limit: Duration) -> bool {
         ),
     }
     false
+}
+
+/// Limits what the memory of the process can give away. The stages do not read the clock.
+async fn expire_data_keys(gate: Arc<Gate>) {
+    const DATA_KEY_LIFETIME: std::time::Duration = std::time::Duration::from_secs(60);
+    loop {
+        tokio::time::sleep(DATA_KEY_LIFETIME).await;
+        gate.forget_data_keys();
+    }
 }

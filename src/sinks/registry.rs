@@ -59,6 +59,12 @@ macro_rules! sinks {
                 }
             }
 
+            /// The whole paths of the keys for which the chosen sink takes a value from the body.
+            pub(crate) fn keys_reading_body(&self) -> Vec<String> {
+                let keys = self.chosen().keys_reading_body().into_iter();
+                keys.map(|key| format!("sink.{}.{key}", self.name())).collect()
+            }
+
             /// The name and the form of each sink that `--to` can name.
             pub(crate) fn shorthands(&self) -> Vec<(&'static str, Shorthand)> {
                 let all = [$($(#[$condition])* (stringify!($name), self.$name.shorthand()),)*];

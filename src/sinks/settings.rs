@@ -63,6 +63,12 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// The keys whose columns or templates take a value from the body, other than the whole body for
+    /// storing it. jetsink refuses them where bodies are encrypted.
+    fn keys_reading_body(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Why the sink would refuse this message, whatever the state of the destination. `jetsink explain` and dry runs call
     /// this method. It opens and writes nothing.
     fn refuses(&self, _envelope: &Envelope) -> Option<Refusal> {

@@ -5,6 +5,7 @@
 //! keys and schemas are not read.
 
 use super::authenticity::{Authenticity, AuthenticitySettings};
+use super::encryption::{Encryption, EncryptionSettings};
 use super::metadata::{MetadataReader, MetadataSettings, MetadataValues};
 use super::policy::{Policy, PolicyRule, PolicySettings};
 use super::transform::{Transform, TransformReport, TransformSettings};
@@ -119,6 +120,7 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
         policy: Policy::NotRequired,
         metadata: settings.metadata.clone(),
         transform: TransformSettings::default(),
+        encryption: EncryptionSettings::default(),
     };
     let only_authenticity = GateSettings {
         authenticity: settings.authenticity.clone(),
@@ -155,12 +157,24 @@ pub(crate) fn explain_transform(
     Ok(transform.explain(record))
 }
 
+/// Gives a record that a rule covers an envelope like the one that the sink gets. Reads no key.
+pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
+    let mut settings = settings.encryption.clone();
+    settings.use_dummy_keys();
+    if let Ok(encryption) = Encryption::open(settings)
+        && let Ok(Some(mut content)) = encryption.encrypt(record)
+    {
+        record.transform(&mut content);
+    }
+}
+
 /// The settings for one subject. Rules for other subjects stay in their places but ask for nothing, so only the keys and schemas
-/// for this subject are read.
+/// for this subject are read. Encryption reads no key: its envelopes are for keys that nobody has.
 #[must_use]
 pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
     let mut settings = settings.clone();
     settings.transform.narrow_to(subject);
+    settings.encryption.use_dummy_keys();
     let found = signature_rule(&settings.authenticity, subject);
     if let Authenticity::Required(AuthenticitySettings { rules, .. }) = &mut settings.authenticity {
         for (index, rule) in rules.iter_mut().enumerate() {

@@ -1,10 +1,11 @@
 //! The stages before the sink in their fixed order: the checks of authenticity, size and policy,
-//! then the transform. They do no I/O and do not read the clock.
+//! then the transform, then encryption. They do no I/O and do not read the clock.
 //!
 //! Types fix the order: each check needs a value that only the check before it can make. So no configuration and no mistake
 //! elsewhere can skip or reorder a check. Metadata is read before the first check, since signatures cover it.
 
 pub mod authenticity;
+pub mod encryption;
 pub mod explain;
 pub mod metadata;
 pub mod policy;
@@ -20,12 +21,13 @@ use parking_lot::RwLock;
 pub use settings::{GateSettings, SizeLimits, UnmatchedSubjectAction};
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
+use self::encryption::{Encryption, EncryptionError};
 use self::metadata::{MetadataReader, Reading};
 use self::policy::{Permitted, PolicyCheck, PolicyError};
 use self::transform::{Transform, TransformError};
 use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
 use crate::message::envelope::{Envelope, SharedMetadata};
-use crate::message::record::{JsonBody, Record};
+use crate::message::record::{Content, JsonBody, Record};
 
 /// The stages that [`crate::delivery::Received::screen`] runs.
 #[derive(Debug)]
@@ -44,6 +46,7 @@ struct Present {
     size: SizeLimits,
     policy: PolicyCheck,
     transform: Transform,
+    encryption: Encryption,
 }
 
 /// Why the checks cannot be opened.
@@ -58,6 +61,9 @@ pub enum GateError {
     /// The rules of the transform cannot be used.
     #[error(transparent)]
     Transform(#[from] TransformError),
+    /// The rules of encryption cannot be used.
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
 }
 
 impl Gate {
@@ -111,6 +117,16 @@ impl Gate {
         self.present().authenticity.key_ids()
     }
 
+    /// Whether any rule encrypts.
+    pub(crate) fn encrypts(&self) -> bool {
+        self.present().encryption.has_keys()
+    }
+
+    /// Drops the data keys of encryption, so that memory holds nothing that opens earlier records.
+    pub(crate) fn forget_data_keys(&self) {
+        self.present().encryption.forget_data_keys();
+    }
+
     fn present(&self) -> Arc<Present> {
         Arc::clone(&self.present.read())
     }
@@ -123,6 +139,7 @@ impl Present {
             metadata: MetadataReader::new(settings.metadata),
             policy: PolicyCheck::open(settings.policy)?,
             transform: Transform::open(settings.transform, settings.size.max_payload_bytes)?,
+            encryption: Encryption::open(settings.encryption)?,
             size: settings.size,
         })
     }
@@ -153,7 +170,8 @@ impl Present {
 
     fn check_record(&self, record: &Record) -> Judgement {
         self.check(record, &record.json_body(), |permitted, metadata| {
-            self.transform.apply(permitted, record, metadata)
+            let transformed = self.transform.apply(permitted, record, metadata)?;
+            self.encryption.apply(record, transformed)
         })
     }
 
@@ -172,7 +190,7 @@ impl Present {
 impl delivery::Gate for Gate {
     fn judge(&self, envelope: &Envelope) -> Judgement {
         let present = self.present();
-        if !present.transform.is_off() {
+        if !(present.transform.is_off() && present.encryption.is_off()) {
             return present.check_record(&Record::new(envelope.clone()));
         }
         let body = JsonBody::new(&envelope.payload);
@@ -181,6 +199,10 @@ impl delivery::Gate for Gate {
 
     fn check_record(&self, record: &Record) -> Judgement {
         self.present().check_record(record)
+    }
+
+    fn encrypt(&self, envelope: &Envelope) -> Result<Option<Content>, Box<Rejection>> {
+        self.present().encryption.encrypt(envelope)
     }
 
     fn is_heavy(&self) -> bool {

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::authenticity::Authenticity;
+use super::encryption::EncryptionSettings;
 use super::metadata::MetadataSettings;
 use super::policy::Policy;
 use super::transform::TransformSettings;
@@ -118,6 +119,8 @@ pub struct GateSettings {
     pub metadata: MetadataSettings,
     /// What follows the checks.
     pub transform: TransformSettings,
+    /// The last stage.
+    pub encryption: EncryptionSettings,
 }
 
 /// What happens to a message that no rule covers.
@@ -147,6 +150,30 @@ pub(super) fn warn_of_unreachable<'a>(
             checks.warn(format!(
                 "{rule} (subject {subject}) is never reached: {before} (subject {wider}) comes first and covers its subjects"
             ));
+        }
+    }
+}
+
+/// As [`warn_of_unreachable`], for rules that hide something: it would be stored.
+pub(super) fn refuse_unreachable<'a>(
+    subjects: impl Iterator<Item = &'a SubjectPattern>,
+    remedy: &str,
+    checks: &mut Checks<'_>,
+) {
+    let subjects: Vec<_> = subjects.collect();
+    for (index, subject) in subjects.iter().enumerate() {
+        let mut earlier = subjects.iter().take(index);
+        if let Some(wider) = earlier.position(|other| other.covers(subject)) {
+            checks.refuse_together(
+                &[
+                    &format!("rules[{index}].subject"),
+                    &format!("rules[{wider}].subject"),
+                ],
+                format!(
+                    "this rule is never reached: rules[{wider}] covers its subjects, and only the first rule that matches applies"
+                ),
+                remedy,
+            );
         }
     }
 }

@@ -246,7 +246,7 @@ fn usual_stage(reason: ReasonCode) -> Stage {
         ),
         (ReasonCode::NormalizedRecordTooLarge, Stage::Size),
         (ReasonCode::SubjectNotCoveredByPolicy, Stage::Policy),
-        (ReasonCode::PathMismatch, Stage::Transform),
+        (ReasonCode::EncryptionFailed, Stage::Transform),
         (ReasonCode::SinkRefused, Stage::Sink),
     ];
     last_of_stage
@@ -303,7 +303,7 @@ mod tests {
             ),
             (
                 ReasonCode::DecodeFailed,
-                ReasonCode::PathMismatch,
+                ReasonCode::EncryptionFailed,
                 Stage::Transform,
             ),
             (

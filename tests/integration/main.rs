@@ -24,6 +24,8 @@ mod dlq;
 #[cfg(test)]
 mod earlier_version;
 #[cfg(test)]
+mod encryption;
+#[cfg(test)]
 mod guides;
 #[cfg(test)]
 mod harness;

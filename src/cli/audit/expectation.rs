@@ -33,7 +33,11 @@ impl<'a> Expectations<'a> {
         shape: RecordShape,
     ) -> Result<Self, GateError> {
         let needs_gate = !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
-        let gate = needs_gate.then(|| Gate::open(settings.gate.clone()));
+        let gate = needs_gate.then(|| {
+            let mut stages = settings.gate.clone();
+            stages.encryption.use_dummy_keys();
+            Gate::open(stages)
+        });
         let sink = settings.sink.chosen();
         Ok(Self {
             sink,

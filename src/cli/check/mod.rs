@@ -25,6 +25,7 @@ use crate::nats::{
 use crate::pipeline::{check_destination, plan};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
 use crate::stages::transform::TransformSettings;
 use crate::stages::{Gate, GateSettings};
@@ -97,6 +98,7 @@ impl Faults {
         if schemas.is_empty() {
             keys.extend(faults_of_transform(gate));
         }
+        keys.extend(faults_of_encryption(gate));
         rules.extend(schemas);
         Self { rules, keys }
     }
@@ -125,6 +127,7 @@ fn faults_of_policy(gate: &GateSettings) -> Vec<String> {
             authenticity,
             policy: Policy::Required(policy),
             transform: TransformSettings::default(),
+            encryption: EncryptionSettings::default(),
             ..gate.clone()
         }
     };
@@ -149,6 +152,7 @@ fn faults_of_keys(gate: &GateSettings) -> Vec<String> {
             authenticity,
             policy: Policy::NotRequired,
             transform: TransformSettings::default(),
+            encryption: EncryptionSettings::default(),
             ..gate.clone()
         }
     };
@@ -172,6 +176,13 @@ fn faults_of_protobuf_schemas(gate: &GateSettings) -> Vec<String> {
 fn faults_of_transform(gate: &GateSettings) -> Vec<String> {
     faults(std::iter::once(GateSettings {
         transform: gate.transform.clone(),
+        ..GateSettings::default()
+    }))
+}
+
+fn faults_of_encryption(gate: &GateSettings) -> Vec<String> {
+    faults(std::iter::once(GateSettings {
+        encryption: gate.encryption.clone(),
         ..GateSettings::default()
     }))
 }

@@ -47,6 +47,13 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         let text = format!("the {name} sink has no table; choose a database as sink.type");
         return Err(fail(EXIT_CONFIG, &text));
     }
+    let encryption = &settings.gate.encryption;
+    if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
+        let text = format!(
+            "encryption.rules[{index}] encrypts bodies of this durable, so no column can read them; columns can take the subject and headers"
+        );
+        return Err(fail(EXIT_CONFIG, &text));
+    }
     let transform =
         SampleTransform::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
     let sample = block_on(async {

@@ -9,6 +9,7 @@ use crate::delivery::{Effect, Gate as _, Verdict};
 use crate::message::envelope::SourceNames;
 use crate::nats::StreamMessage;
 use crate::stages::authenticity::Authenticity;
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::policy::Policy;
 use crate::stages::{Gate, GateError, GateSettings};
 
@@ -24,6 +25,7 @@ impl SampleTransform {
         let mut stages = GateSettings {
             authenticity: Authenticity::NotRequired,
             policy: Policy::NotRequired,
+            encryption: EncryptionSettings::default(),
             ..settings.gate.clone()
         };
         stages.transform.forget_hash_key();

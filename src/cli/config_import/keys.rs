@@ -310,12 +310,6 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("security_labels.rules", Tables("security_labels.rules")),
     ("security_labels.rules[].profile", Text("profile")),
     (
-        "encryption",
-        Never(
-            "jetsink stores bodies as they came: let the producers encrypt, or encrypt the destination",
-        ),
-    ),
-    (
         "message_authenticity.rules",
         Tables("message_authenticity.rules"),
     ),

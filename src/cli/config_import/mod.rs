@@ -3,6 +3,7 @@
 //! Exit codes: 0 = everything is translated; 1 = something is left out; 65 = the file cannot be read; 78 = the result needs a value
 //! that only the operator knows.
 
+mod encryption;
 mod fanout;
 mod keys;
 mod protections;
@@ -46,7 +47,7 @@ const REMARK: &str = "\
 ";
 
 /// The order in which the sections are printed.
-const SECTIONS: [&str; 12] = [
+const SECTIONS: [&str; 13] = [
     "nats",
     "consumer",
     "delivery",
@@ -57,6 +58,7 @@ const SECTIONS: [&str; 12] = [
     "size_policy",
     "pre_sink_policy",
     "transform",
+    "encryption",
     "sink",
     "logging",
 ];

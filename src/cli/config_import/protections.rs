@@ -2,6 +2,10 @@
 
 use serde_json::{Map, Value};
 
+use crate::base::subject::SubjectPattern;
+use crate::base::value::ByteSize;
+use crate::stages::SizeLimits;
+
 /// Whether nats-sinks encrypts any subject. A rule that is on does so even if the section says `enabled: false`.
 pub(super) fn encrypts(theirs: &Map<String, Value>) -> bool {
     let Some(section) = theirs
@@ -15,21 +19,64 @@ pub(super) fn encrypts(theirs: &Map<String, Value>) -> bool {
         || rules(section).any(|rule| !is_off(rule, "enabled"))
 }
 
-/// A line for each rule that demands encrypted payloads which nats-sinks has encrypted itself. The rule stays in the new
-/// configuration, so that nothing is stored in the clear until somebody decides.
-pub(super) fn rules_that_relied_on_encryption(theirs: &Map<String, Value>) -> Vec<String> {
-    let policy = theirs
-        .get("pre_sink_policy")
-        .filter(|policy| is_on(policy, "enabled") && encrypts(theirs));
-    let rules = policy.into_iter().flat_map(rules).enumerate();
-    let demanding = rules.filter(|(_, rule)| is_on(rule, "require_encrypted_payload"));
-    let line = |index| {
-        format!(
-            "pre_sink_policy.rules[{index}].require_encrypted_payload: nats-sinks met this rule by encrypting; jetsink rejects \
-             every plain body of these subjects: let the producers encrypt, or remove it"
-        )
+/// nats-sinks encrypts before its policy, so its own encryption meets `require_encrypted_payload`.
+/// Removes the key where every subject of its rule is encrypted. Elsewhere it stays, so that nothing
+/// is stored in plain text until somebody decides, and gets a line.
+pub(super) fn settle_required_encryption(
+    theirs: &mut Map<String, Value>,
+    is_covered: impl Fn(&SubjectPattern) -> bool,
+) -> Vec<String> {
+    const KEY: &str = "require_encrypted_payload";
+    let encrypts = encrypts(theirs);
+    let policy = theirs.get_mut("pre_sink_policy");
+    let policy = policy.filter(|policy| encrypts && is_on(policy, "enabled"));
+    let rules = policy.and_then(|policy| policy.get_mut("rules")?.as_array_mut());
+    let mut lines = Vec::new();
+    for (index, rule) in rules.into_iter().flatten().enumerate() {
+        if !is_on(rule, KEY) {
+            continue;
+        }
+        let subject = rule.get("subject").and_then(Value::as_str).unwrap_or(">");
+        let is_met = SubjectPattern::parse(subject).is_ok_and(|subject| is_covered(&subject));
+        match rule.as_object_mut().filter(|_| is_met) {
+            Some(rule) => drop(rule.remove(KEY)),
+            None => lines.push(format!(
+                "pre_sink_policy.rules[{index}].{KEY}: no rule of encryption covers all its subjects, and jetsink checks it \
+                 before it encrypts, so it rejects every plain body: encrypt all these subjects and remove it, or let the \
+                 producers encrypt"
+            )),
+        }
+    }
+    lines
+}
+
+/// A rule that has lost `require_encrypted_payload` must still let its subjects pass, but jetsink
+/// refuses a rule that asks for nothing. So it asks for the size limit, which holds anyway.
+pub(super) fn fill_emptied_rules(theirs: &Map<String, Value>, ours: &mut Map<String, Value>) {
+    const KEY: &str = "max_payload_bytes";
+    let limit = ours.get("size_policy").and_then(|sizes| sizes.get(KEY));
+    let usual = || {
+        ByteSize::of(SizeLimits::default().max_payload_bytes)
+            .to_string()
+            .into()
     };
-    demanding.map(|(index, _)| line(index)).collect()
+    let limit = limit.cloned().unwrap_or_else(usual);
+    let their_rules = theirs.get("pre_sink_policy").into_iter().flat_map(rules);
+    let our_rules = ours.get_mut("pre_sink_policy");
+    let our_rules = our_rules.and_then(|policy| policy.get_mut("rules")?.as_array_mut());
+    for (theirs, ours) in their_rules.zip(our_rules.into_iter().flatten()) {
+        let asks = |(key, value): (&String, &Value)| {
+            key != "subject"
+                && *value != false
+                && value.as_array().is_none_or(|list| !list.is_empty())
+        };
+        if let Some(ours) = ours.as_object_mut()
+            && is_on(theirs, "require_encrypted_payload")
+            && !ours.iter().any(asks)
+        {
+            ours.insert(KEY.to_owned(), limit.clone());
+        }
+    }
 }
 
 /// A line for each environment variable that overrides an `enabled` of the file, as `NATS_SINKS_ENCRYPTION_ENABLED` does.
@@ -49,10 +96,10 @@ fn rules(section: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// nats-sinks also reads `1` and `"yes"` as true, so only `false` is certainly off.
-fn is_on(table: &Value, key: &str) -> bool {
+pub(super) fn is_on(table: &Value, key: &str) -> bool {
     table.get(key).is_some() && !is_off(table, key)
 }
 
-fn is_off(table: &Value, key: &str) -> bool {
+pub(super) fn is_off(table: &Value, key: &str) -> bool {
     table.get(key) == Some(&Value::Bool(false))
 }

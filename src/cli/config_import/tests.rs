@@ -201,7 +201,6 @@ fn what_jetsink_lacks_is_named_with_a_remedy() {
     let left_out = translate(theirs.as_object().unwrap()).left_out;
     let expected = [
         "delivery.max_retries: jetsink tries until the sink works; see delivery.max_attempts",
-        "encryption: jetsink stores bodies as they came: let the producers encrypt, or encrypt the destination",
         "metrics: set admin.listen = \"127.0.0.1:9464\": Prometheus reads /metrics there",
         "sink.colour: nats-sinks 0.4.3 does not have this key",
         "sink.compression: choose sink.type = \"file\": it compresses files of many messages",
@@ -231,9 +230,9 @@ fn a_pipeline_into_a_bucket() {
 }
 
 #[test]
-fn encryption_is_named_whenever_any_subject_has_it() {
+fn encryption_is_translated_whenever_any_subject_has_it() {
     let files = json!({ "type": "file", "directory": "/a" });
-    for (encryption, is_named) in [
+    for (encryption, is_translated) in [
         (
             json!({ "enabled": false, "rules": [{ "subject": "a", "enabled": true }] }),
             true,
@@ -249,27 +248,26 @@ fn encryption_is_named_whenever_any_subject_has_it() {
         ),
         (json!({ "key_id": "k" }), false),
     ] {
-        let (_, left_out, _) = import(&example(&files, &json!({ "encryption": encryption })));
-        assert_eq!(
-            left_out,
-            Vec::from_iter(is_named.then_some("encryption")),
-            "{encryption}"
-        );
+        let (_, left_out, loaded) = import(&example(&files, &json!({ "encryption": encryption })));
+        let key_ids = loaded.settings.gate.encryption.key_ids();
+        assert_eq!(key_ids.len(), usize::from(is_translated), "{encryption}");
+        // None of these names a key, so the operator must write its file.
+        assert_eq!(left_out.len(), key_ids.len(), "{encryption}");
     }
 }
 
 #[test]
-fn a_rule_that_relied_on_their_encryption_stays_and_is_named() {
+fn a_rule_that_their_encryption_meets_only_in_part_stays_and_is_named() {
     let files = json!({ "type": "file", "directory": "/a" });
     let policy = json!({ "enabled": true, "rules": [{ "subject": "orders.>", "require_encrypted_payload": true }] });
     let (text, left_out, _) = import(&example(
         &files,
-        &json!({ "pre_sink_policy": policy, "encryption": { "enabled": true } }),
+        &json!({ "pre_sink_policy": policy, "encryption": { "rules": [{ "subject": "orders.eu" }] } }),
     ));
     assert_eq!(
         left_out,
         [
-            "encryption",
+            "encryption.rules[0].key_b64",
             "pre_sink_policy.rules[0].require_encrypted_payload"
         ]
     );

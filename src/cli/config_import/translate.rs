@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::encryption::Rules;
 use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
-use super::protections::{encrypts, rules_that_relied_on_encryption};
+use super::protections::{fill_emptied_rules, settle_required_encryption};
 use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::value::{duration, size};
 use crate::config::insert;
@@ -63,16 +64,19 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
     };
     let mut settings = Table::new();
     let mut effective = without_overruled(theirs.clone());
-    if !encrypts(theirs) {
-        effective.remove("encryption");
-    }
+    let encryption = Rules::translate(theirs);
+    let unmet = settle_required_encryption(&mut effective, |subject| encryption.cover(subject));
+    effective.remove("encryption");
     if let Some(Value::Object(sink)) = effective.get_mut("sink") {
         combine_keys(sink);
     }
     translator.table("", &effective, &mut settings);
-    translator
-        .left_out
-        .extend(rules_that_relied_on_encryption(theirs));
+    if !encryption.tables.is_empty() {
+        fill_emptied_rules(theirs, &mut settings);
+        insert(&mut settings, "encryption.rules", encryption.tables.into());
+    }
+    translator.left_out.extend(encryption.left_out);
+    translator.left_out.extend(unmet);
     Translation {
         settings,
         left_out: translator.left_out,

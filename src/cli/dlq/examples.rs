@@ -11,7 +11,8 @@ pub(super) const STATS: &str = "Examples:
 
 pub(super) const SHOW: &str = "Examples:
   jetsink dlq show 17
-  jetsink dlq show 17 --raw > body.json";
+  jetsink dlq show 17 --raw > body.json
+  jetsink dlq show 17 --key-file archive.key";
 
 pub(super) const REDRIVE: &str = "Examples:
   jetsink dlq redrive --reason sink_refused --dry-run

@@ -18,6 +18,7 @@ use crate::dead_letter::{
     Form, ParseError, PartId, Recovered, Summary, is_newer, parse, part, part_number, summarise,
 };
 use crate::nats::StreamMessage;
+use crate::stages::encryption::MessageName;
 
 /// How many dead letters may wait for their next part. A daemon publishes 256 letters side by side. jetsink gives up the letter
 /// that has waited longest.
@@ -130,8 +131,31 @@ impl Letter {
         Ok(messages)
     }
 
-    /// The original, as far as the dead letter has it.
+    /// The original, as far as the dead letter has it. An encrypted body is opened if the session has
+    /// keys.
     pub(super) async fn original(
+        &self,
+        session: &mut Session,
+        message: Option<StreamMessage>,
+    ) -> Result<Recovered, Failure> {
+        let mut original = self.as_stored(session, message).await?;
+        if let Some(sealed) = original.sealed.take_if(|_| session.decryptor.has_keys()) {
+            let summary = &original.summary;
+            let name = MessageName {
+                stream: summary.stream.clone(),
+                sequence: summary.stream_sequence,
+                stored_at: summary.stored_at.map(|time| time..=time),
+            };
+            let body = session.decryptor.open(&sealed, &[name]);
+            original.body = Some(
+                body.map_err(|error| Failure::Kept(error.to_string()))?
+                    .into(),
+            );
+        }
+        Ok(original)
+    }
+
+    async fn as_stored(
         &self,
         session: &mut Session,
         message: Option<StreamMessage>,
@@ -422,7 +446,7 @@ impl<'a> Letters<'a> {
                 continue;
             }
             if self.selection.needs_headers() {
-                let headers = match letter.original(session, message.clone()).await {
+                let headers = match letter.as_stored(session, message.clone()).await {
                     Err(Failure::Kept(_)) => None,
                     original => original?.headers,
                 };

@@ -63,6 +63,7 @@ impl Originals {
         letter: &Recovered,
         body_only: bool,
     ) -> Result<Message, String> {
+        require_opened(letter)?;
         let lack = match carried(letter, body_only) {
             Ok(message) => return Ok(message),
             // The header block is malformed, so no client can send it, even if the source stream has it.
@@ -85,6 +86,7 @@ impl Originals {
     /// The original that goes into the sink. If the source stream still has the message, jetsink takes it from there. The sink
     /// remembers the identity of each message, and a forged dead letter must not use the identity of a genuine one.
     pub(super) async fn proven(&mut self, letter: &Recovered) -> Result<Message, String> {
+        require_opened(letter)?;
         match self.stored(letter).await {
             Ok(message) => Ok(message),
             Err(Absence::Gone(_)) => self.whole(letter, false).await,
@@ -148,8 +150,21 @@ impl Originals {
 const REDACTED: &str = " (later letters keep the values of headers that dead_letter.redact_headers does not list; `jetsink dlq show \
                         SEQ --raw` writes the body of this one, and `jetsink sign` makes a new signature for it)";
 
+/// Why a dead letter with an encrypted body gives no original.
+pub(super) const NEEDS_KEY: &str =
+    "its body is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
+
+/// Without the key the source stream is not asked either: the operator was not meant to see the body.
+fn require_opened(letter: &Recovered) -> Result<(), String> {
+    match letter.sealed {
+        Some(_) => Err(NEEDS_KEY.into()),
+        None => Ok(()),
+    }
+}
+
 /// The original as the dead letter has it, or what the letter lacks.
 pub(in crate::cli) fn carried(letter: &Recovered, body_only: bool) -> Result<Message, String> {
+    require_opened(letter)?;
     let payload = letter.body.clone().ok_or("it does not have the body")?;
     let headers = match &letter.headers {
         headers if body_only => headers.clone().unwrap_or_default(),
@@ -197,6 +212,7 @@ mod tests {
             headers: Some(headers),
             redacted: Vec::new(),
             body: Some("{}".into()),
+            sealed: None,
         };
         change(&mut letter);
         letter

@@ -68,6 +68,8 @@ impl Layout {
             line.push_str("  (a part is missing)");
         } else if !summary.has_body {
             line.push_str("  (without its body)");
+        } else if summary.is_encrypted {
+            line.push_str("  (encrypted)");
         }
         line.push('\n');
         line

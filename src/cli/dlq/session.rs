@@ -13,6 +13,7 @@ use super::Failure;
 use super::reporter::Reporter;
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
+use crate::cli::decrypt::Keys;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
 use crate::config::{Loaded, Settings};
 use crate::nats::{
@@ -20,6 +21,7 @@ use crate::nats::{
     Refused, Requests, SignIn, StreamPages, StreamState, Ticket, TlsSettings, apply_context,
     apply_urls, find_capturing_stream,
 };
+use crate::stages::encryption::Decryptor;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE: Duration = Duration::from_secs(2);
@@ -85,6 +87,8 @@ pub(super) struct Session {
     pub(super) settings: Option<Settings>,
     pub(super) request_timeout: Duration,
     pub(super) reporter: Reporter,
+    /// The keys of `--key-file`.
+    pub(super) decryptor: Arc<Decryptor>,
     /// Ends the work before the next dead letter. What is in flight is still completed.
     pub(super) stop: CancellationToken,
 }
@@ -93,6 +97,15 @@ impl Target {
     /// Connects and looks at the stream.
     pub(super) async fn open(&self) -> Result<Session, Failure> {
         self.open_with(self.settings()?).await
+    }
+
+    /// The same, for a command that can decrypt.
+    pub(super) async fn open_with_keys(&self, keys: &Keys) -> Result<Session, Failure> {
+        let decryptor = Arc::new(keys.read().map_err(Failure::Refused)?);
+        Ok(Session {
+            decryptor,
+            ..self.open().await?
+        })
     }
 
     /// The same with settings that are loaded already.
@@ -269,6 +282,7 @@ impl Session {
             settings: None,
             request_timeout: REQUEST_TIMEOUT,
             reporter,
+            decryptor: Arc::default(),
             stop: CancellationToken::new(),
         })
     }

@@ -8,10 +8,12 @@ use serde_json::Value;
 
 use super::Failure;
 use super::letters::{Letter, at};
+use super::original::NEEDS_KEY;
 use super::print::{object, visible};
 use super::session::Target;
 use crate::base::json::strict;
 use crate::base::text::counted;
+use crate::cli::decrypt::Keys;
 use crate::dead_letter::Recovered;
 use crate::message::envelope::Headers;
 
@@ -34,6 +36,7 @@ const ORDER: [&str; 12] = [
 ];
 
 #[derive(Debug, Args)]
+#[command(mut_arg("keys", Keys::with_short_name))]
 pub(in crate::cli) struct Arguments {
     /// Sequence of the dead letter in its stream; of a letter in parts any of them
     #[arg(value_name = "SEQ")]
@@ -42,11 +45,13 @@ pub(in crate::cli) struct Arguments {
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     target: Target,
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut session = arguments.target.open().await?;
+    let mut session = arguments.target.open_with_keys(&arguments.keys).await?;
     let (letter, message) = at(&mut session, arguments.sequence).await?;
     let original = match letter.original(&mut session, message).await {
         Err(Failure::Kept(why)) => Err(why),
@@ -65,6 +70,9 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn raw(letter: &Letter, original: Result<Recovered, String>) -> Result<Vec<u8>, Failure> {
     let original = original.map_err(Failure::Refused)?;
+    if original.sealed.is_some() {
+        return Err(Failure::refused(NEEDS_KEY));
+    }
     let body = original.body.ok_or_else(|| {
         let why = letter
             .summary
@@ -105,6 +113,9 @@ fn pretty(letter: &Letter, original: &Result<Recovered, String>) -> String {
                 Some(headers) => headers_text(headers),
             });
             match &original.body {
+                None if original.sealed.is_some() => {
+                    text.push_str("\nthe body is encrypted; --key-file FILE opens it\n")
+                }
                 None => text.push_str("\nthe body is not in the letter\n"),
                 Some(body) => text.push_str(&body_text(body)),
             }

@@ -1,6 +1,7 @@
 //! `jetsink explain`: what a configuration would do with one message, check by check. Nothing is connected to or written.
 
 mod asked;
+mod encryption;
 pub(super) mod finding;
 mod row;
 mod transform;
@@ -98,6 +99,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let is_skipped = transform
         .as_ref()
         .is_some_and(|block| block.finding.result == Outcome::Skipped);
+    let encryption = encryption::apply(&settings.gate, &mut checked);
     let mut rows = None;
     let verdict = match &explanation.verdict {
         Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
@@ -130,6 +132,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 &metadata,
                 &checks,
                 transform.as_ref(),
+                encryption.as_ref(),
                 &verdict,
                 &then,
             );
@@ -153,6 +156,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 "size": size,
                 "policy": policy,
                 "transform": transform,
+                "encryption": encryption,
                 "verdict": verdict,
                 "then": then,
                 "table": table,
@@ -168,6 +172,7 @@ fn text(
     metadata: &[Field],
     checks: &[(&str, Check)],
     transform: Option<&transform::Block>,
+    encryption: Option<&encryption::Block>,
     verdict: &FindingReport,
     then: &str,
 ) -> String {
@@ -221,6 +226,7 @@ fn text(
         }
     }
     text.extend(transform.map(transform::Block::text));
+    text.extend(encryption.map(encryption::Block::text));
     let verdict = match verdict.result {
         Outcome::Passes => "permitted".to_owned(),
         Outcome::Warns => format!("permitted with a warning{}", verdict.because()),

@@ -16,6 +16,7 @@ use crate::config::Settings;
 use crate::delivery::{Effect, Gate as _, Judgement, Verdict};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::stages::authenticity::Authenticity;
+use crate::stages::encryption::EncryptionSettings;
 use crate::stages::explain::for_subject;
 use crate::stages::{Gate, GateError, GateSettings};
 
@@ -50,7 +51,7 @@ impl<'a> Evaluator<'a> {
         let gate = if without_keys {
             None
         } else {
-            Some(Gate::open(settings.gate.clone())?)
+            Some(Gate::open(before_encryption(settings.gate.clone()))?)
         };
         Ok(Self { settings, gate })
     }
@@ -81,8 +82,7 @@ impl<'a> Evaluator<'a> {
         let differences = found.as_mut().map(|found| {
             let mut differences = differences(&case.metadata, &envelope, found);
             differences.extend(payload_difference(case, &envelope, found));
-            let sink = self.settings.sink.chosen();
-            differences.extend(rows::differences(case, sink, &envelope, found));
+            differences.extend(rows::differences(case, self.settings, &envelope, found));
             differences
         });
         let differences = differences.unwrap_or_default();
@@ -121,7 +121,15 @@ impl<'a> Evaluator<'a> {
         } else {
             settings
         };
-        Gate::open(settings).map_err(|error| chain(&error))
+        Gate::open(before_encryption(settings)).map_err(|error| chain(&error))
+    }
+}
+
+/// `stored_payload` is compared with the body that the envelope would have.
+fn before_encryption(settings: GateSettings) -> GateSettings {
+    GateSettings {
+        encryption: EncryptionSettings::default(),
+        ..settings
     }
 }
 

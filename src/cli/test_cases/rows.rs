@@ -5,15 +5,17 @@ use serde_json::Value;
 use super::cases::{Case, ExpectedRow};
 use super::evaluator::Difference;
 use crate::base::reason::ReasonCode;
+use crate::config::Settings;
 use crate::delivery::{Effect, Judgement, Verdict};
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
-use crate::sinks::{RowValue, SinkSettings, TableRows};
+use crate::sinks::{RowValue, TableRows};
+use crate::stages::explain::encrypt_for_nobody;
 
 /// Asks the sink, if the case expects something of it. A refusal becomes the verdict.
 pub(super) fn differences(
     case: &Case,
-    sink: &dyn SinkSettings,
+    settings: &Settings,
     envelope: &Envelope,
     judgement: &mut Judgement,
 ) -> Vec<Difference> {
@@ -30,6 +32,8 @@ pub(super) fn differences(
     if let Effect::Changed(content) = &judgement.effect {
         record.transform(&mut content.clone());
     }
+    encrypt_for_nobody(&settings.gate, &mut record);
+    let sink = settings.sink.chosen();
     match sink
         .refuses(&record)
         .map_or_else(|| sink.rows(&record), Err)

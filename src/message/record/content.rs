@@ -1,4 +1,4 @@
-//! The parts of a message that a transform can replace.
+//! The parts of a message that a transform and encryption can replace.
 
 use std::fmt;
 
@@ -19,9 +19,21 @@ pub struct Content {
     pub(crate) unknown_fields: usize,
     /// The new body is known to be strict JSON, so that it need not be parsed again.
     pub(crate) is_json: bool,
+    /// The new body is an encrypted envelope.
+    pub(crate) is_encrypted: bool,
+    /// No transform had a part in the change.
+    pub(crate) is_untransformed: bool,
 }
 
 impl Content {
+    /// No change yet, for a message that only encryption changes.
+    pub(crate) fn untransformed() -> Self {
+        Self {
+            is_untransformed: true,
+            ..Self::default()
+        }
+    }
+
     /// Exchanges these parts with those of the envelope. A second call undoes it.
     pub(crate) const fn swap(&mut self, envelope: &mut Envelope) {
         if let Some(headers) = &mut self.headers {

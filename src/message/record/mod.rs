@@ -41,6 +41,7 @@ pub struct Record {
     envelope: Envelope,
     cache: ParseCache,
     is_transformed: bool,
+    is_encrypted: bool,
 }
 
 impl Record {
@@ -51,6 +52,7 @@ impl Record {
             envelope,
             cache: ParseCache::default(),
             is_transformed: false,
+            is_encrypted: false,
         }
     }
 
@@ -73,6 +75,11 @@ impl Record {
         self.is_transformed
     }
 
+    /// Whether jetsink has replaced the body by an encrypted envelope.
+    pub(crate) const fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
     /// Takes the new content, and leaves the parts that it replaces in `content`.
     pub(crate) fn transform(&mut self, content: &mut Content) {
         if content.payload.is_some() {
@@ -83,7 +90,8 @@ impl Record {
             };
         }
         content.swap(&mut self.envelope);
-        self.is_transformed = true;
+        self.is_transformed |= !content.is_untransformed;
+        self.is_encrypted |= content.is_encrypted;
     }
 
     pub(crate) fn json_body(&self) -> JsonBody<'_> {

@@ -247,6 +247,12 @@ impl Template {
         self.parts.iter().all(|part| matches!(part, Part::Text(_)))
     }
 
+    /// Whether the text depends on the body of the message.
+    pub(crate) fn reads_body(&self) -> bool {
+        let mut parts = self.parts.iter();
+        parts.any(|part| matches!(part, Part::Value(path) if path.reads_body()))
+    }
+
     /// The text for a message whose values are all `x`.
     #[must_use]
     pub fn example(&self) -> String {

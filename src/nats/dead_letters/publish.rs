@@ -13,12 +13,13 @@ use tracing::{debug, info, warn};
 use crate::base::clock::Timestamp;
 use crate::base::reason::Stage;
 use crate::dead_letter::{
-    Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth, render,
+    Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth, render_with,
 };
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
 use crate::jetstream::api::PubAck;
 use crate::message::envelope::Envelope;
 use crate::nats::dead_letters::allowance::Allowance;
+use crate::nats::dead_letters::encryption::LetterEncryption;
 use crate::nats::dead_letters::stream::DeadLetterStream;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::NatsError;
@@ -38,6 +39,7 @@ pub struct NatsPublisher {
     looking: Mutex<()>,
     sink: &'static str,
     coming_back: Allowance,
+    encryption: Option<Arc<LetterEncryption>>,
 }
 
 impl NatsPublisher {
@@ -64,6 +66,15 @@ impl NatsPublisher {
             looking: Mutex::default(),
             sink,
             coming_back: Allowance::default(),
+            encryption: None,
+        }
+    }
+
+    /// Encrypts the bodies that a rule covers.
+    pub(crate) fn with_encryption(self, encryption: Arc<LetterEncryption>) -> Self {
+        Self {
+            encryption: Some(encryption),
+            ..self
         }
     }
 
@@ -154,13 +165,19 @@ impl NatsPublisher {
             failed_at,
             sink,
         };
-        let parts = render(&letter, &self.settings.record, budget).map_err(|error| {
-            // Somebody can raise the limit of the stream, so jetsink reads the limit again before the next attempt.
-            if stream.max_message_bytes.is_some() {
-                self.looked_on.store(0, Ordering::Release);
-            }
-            DeadLetterError::TooLarge(limits_to_raise(error, &stream, server_limit))
-        })?;
+        let sealed = match &self.encryption {
+            Some(encryption) => encryption.seal(envelope)?,
+            None => None,
+        };
+        let parts = render_with(&letter, sealed.as_ref(), &self.settings.record, budget).map_err(
+            |error| {
+                // Somebody can raise the limit of the stream, so jetsink reads the limit again before the next attempt.
+                if stream.max_message_bytes.is_some() {
+                    self.looked_on.store(0, Ordering::Release);
+                }
+                DeadLetterError::TooLarge(limits_to_raise(error, &stream, server_limit))
+            },
+        )?;
         let subject = self.subject.of(rejection);
         let mut receipt = Err(DeadLetterError::Unconfirmed);
         for (number, part) in parts.iter().enumerate() {
@@ -178,6 +195,9 @@ impl NatsPublisher {
                 }
                 break;
             }
+        }
+        if let (Some(encryption), Some(_), Ok(_)) = (&self.encryption, &sealed, &receipt) {
+            encryption.confirm(envelope.identity());
         }
         receipt
     }

@@ -6,7 +6,7 @@
 
 use tracing::warn;
 
-use crate::dead_letter::{Letter, Part, carries_the_same, part};
+use crate::dead_letter::{Letter, Part, carries_the_same, part, summarise};
 use crate::delivery::{DeadLetterError, PublishReceipt};
 use crate::nats::ApiError;
 use crate::nats::dead_letters::publish::NatsPublisher;
@@ -45,6 +45,13 @@ impl NatsPublisher {
             return Ok(receipt);
         };
         let text = match stored {
+            Ok(Some(stored))
+                if summarise(&stored.headers, &stored.body).is_some_and(|found| found.is_encrypted) =>
+            {
+                "the stream has an encrypted dead letter with this id, as it can after a restart; jetsink cannot compare the \
+                 two, so it publishes this one with a new id"
+                    .to_owned()
+            }
             Ok(_) => format!(
                 "the id of this dead letter belongs to another message or to a deleted one, so jetsink publishes it with a new id; \
                  if nobody deleted dead letters, check who may publish to {subject}"

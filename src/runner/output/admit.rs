@@ -132,7 +132,7 @@ impl Checker {
     fn sort(&self, admission: &mut Admission, checked: Checked) {
         match checked {
             Checked::Postponed(message) => admission.postponed.push(message),
-            Checked::Again(tried) => self.queue(admission, tried),
+            Checked::Again(tried) => self.queue_again(admission, tried),
             Checked::New(Screened::Admitted(record)) => self.accept(admission, record),
             Checked::New(Screened::Skipped(skipped)) => {
                 self.parking.note_passed();
@@ -143,6 +143,21 @@ impl Checker {
                     .log(Event::Rejected, rejected.envelope(), rejected.rejection());
                 self.parking.reject(rejected);
             }
+        }
+    }
+
+    /// A record can wait for its sink so long that a rule of encryption is added meanwhile.
+    fn queue_again(&self, admission: &mut Admission, tried: Tried) {
+        let bytes_before = tried.record.added_bytes();
+        match tried.record.encrypt(&*self.gate) {
+            Ok(record) => {
+                let added_bytes = record.added_bytes().saturating_sub(bytes_before);
+                if added_bytes > 0 {
+                    self.in_hand.add_weight(&record.identity(), added_bytes);
+                }
+                self.queue(admission, Tried { record, ..tried });
+            }
+            Err(rejected) => self.sort(admission, Checked::New(Screened::Rejected(rejected))),
         }
     }
 
@@ -210,7 +225,7 @@ impl LimitedGate {
                 }
                 let screened = received.screen(&*self.gate);
                 if let Screened::Admitted(record) = &screened
-                    && record.record().is_transformed()
+                    && record.added_bytes() > 0
                 {
                     self.added_bytes
                         .fetch_add(record.added_bytes(), Ordering::Relaxed);

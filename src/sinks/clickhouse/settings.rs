@@ -181,6 +181,10 @@ impl SinkSettings for ClickhouseSettings {
         format!("into table {database}{table} of {}", self.shown_url())
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        self.table.keys_reading_body()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
     }

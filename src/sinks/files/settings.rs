@@ -69,6 +69,10 @@ impl SinkSettings for FilesSettings {
         Some(ExclusiveUse::of_directory(&self.directory))
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        self.partition.key_reading_body().into_iter().collect()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.as_directory().refuses(envelope)
     }

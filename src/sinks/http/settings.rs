@@ -238,6 +238,14 @@ impl SinkSettings for HttpSettings {
         format!("to {}", self.shown_url())
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        let url =
+            matches!(self.url_template(), Ok(UrlTemplate::PerMessage(url)) if url.reads_body());
+        let headers = self.headers.iter().filter(|(_, value)| value.reads_body());
+        let headers = headers.map(|(name, _)| format!("headers.{name}"));
+        headers.chain(url.then(|| "url".to_owned())).collect()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Draft::new(self)
             .add(

@@ -306,6 +306,11 @@ impl SinkSettings for MqttSettings {
         ))
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        let reads_body = self.topic.as_ref().is_some_and(Template::reads_body);
+        Vec::from_iter(reads_body.then(|| "topic".to_owned()))
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Topics::new(self)
             .topic_of(&Record::new(envelope.clone()))

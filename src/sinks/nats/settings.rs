@@ -205,6 +205,10 @@ impl SinkSettings for NatsSettings {
         ]
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        Vec::from_iter(self.subject.reads_body().then(|| "subject".to_owned()))
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Copies::new(&self.subject, &self.stream)
             .copy(&Record::new(envelope.clone()))

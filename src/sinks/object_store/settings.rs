@@ -330,6 +330,13 @@ impl SinkSettings for ObjectStoreSettings {
         }
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        let columns = self.columns.iter();
+        let columns = columns.filter(|(_, column)| column.value.is_within_payload());
+        let columns = columns.map(|(name, _)| format!("columns.{name}"));
+        columns.chain(self.partition.key_reading_body()).collect()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         let settings = self.with_current_url();
         let record = Record::new(envelope.clone());

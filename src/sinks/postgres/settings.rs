@@ -142,6 +142,10 @@ impl SinkSettings for PostgresSettings {
         format!("into table {} of {}", self.table.table, self.shown_url())
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        self.table.keys_reading_body()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
     }

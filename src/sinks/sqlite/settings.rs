@@ -185,6 +185,10 @@ impl SinkSettings for SqliteSettings {
         format!("into table {} of {}", self.table.table, self.path.display())
     }
 
+    fn keys_reading_body(&self) -> Vec<String> {
+        self.table.keys_reading_body()
+    }
+
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         self.table.refuses(envelope)
     }

@@ -53,6 +53,13 @@ pub struct AuthenticityHeaders {
     pub signature: String,
 }
 
+impl AuthenticityHeaders {
+    pub(in crate::stages) fn names(&self) -> Vec<String> {
+        let names = [&self.algorithm, &self.key_id, &self.signature];
+        names.map(String::clone).into()
+    }
+}
+
 impl Default for AuthenticityHeaders {
     fn default() -> Self {
         Self {

@@ -13,24 +13,23 @@ use serde_json::{Map, Value};
 
 use crate::message::record::JsonBody;
 
-const FIELD: &str = "_nats_sinks_encryption";
-const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
+pub(in crate::stages) const FIELD: &str = "_nats_sinks_encryption";
+pub(in crate::stages) const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Encryption {
+pub(in crate::stages) struct Encryption {
     schema: String,
     version: u64,
-    algorithm: String,
-    key_id: String,
-    nonce: String,
-    nonce_size_bytes: u64,
-    ciphertext: String,
+    pub(in crate::stages) algorithm: String,
+    pub(in crate::stages) key_id: String,
+    pub(in crate::stages) nonce: String,
+    pub(in crate::stages) nonce_size_bytes: u64,
+    pub(in crate::stages) ciphertext: String,
     ciphertext_encoding: String,
-    tag_length: u64,
-    plaintext_sha256: Option<String>,
-    #[serde(rename = "plaintext_size_bytes")]
-    _plaintext_size_bytes: Option<u64>,
+    pub(in crate::stages) tag_length: u64,
+    pub(in crate::stages) plaintext_sha256: Option<String>,
+    pub(in crate::stages) plaintext_size_bytes: Option<u64>,
 }
 
 /// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing of the body.
@@ -49,6 +48,13 @@ fn read(body: &JsonBody<'_>) -> Option<Encryption> {
 }
 
 impl Encryption {
+    /// Reads and checks the object in [`FIELD`].
+    pub(in crate::stages) fn parse(fields: &str) -> Result<Self, &'static str> {
+        let envelope: Self = serde_json::from_str(fields)
+            .map_err(|_| "it does not have exactly the fields of the envelope")?;
+        envelope.check().map(|()| envelope)
+    }
+
     fn check(&self) -> Result<(), &'static str> {
         if self.schema != SCHEMA || self.version != 1 {
             return Err("its schema or version is not known");

@@ -4,7 +4,7 @@
 //! nothing of the message, only words of the operator: a label, a limit, or a name in a schema.
 
 mod branching;
-mod encrypted;
+pub(super) mod encrypted;
 mod error;
 mod rules;
 mod schema;

@@ -121,6 +121,7 @@ impl Rule {
             payload,
             unknown_fields,
             is_json,
+            ..Content::default()
         })))
     }
 }

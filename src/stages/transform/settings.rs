@@ -14,6 +14,7 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Wrong};
 use crate::message::expression::Expression;
 use crate::stages::authenticity::AuthenticityHeaders;
+use crate::stages::settings::refuse_unreachable;
 
 secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 bytes": "hash_key_file", "hash_key_env", "hash_key_credential" }
 
@@ -159,7 +160,11 @@ impl TransformTable {
         if self.rules.is_empty() {
             return TransformSettings::default();
         }
-        self.refuse_unreachable(checks);
+        refuse_unreachable(
+            self.rules.iter().map(|rule| &rule.subject),
+            "put all steps for a subject into one rule, and narrow subjects first",
+            checks,
+        );
         checks.require(
             (1..=1 << 30).contains(&self.max_decoded_bytes),
             &["max_decoded_bytes"],
@@ -173,13 +178,7 @@ impl TransformTable {
                     rule.read(&format!("rules[{index}]"), self.max_decoded_bytes, checks)
                 })
                 .collect(),
-            signature_headers: [
-                &signature.algorithm,
-                &signature.key_id,
-                &signature.signature,
-            ]
-            .map(String::clone)
-            .into(),
+            signature_headers: signature.names(),
             hash_key: self.hash_key.source(),
             allow_skip_loss: self.allow_skip_loss,
         };
@@ -191,25 +190,6 @@ impl TransformTable {
             );
         }
         settings
-    }
-
-    /// The other sections only warn of this. Here it would store what a rule is meant to hide.
-    fn refuse_unreachable(&self, checks: &mut Checks<'_>) {
-        for (index, rule) in self.rules.iter().enumerate() {
-            let mut earlier = self.rules.iter().take(index);
-            if let Some(wider) = earlier.position(|other| other.subject.covers(&rule.subject)) {
-                checks.refuse_together(
-                    &[
-                        &format!("rules[{index}].subject"),
-                        &format!("rules[{wider}].subject"),
-                    ],
-                    format!(
-                        "this rule is never reached: rules[{wider}] covers its subjects, and only the first rule that matches applies"
-                    ),
-                    "put all steps for a subject into one rule, and narrow subjects first",
-                );
-            }
-        }
     }
 }
 

@@ -66,12 +66,12 @@ fn a_file_that_cannot_be_used_is_refused_with_cause_and_position() {
 }
 
 #[test]
-fn encryption_that_is_lost_ends_with_1() {
+fn encryption_without_a_key_or_by_a_variable_ends_with_1() {
     let mut with_rule = files();
     with_rule["encryption"] = json!({ "enabled": false, "rules": [{ "subject": "a.b" }] });
     let (code, _, err) = import(with_rule.to_string(), &[]);
     assert!(
-        code == Some(1) && err.starts_with("encryption: "),
+        code == Some(1) && err.starts_with("encryption.rules[0].key_b64: "),
         "{code:?} {err}"
     );
     let (code, _, err) = import(

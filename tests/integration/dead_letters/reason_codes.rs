@@ -364,6 +364,8 @@ const ELSEWHERE: &[&str] = &[
     "terminated_elsewhere",
     "message_lost",
 ];
+/// Only a failing random generator or cipher gives it.
+const UNREACHABLE: &[&str] = &["encryption_failed"];
 
 #[test]
 fn no_code_is_left_out() {
@@ -371,6 +373,7 @@ fn no_code_is_left_out() {
         .iter()
         .map(|case| case.reason)
         .chain(BY_SINK.iter().chain(BY_DELIVERY).chain(ELSEWHERE).copied())
+        .chain(UNREACHABLE.iter().copied())
         .collect::<BTreeSet<_>>();
     let all = ReasonCode::ALL
         .iter()

@@ -7,6 +7,7 @@ use super::pipeline;
 use super::publish::Publisher;
 use super::verdicts::Counts;
 use super::{Destination, Options, Outcome, Report, Way};
+use crate::cli::decrypt::Keys;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::durables::Durables;
 use crate::cli::dlq::letters::{Letter, Letters};
@@ -24,6 +25,8 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     change: Change,
     #[command(flatten)]
     target: Target,
@@ -31,7 +34,7 @@ pub(in crate::cli) struct Arguments {
 
 pub(in crate::cli::dlq) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let options = &arguments.options;
-    let mut session = arguments.target.open().await?;
+    let mut session = arguments.target.open_with_keys(&arguments.keys).await?;
     let how = options.how();
     if !options.dry_run {
         session.can_delete()?;

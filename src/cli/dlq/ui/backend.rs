@@ -6,17 +6,20 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::cli::decrypt::Keys;
 use crate::cli::dlq::Failure;
 use crate::cli::dlq::reporter::{Reporter, Transcript};
 use crate::cli::dlq::session::{Session, Target};
 use crate::config::{self, Effective, Environment, Loaded};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
+use crate::stages::encryption::Decryptor;
 
 pub(super) struct Backend {
     connection: Connection,
     pub(super) stream: String,
     request_timeout: Duration,
     config: Option<ConfigSource>,
+    decryptor: Arc<Decryptor>,
     pub(super) audit_file: Option<PathBuf>,
 }
 
@@ -32,8 +35,10 @@ impl Backend {
     /// Connects. The session reports to the terminal, and closes the connection.
     pub(super) async fn open(
         target: &Target,
+        keys: &Keys,
         audit_file: Option<PathBuf>,
     ) -> Result<(Self, Session), Failure> {
+        let decryptor = Arc::new(keys.read().map_err(Failure::Refused)?);
         let loaded = target.load()?;
         let (settings, effective) = loaded
             .map(|loaded| (loaded.settings, loaded.effective))
@@ -52,6 +57,7 @@ impl Backend {
             stream: session.pages.stream().to_owned(),
             request_timeout: session.request_timeout,
             config,
+            decryptor,
             audit_file,
         };
         Ok((backend, session))
@@ -70,6 +76,7 @@ impl Backend {
         Ok(Session {
             request_timeout: self.request_timeout,
             reporter: Reporter::recording(transcript),
+            decryptor: Arc::clone(&self.decryptor),
             ..Session::new(self.connection.clone(), &self.stream).await?
         })
     }

@@ -39,11 +39,13 @@ use self::survey::Surveys;
 use super::Failure;
 use super::discard::open_audit_file;
 use super::session::Target;
+use crate::cli::decrypt::Keys;
 
 /// How long a stop waits for a redrive or discard to complete what is in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
+#[command(mut_arg("keys", Keys::with_short_name))]
 pub(in crate::cli) struct Arguments {
     /// A loopback address; port 0 takes a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = loopback)]
@@ -51,6 +53,8 @@ pub(in crate::cli) struct Arguments {
     /// Append the audit lines of discards to this file; without it they go to standard error
     #[arg(long, value_name = "FILE")]
     audit_file: Option<PathBuf>,
+    #[command(flatten)]
+    keys: Keys,
     #[command(flatten)]
     target: Target,
 }
@@ -66,8 +70,12 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if let Some(path) = &arguments.audit_file {
         open_audit_file(path)?;
     }
-    let (backend, mut session) =
-        Backend::open(&arguments.target, arguments.audit_file.clone()).await?;
+    let (backend, mut session) = Backend::open(
+        &arguments.target,
+        &arguments.keys,
+        arguments.audit_file.clone(),
+    )
+    .await?;
     let cannot_listen = |error| {
         let listen = arguments.listen;
         Failure::refused(format!(

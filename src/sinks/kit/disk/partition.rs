@@ -82,6 +82,12 @@ impl Partition {
         }
     }
 
+    /// The key of this setting, if a folder depends on the body.
+    pub(in crate::sinks) fn key_reading_body(&self) -> Option<String> {
+        let reads_body = self.levels.iter().any(Template::reads_body);
+        reads_body.then(|| "partition".to_owned())
+    }
+
     /// Whether all records go to the base directory.
     pub(in crate::sinks) const fn is_none(&self) -> bool {
         self.levels.is_empty()

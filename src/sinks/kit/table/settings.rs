@@ -16,7 +16,7 @@ use crate::base::value::Checks;
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;
 use crate::message::expression::RowExpression;
-use crate::message::record::{FieldPath, PayloadMode, Record};
+use crate::message::record::{FieldPath, PayloadMode, Record, Template};
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -186,6 +186,36 @@ impl TableSettings {
                 );
             }
         }
+    }
+
+    /// See [`SinkSettings::keys_reading_body`](crate::sinks::SinkSettings::keys_reading_body).
+    pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
+        let mapping = &self.mapping;
+        let mut keys = Vec::new();
+        for (name, value) in self.values() {
+            let is_whole = value
+                .as_path()
+                .is_some_and(|path| !path.is_within_payload());
+            if value.reads(FieldPath::reads_body) && (!is_whole || self.key.contains(&name)) {
+                keys.push(format!("columns.{name}"));
+            }
+        }
+        for (key, value) in [
+            ("rows", &mapping.rows),
+            ("delete_when", &mapping.delete_when),
+        ] {
+            if value
+                .as_ref()
+                .is_some_and(|value| value.reads(FieldPath::reads_body))
+            {
+                keys.push(key.to_owned());
+            }
+        }
+        let table = Template::parse(&self.table);
+        if !mapping.tables.is_empty() && table.is_ok_and(|table| table.reads_body()) {
+            keys.push("table".to_owned());
+        }
+        keys
     }
 
     /// Why no table can have a row for this message, whatever the types of its columns.

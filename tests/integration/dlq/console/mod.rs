@@ -4,4 +4,5 @@ mod access;
 mod browsing;
 mod causes;
 mod confirming;
+mod encrypted;
 mod fixture;

@@ -21,6 +21,7 @@ use crate::config::{Loaded, Settings};
 use crate::dead_letter::Recovered;
 
 const MAX_HEADERS: usize = 256;
+const ENCRYPTED: &str = "The body is encrypted. Start the console with --key-file FILE to see it.";
 
 #[derive(Template)]
 #[template(
@@ -109,8 +110,13 @@ pub(super) async fn download(
     RawQuery(query): RawQuery,
 ) -> Result<Response, Problem> {
     let (_, letter, original) = open(&console, query).await?;
-    let body = original.map_err(Problem::not_found)?.body;
-    let body = body.ok_or_else(|| Problem::not_found("the dead letter does not have the body"))?;
+    let original = original.map_err(Problem::not_found)?;
+    if original.sealed.is_some() {
+        return Err(Problem::not_found(ENCRYPTED));
+    }
+    let body = original
+        .body
+        .ok_or_else(|| Problem::not_found("the dead letter does not have the body"))?;
     let disposition = format!("attachment; filename=dead-letter-{}.bin", letter.sequence);
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -138,8 +144,7 @@ impl Now {
         };
         if let Ok(Forecast::Stored(admitted)) = &forecast {
             let record = admitted.record();
-            now.transformed = record
-                .is_transformed()
+            now.transformed = (record.is_transformed() && !record.is_encrypted())
                 .then(|| Body::of(&record.payload, None));
             for cell in settings.sink.chosen().row(record).unwrap_or_default() {
                 let missing = if cell.uses_default { "DEFAULT" } else { "NULL" };
@@ -210,6 +215,9 @@ fn headers(original: &Recovered, error: &str) -> Result<Vec<Header>, String> {
 
 fn body(original: &Recovered, letter: &Letter, config: Option<&Loaded>) -> Result<Body, String> {
     let summary = &letter.summary;
+    if original.sealed.is_some() {
+        return Err(ENCRYPTED.to_owned());
+    }
     let Some(body) = &original.body else {
         let why = summary
             .body_unavailable

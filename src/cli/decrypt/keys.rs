@@ -1,0 +1,47 @@
+//! The flag `--key-file` of the commands that decrypt. It is also `--key` where that name is free:
+//! `dlq redrive` has it for the idempotency key.
+
+use std::path::Path;
+
+use clap::{Arg, Args};
+
+use crate::base::error::chain;
+use crate::base::secret::SecretSource;
+use crate::stages::encryption::{Decryptor, PrivateKey};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Keys {
+    /// A private or shared key that decrypts bodies; can be repeated. With ID= it serves only that key id
+    #[arg(long = "key-file", value_name = "[ID=]FILE")]
+    keys: Vec<String>,
+}
+
+impl Keys {
+    /// For `#[command(mut_arg("keys", …))]`.
+    pub(in crate::cli) fn with_short_name(flag: Arg) -> Arg {
+        flag.visible_alias("key")
+    }
+
+    /// Reads the keys, or says which of them cannot be used.
+    pub(in crate::cli) fn read(&self) -> Result<Decryptor, String> {
+        let mut decryptor = Decryptor::default();
+        for argument in &self.keys {
+            let (key_id, file) = match argument.split_once('=') {
+                Some((id, file)) if !file.is_empty() && !Path::new(argument).exists() => {
+                    (Some(id.to_owned()), file)
+                }
+                Some(_) | None => (None, argument.as_str()),
+            };
+            let source = SecretSource::File(file.into());
+            let key = PrivateKey::read(&source).map_err(|error| {
+                format!(
+                    "the key in {} cannot be used: {}",
+                    source.place(),
+                    chain(&error)
+                )
+            })?;
+            decryptor.add(key_id, key);
+        }
+        Ok(decryptor)
+    }
+}

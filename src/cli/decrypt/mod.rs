@@ -1,0 +1,111 @@
+//! `jetsink decrypt`: a filter that replaces the envelopes in lines of JSON by their bodies.
+
+mod keys;
+mod line;
+
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+
+pub(super) use self::keys::Keys;
+use self::line::{Filter, Found};
+use super::{Done, EXIT_DATA, fail, output};
+use crate::base::input::{Input, InputError};
+use crate::base::text::counted;
+
+/// A body of 64 MiB, the most that a server accepts, in base64 twice.
+const MAX_LINE_BYTES: u64 = 128 << 20;
+
+#[derive(Debug, Args)]
+#[command(mut_arg("keys", |keys| Keys::with_short_name(keys).required(true)))]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    keys: Keys,
+    /// Files with a record, a row or an envelope on each line; without any, standard input
+    #[arg(value_name = "FILE", default_value = "-", hide_default_value = true)]
+    files: Vec<PathBuf>,
+    /// Write only the decrypted bodies, byte for byte, with nothing between them
+    #[arg(long)]
+    raw: bool,
+    /// Do not compare stream, sequence and time of an envelope with those of its record
+    #[arg(long)]
+    ignore_identity: bool,
+}
+
+/// How many lines had each result.
+#[derive(Default)]
+struct Tally {
+    plain: usize,
+    failed: usize,
+}
+
+/// What ends the command early.
+enum Stop {
+    Input(InputError),
+    Output(io::Error),
+}
+
+pub(super) fn run(arguments: &Arguments) -> Done {
+    let filter = Filter {
+        decryptor: arguments.keys.read().map_err(|why| fail(EXIT_DATA, &why))?,
+        is_raw: arguments.raw,
+        ignores_identity: arguments.ignore_identity,
+    };
+    let mut out = BufWriter::new(io::stdout().lock());
+    let mut tally = Tally::default();
+    for file in &arguments.files {
+        let input = Input::argument(file);
+        match decrypt(input, &filter, &mut tally, &mut out) {
+            Ok(()) => {}
+            Err(Stop::Input(error)) => {
+                let text = format!(
+                    "cannot read {input}: {error}. Compressed files and Parquet must be converted to lines of JSON first"
+                );
+                return Err(fail(EXIT_DATA, &text));
+            }
+            // The reader has all that it wants, as `head` has.
+            Err(Stop::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => break,
+            Err(Stop::Output(error)) => return Err(fail(1, &format!("cannot write: {error}"))),
+        }
+    }
+    if tally.plain > 0 {
+        let lines = counted(tally.plain, "line");
+        output::to_stderr(&format!("{lines} had no envelope\n"));
+    }
+    if tally.failed > 0 {
+        let lines = counted(tally.failed, "line");
+        return Err(fail(1, &format!("{lines} did not open")));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A line that does not open is reported and left out.
+fn decrypt(
+    input: Input<'_>,
+    filter: &Filter,
+    tally: &mut Tally,
+    out: &mut impl Write,
+) -> Result<(), Stop> {
+    let lines = input.lines(MAX_LINE_BYTES).map_err(Stop::Input)?;
+    let mut decrypted = Vec::new();
+    for (number, line) in (1_u64..).zip(lines) {
+        let line = line.map_err(Stop::Input)?;
+        if line.trim().is_empty() {
+            continue;
+        }
+        decrypted.clear();
+        match filter.apply(line.trim(), &mut decrypted) {
+            Ok(found) => {
+                tally.plain += usize::from(found == Found::NoEnvelope);
+                out.write_all(&decrypted).map_err(Stop::Output)?;
+            }
+            Err(error) => {
+                tally.failed += 1;
+                output::to_stderr(&format!("{input}, line {number}: {error}\n"));
+            }
+        }
+    }
+    out.flush().map_err(Stop::Output)
+}

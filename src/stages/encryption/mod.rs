@@ -1,0 +1,249 @@
+//! The last stage: replaces a body by an encrypted envelope (docs/reference/encrypted-envelope.md).
+//! The first rule that matches the subject applies. Also opens envelopes, for the commands.
+//!
+//! Every primitive comes from a library. No error quotes a body or a key.
+
+mod data_key;
+mod keys;
+mod nats_sinks;
+mod open;
+mod sealed;
+mod settings;
+
+use bytes::Bytes;
+
+pub use self::keys::EncryptionKeyError;
+pub(crate) use self::keys::{NewKey, PrivateKey};
+pub(crate) use self::open::{DecryptError, Decryptor, MessageName, is_envelope};
+pub use self::settings::EncryptionSettings;
+pub(crate) use self::settings::EncryptionTable;
+
+use self::data_key::DataKeys;
+use self::keys::{PublicKey, SharedKey};
+use self::nats_sinks::SharedKeySealer;
+use self::settings::Method;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::base::subject::SubjectPattern;
+use crate::delivery::{Effect, Rejection};
+use crate::message::envelope::{Body, Envelope, Headers};
+use crate::message::record::Content;
+
+/// Why the rules of encryption cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EncryptionError {
+    /// A key of a rule.
+    #[error("the key {key_id} of encryption.rules[{rule}] cannot be used")]
+    #[non_exhaustive]
+    Key {
+        /// The index of the rule.
+        rule: usize,
+        /// The id of the key.
+        key_id: String,
+        /// What is wrong with it.
+        source: EncryptionKeyError,
+    },
+    /// A reload has brought a rule whose bodies the running sink needs in plain text.
+    #[error(
+        "the running sink reads bodies for {0}, which encryption would hide from it; a change of the sink needs a restart"
+    )]
+    SinkReadsBody(String),
+}
+
+/// The random generator or a cipher has failed.
+#[derive(Clone, Copy, Debug)]
+struct CipherFailure;
+
+impl From<aws_lc_rs::error::Unspecified> for CipherFailure {
+    fn from(_: aws_lc_rs::error::Unspecified) -> Self {
+        Self
+    }
+}
+
+/// The rules, with their keys.
+#[derive(Debug)]
+pub(super) struct Encryption {
+    rules: Vec<Rule>,
+    signature_headers: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Rule {
+    subject: SubjectPattern,
+    /// `None`: the rule exempts its subjects.
+    sealer: Option<Sealer>,
+}
+
+#[derive(Debug)]
+enum Sealer {
+    Jetsink(DataKeys),
+    NatsSinks(SharedKeySealer),
+}
+
+impl Encryption {
+    /// Reads the keys.
+    pub(super) fn open(settings: EncryptionSettings) -> Result<Self, EncryptionError> {
+        let mut rules = Vec::with_capacity(settings.rules.len());
+        for (index, rule) in settings.rules.into_iter().enumerate() {
+            let sealer = rule
+                .method
+                .map(|method| Sealer::open(index, method, settings.has_dummy_keys));
+            rules.push(Rule {
+                subject: rule.subject,
+                sealer: sealer.transpose()?,
+            });
+        }
+        Ok(Self {
+            rules,
+            signature_headers: settings.signature_headers,
+        })
+    }
+
+    pub(super) const fn is_off(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.sealers().next().is_some()
+    }
+
+    /// Encrypts what the transform has made of a message.
+    pub(super) fn apply(
+        &self,
+        envelope: &Envelope,
+        transformed: Effect,
+    ) -> Result<Effect, Box<Rejection>> {
+        let Some(sealer) = self.sealer_for(&envelope.subject) else {
+            return Ok(transformed);
+        };
+        let mut content = match transformed {
+            Effect::Changed(content) => content,
+            Effect::Unchanged if !envelope.payload.is_empty() => Box::new(Content::untransformed()),
+            Effect::Unchanged | Effect::Skipped => return Ok(transformed),
+        };
+        self.seal(sealer, envelope, &mut content)?;
+        Ok(Effect::Changed(content))
+    }
+
+    /// See [`Gate::encrypt`](crate::delivery::Gate::encrypt).
+    pub(super) fn encrypt(&self, envelope: &Envelope) -> Result<Option<Content>, Box<Rejection>> {
+        let mut content = Content::untransformed();
+        // A lost message has no subject to go by, so any rule may have covered it.
+        if envelope.body == Body::Lost && envelope.subject.is_empty() {
+            return Ok(self.has_keys().then_some(content));
+        }
+        let Some(sealer) = self.sealer_for(&envelope.subject) else {
+            return Ok(None);
+        };
+        self.seal(sealer, envelope, &mut content)?;
+        Ok(Some(content))
+    }
+
+    /// Drops the data keys. The next message gets a new one.
+    pub(super) fn forget_data_keys(&self) {
+        for sealer in self.sealers() {
+            match sealer {
+                Sealer::Jetsink(keys) => keys.forget(),
+                Sealer::NatsSinks(_) => {}
+            }
+        }
+    }
+
+    fn sealers(&self) -> impl Iterator<Item = &Sealer> {
+        self.rules.iter().filter_map(|rule| rule.sealer.as_ref())
+    }
+
+    fn sealer_for(&self, subject: &str) -> Option<&Sealer> {
+        let mut rules = self.rules.iter();
+        let rule = rules.find(|rule| rule.subject.matches(subject))?;
+        rule.sealer.as_ref()
+    }
+
+    fn seal(
+        &self,
+        sealer: &Sealer,
+        envelope: &Envelope,
+        content: &mut Content,
+    ) -> Result<(), Box<Rejection>> {
+        let body = content.payload.as_ref().unwrap_or(&envelope.payload);
+        // An empty body has nothing to hide, and tells tables and MQTT brokers to delete.
+        if body.is_empty() {
+            return Ok(());
+        }
+        let sealed = match sealer {
+            Sealer::Jetsink(keys) => sealed::seal(keys, envelope, body),
+            Sealer::NatsSinks(key) => key.seal(body),
+        };
+        let sealed = sealed.map_err(|CipherFailure| failed())?;
+        content.payload = Some(Bytes::from(sealed.into_boxed_slice()));
+        content.is_json = true;
+        content.is_encrypted = true;
+        let headers = content.headers.as_ref().unwrap_or(&envelope.headers);
+        if let Some(unsigned) = self.without_signature(headers) {
+            content.headers = Some(unsigned);
+        }
+        Ok(())
+    }
+
+    /// Like a hash, a signature would confirm a guess of the body. `None` if there is none.
+    fn without_signature(&self, headers: &Headers) -> Option<Headers> {
+        let is_signature = |name: &str| {
+            let mut names = self.signature_headers.iter();
+            names.any(|signature| signature.eq_ignore_ascii_case(name))
+        };
+        if !headers.iter().any(|(name, _)| is_signature(name)) {
+            return None;
+        }
+        let mut unsigned = Headers::new();
+        for (name, value) in headers.iter().filter(|(name, _)| !is_signature(name)) {
+            unsigned.append(name, value.clone());
+        }
+        Some(unsigned)
+    }
+}
+
+impl Sealer {
+    fn open(rule: usize, method: Method, has_dummy_keys: bool) -> Result<Self, EncryptionError> {
+        let unusable = |key_id: &str, source| EncryptionError::Key {
+            rule,
+            key_id: key_id.to_owned(),
+            source,
+        };
+        match method {
+            Method::Jetsink(recipients) => {
+                let mut keys = Vec::with_capacity(recipients.len());
+                for recipient in recipients {
+                    let key = if has_dummy_keys {
+                        PublicKey::dummy()
+                    } else {
+                        PublicKey::read(&recipient.source)
+                    };
+                    let key = key.map_err(|error| unusable(&recipient.key_id, error))?;
+                    keys.push((recipient.key_id, key));
+                }
+                Ok(Self::Jetsink(DataKeys::new(keys)))
+            }
+            Method::NatsSinks(shared) => {
+                let key = if has_dummy_keys {
+                    SharedKey::generate().map_err(EncryptionKeyError::from)
+                } else {
+                    SharedKey::read(&shared.source)
+                };
+                key.and_then(|key| Ok(SharedKeySealer::new(&shared.key_id, &key)?))
+                    .map(Self::NatsSinks)
+                    .map_err(|error| unusable(&shared.key_id, error))
+            }
+        }
+    }
+}
+
+#[cold]
+fn failed() -> Box<Rejection> {
+    Box::new(Rejection {
+        stage: Stage::Transform,
+        reason: ReasonCode::EncryptionFailed,
+        error_type: ErrorType::Transform,
+        detail: "the random generator or the cipher has failed".into(),
+        quote: None,
+    })
+}

@@ -1,0 +1,165 @@
+//! Opens envelopes of both formats with the keys that an operator has named.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use aws_lc_rs::aead::LessSafeKey;
+use parking_lot::Mutex;
+
+use super::keys::PrivateKey;
+use super::nats_sinks;
+use super::sealed::{self, Sealed, decoded};
+use crate::base::clock::Timestamp;
+use crate::base::json;
+use crate::stages::policy::encrypted;
+
+/// Neighbouring records share their data key, and unwrapping one costs as much as 100 bodies.
+const MAX_CACHED_KEYS: usize = 1024;
+/// How much of a text of an envelope an error shows.
+const MAX_SHOWN_CHARACTERS: usize = 300;
+
+/// Why an envelope does not open.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DecryptError {
+    #[error("the envelope is malformed: {0}")]
+    Malformed(&'static str),
+    #[error("the envelope has version {0}; use a newer jetsink")]
+    Newer(u64),
+    #[error("no given key opens the envelope: it needs the key {0}, or it was changed")]
+    NoKey(String),
+    #[error("the envelope was changed after it was written")]
+    Changed,
+    #[error("the envelope belongs to another message, {0}")]
+    Moved(String),
+}
+
+/// What a record says about its message. An envelope must agree with each part that is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MessageName {
+    pub(crate) stream: Option<String>,
+    pub(crate) sequence: Option<u64>,
+    /// A range, since a database may have rounded the time.
+    pub(crate) stored_at: Option<RangeInclusive<Timestamp>>,
+}
+
+impl MessageName {
+    fn agrees_with(&self, of: &str) -> bool {
+        let mut parts = of.rsplitn(3, '.');
+        let stored_at = parts.next().and_then(|part| part.parse().ok());
+        let sequence = parts.next().and_then(|part| part.parse::<u64>().ok());
+        let (Some(stored_at), Some(sequence), Some(stream)) = (stored_at, sequence, parts.next())
+        else {
+            return false;
+        };
+        self.stream.as_ref().is_none_or(|known| known == stream)
+            && self.sequence.is_none_or(|known| known == sequence)
+            && (self.stored_at.as_ref()).is_none_or(|known| known.contains(&Timestamp(stored_at)))
+    }
+}
+
+/// Whether this JSON value claims to be an envelope.
+pub(crate) fn is_envelope(value: &str) -> bool {
+    [sealed::FIELD, encrypted::FIELD]
+        .into_iter()
+        .any(|name| json::field(value, name).is_some())
+}
+
+/// Private and shared keys.
+#[derive(Default)]
+pub(crate) struct Decryptor {
+    /// A key without an id is tried for every id.
+    keys: Vec<(Option<String>, PrivateKey)>,
+    /// By key id and wrapped key.
+    data_keys: Mutex<HashMap<(String, String), Arc<LessSafeKey>>>,
+}
+
+impl Decryptor {
+    pub(crate) fn add(&mut self, key_id: Option<String>, key: PrivateKey) {
+        self.keys.push((key_id, key));
+    }
+
+    pub(crate) const fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    /// The body in an envelope, which must belong to one of the messages `names`. An envelope of
+    /// nats-sinks does not say which message it belongs to.
+    pub(crate) fn open(
+        &self,
+        envelope: &[u8],
+        names: &[MessageName],
+    ) -> Result<Vec<u8>, DecryptError> {
+        let fields = json::strict(envelope).and_then(json::fields);
+        match fields.as_deref() {
+            Some([(name, fields)]) if name == sealed::FIELD => self.open_sealed(fields, names),
+            Some([(name, fields)]) if name == encrypted::FIELD => self.open_nats_sinks(fields),
+            Some(_) | None => Err(DecryptError::Malformed(
+                "it is not an object with one field of a known name",
+            )),
+        }
+    }
+
+    fn open_sealed(&self, fields: &str, names: &[MessageName]) -> Result<Vec<u8>, DecryptError> {
+        let sealed = Sealed::parse(fields)?;
+        let body = sealed.open(&*self.data_key(&sealed)?)?;
+        if names.iter().any(|name| name.agrees_with(&sealed.of)) {
+            Ok(body)
+        } else {
+            Err(DecryptError::Moved(shown(&sealed.of)))
+        }
+    }
+
+    fn data_key(&self, sealed: &Sealed) -> Result<Arc<LessSafeKey>, DecryptError> {
+        let entries: Vec<_> = sealed.keys.clone().into_iter().collect();
+        let mut cache = self.data_keys.lock();
+        if let Some(key) = entries.iter().find_map(|entry| cache.get(entry)) {
+            return Ok(Arc::clone(key));
+        }
+        for (key_id, wrapped) in entries {
+            // One damaged entry must not lock out the other recipients.
+            let bytes = decoded(&wrapped).unwrap_or_default();
+            let key = self
+                .keys_for(&key_id)
+                .find_map(|key| key.unwrap_key(&key_id, &bytes)?.gcm().ok());
+            if let Some(key) = key.map(Arc::new) {
+                if cache.len() >= MAX_CACHED_KEYS {
+                    cache.clear();
+                }
+                cache.insert((key_id, wrapped), Arc::clone(&key));
+                return Ok(key);
+            }
+        }
+        let key_ids: Vec<_> = sealed.keys.keys().map(String::as_str).collect();
+        Err(DecryptError::NoKey(shown(&key_ids.join(" or "))))
+    }
+
+    fn open_nats_sinks(&self, fields: &str) -> Result<Vec<u8>, DecryptError> {
+        let envelope = encrypted::Encryption::parse(fields).map_err(DecryptError::Malformed)?;
+        let keys = self.keys_for(&envelope.key_id).filter_map(|key| match key {
+            PrivateKey::Shared(key) => Some(key),
+            PrivateKey::X25519(_) => None,
+        });
+        nats_sinks::open(&envelope, keys)?
+            .ok_or_else(|| DecryptError::NoKey(shown(&envelope.key_id)))
+    }
+
+    fn keys_for<'a>(&'a self, key_id: &'a str) -> impl Iterator<Item = &'a PrivateKey> {
+        let keys = self.keys.iter();
+        keys.filter(move |(id, _)| id.as_ref().is_none_or(|id| id == key_id))
+            .map(|(_, key)| key)
+    }
+}
+
+impl fmt::Debug for Decryptor {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Decryptor").finish_non_exhaustive()
+    }
+}
+
+/// Anybody can write an envelope, so its texts are cut and escaped.
+fn shown(text: &str) -> String {
+    let characters = text.chars().take(MAX_SHOWN_CHARACTERS);
+    characters.flat_map(char::escape_debug).collect()
+}

@@ -1,0 +1,300 @@
+//! The settings of encryption (`[encryption]`).
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::base::secret::SecretSource;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::Checks;
+use crate::base::value::secret::secret_setting;
+use crate::stages::authenticity::AuthenticityHeaders;
+use crate::stages::settings::refuse_unreachable;
+
+/// Each recipient makes every envelope about 125 bytes longer.
+const MAX_RECIPIENTS: usize = 16;
+const MAX_KEY_ID_BYTES: usize = 128;
+
+secret_setting! { PublicKeySetting, "the public key, X25519 in PEM": "public_key_file", "public_key_env", "public_key_credential" }
+secret_setting! { SharedKeySetting, "the shared key of the format `nats-sinks`, 32 bytes in base64": "key_file", "key_env", "key_credential" }
+
+/// Rules that encrypt bodies.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct EncryptionTable {
+    /// The first rule that matches the subject applies; without one the body is stored in plain
+    /// text. Keys are read at startup and on SIGHUP.
+    #[schemars(extend("default" = []))]
+    rules: Vec<RuleTable>,
+}
+
+/// How the bodies of some subjects are encrypted.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "EncryptionRule")]
+struct RuleTable {
+    /// The subject pattern of the rule; `>` is every subject.
+    subject: SubjectPattern,
+    /// `false` exempts the subjects from later rules.
+    enabled: bool,
+    /// `jetsink` encrypts for public keys. `nats-sinks` writes the envelope of that program, with a
+    /// shared key. See docs/reference/encrypted-envelope.md.
+    format: EnvelopeFormat,
+    /// For the format `jetsink`: the public keys. The private key of any one of them decrypts.
+    #[schemars(extend("default" = []))]
+    recipients: Vec<RecipientTable>,
+    /// For the format `nats-sinks`: the id of the key in envelopes. Example: `"orders-1"`.
+    key_id: Option<String>,
+    #[serde(flatten)]
+    key: SharedKeySetting,
+}
+
+impl Default for RuleTable {
+    fn default() -> Self {
+        Self {
+            subject: SubjectPattern::everything(),
+            enabled: true,
+            format: EnvelopeFormat::default(),
+            recipients: Vec::new(),
+            key_id: None,
+            key: SharedKeySetting::default(),
+        }
+    }
+}
+
+/// The format of an envelope.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum EnvelopeFormat {
+    /// For public keys, bound to its message.
+    #[default]
+    Jetsink,
+    /// For readers that use nats-sinks.
+    NatsSinks,
+}
+
+/// Somebody who can decrypt.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default)]
+struct RecipientTable {
+    /// The id of the key in envelopes. Required. Example: `"archive-2027"`.
+    key_id: Option<String>,
+    #[serde(flatten)]
+    public_key: PublicKeySetting,
+}
+
+/// The checked rules of `[encryption]`. The default has none; others come from the configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EncryptionSettings {
+    pub(super) rules: Vec<RuleSettings>,
+    /// The headers that an encrypted message loses.
+    pub(super) signature_headers: Vec<String>,
+    pub(super) has_dummy_keys: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RuleSettings {
+    pub(super) subject: SubjectPattern,
+    /// `None`: the rule exempts its subjects.
+    pub(super) method: Option<Method>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Jetsink(Vec<NamedKey>),
+    NatsSinks(NamedKey),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NamedKey {
+    pub(super) key_id: String,
+    pub(super) source: SecretSource,
+}
+
+impl EncryptionTable {
+    /// Checks the values, and gives the settings.
+    pub(crate) fn read(
+        &self,
+        signature: &AuthenticityHeaders,
+        checks: &mut Checks<'_>,
+    ) -> EncryptionSettings {
+        if self.rules.is_empty() {
+            return EncryptionSettings::default();
+        }
+        let subjects = self.rules.iter().map(|rule| &rule.subject);
+        refuse_unreachable(subjects, "put narrow subjects first", checks);
+        let rules = self.rules.iter().enumerate();
+        let rules = rules.map(|(index, rule)| RuleSettings {
+            subject: rule.subject.clone(),
+            method: rule.method(&format!("rules[{index}]"), checks),
+        });
+        EncryptionSettings {
+            rules: rules.collect(),
+            signature_headers: signature.names(),
+            has_dummy_keys: false,
+        }
+    }
+}
+
+impl RuleTable {
+    /// `None` for an exemption, and after a mistake.
+    fn method(&self, rule: &str, checks: &mut Checks<'_>) -> Option<Method> {
+        if !self.enabled {
+            return None;
+        }
+        match self.format {
+            EnvelopeFormat::Jetsink => self.recipients(rule, checks).map(Method::Jetsink),
+            EnvelopeFormat::NatsSinks => {
+                checks.require(
+                    self.recipients.is_empty(),
+                    &[&format!("{rule}.recipients")],
+                    "has public keys, but the format nats-sinks has one shared key",
+                    "remove format, or write key_id and key_file instead",
+                );
+                let key_id = key_id(self.key_id.as_deref(), rule, checks);
+                let source = self.key.source();
+                if source.is_none() {
+                    let remedy = "jetsink keygen --algorithm aes-256-gcm makes a key";
+                    checks.missing(&format!("{rule}.key_file"), remedy);
+                }
+                Some(Method::NatsSinks(NamedKey {
+                    key_id: key_id?,
+                    source: source?,
+                }))
+            }
+        }
+    }
+
+    fn recipients(&self, rule: &str, checks: &mut Checks<'_>) -> Option<Vec<NamedKey>> {
+        const KEYGEN: &str =
+            "jetsink keygen --algorithm x25519 makes a key pair, and shows the rule";
+        if self.key_id.is_some() || self.key.source().is_some() {
+            let keys = ["key_id", "key_file", "key_env", "key_credential"];
+            let keys = keys.map(|key| format!("{rule}.{key}"));
+            checks.refuse_together(
+                &keys.each_ref().map(String::as_str),
+                "belongs to a shared key, but the format jetsink encrypts for public keys",
+                "write recipients = [{ key_id = …, public_key_file = … }], or format = \"nats-sinks\"",
+            );
+            return None;
+        }
+        let list = format!("{rule}.recipients");
+        if self.recipients.is_empty() {
+            checks.missing(&list, KEYGEN);
+        }
+        checks.require(
+            self.recipients.len() <= MAX_RECIPIENTS,
+            &[&list],
+            &format!("has more than {MAX_RECIPIENTS} keys, and each is in every envelope"),
+            "let readers share a key",
+        );
+        let mut keys: Vec<NamedKey> = Vec::new();
+        for (index, recipient) in self.recipients.iter().enumerate() {
+            let table = format!("{list}[{index}]");
+            let key_id = key_id(recipient.key_id.as_deref(), &table, checks);
+            let Some(source) = recipient.public_key.source() else {
+                checks.missing(&format!("{table}.public_key_file"), KEYGEN);
+                continue;
+            };
+            checks.require(
+                keys.iter().all(|key| Some(&key.key_id) != key_id.as_ref()),
+                &[&format!("{table}.key_id")],
+                "is the id of an earlier recipient too",
+                "give each key an id of its own",
+            );
+            keys.extend(key_id.map(|key_id| NamedKey { key_id, source }));
+        }
+        Some(keys)
+    }
+}
+
+fn key_id(written: Option<&str>, table: &str, checks: &mut Checks<'_>) -> Option<String> {
+    let key = format!("{table}.key_id");
+    let Some(key_id) = written else {
+        checks.missing(&key, "write a name that tells readers which key they need");
+        return None;
+    };
+    checks.require(
+        (1..=MAX_KEY_ID_BYTES).contains(&key_id.len())
+            && key_id.trim() == key_id
+            && !key_id.contains(char::is_control),
+        &[&key],
+        &format!(
+            "is empty, longer than {MAX_KEY_ID_BYTES} bytes, or has control characters or white space at an end"
+        ),
+        "write a name such as \"archive-2027\"",
+    );
+    Some(key_id.to_owned())
+}
+
+impl EncryptionSettings {
+    pub(crate) const fn is_off(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// For commands that only predict what a sink gets: no key is read, and the envelopes are for
+    /// random keys that nobody has.
+    pub(crate) const fn use_dummy_keys(&mut self) {
+        self.has_dummy_keys = true;
+    }
+
+    /// The ids of the keys, each once, in the order of the rules.
+    pub(crate) fn key_ids(&self) -> Vec<&str> {
+        let mut ids = Vec::new();
+        for id in self.rules.iter().flat_map(RuleSettings::key_ids) {
+            if !ids.contains(&id) {
+                ids.push(id);
+            }
+        }
+        ids
+    }
+
+    /// The index, the pattern and the key ids of the rule for a subject. An exemption has no keys.
+    pub(crate) fn rule_for(&self, subject: &str) -> Option<(usize, &SubjectPattern, Vec<&str>)> {
+        let mut rules = self.rules.iter().enumerate();
+        let (index, rule) = rules.find(|(_, rule)| rule.subject.matches(subject))?;
+        Some((index, &rule.subject, rule.key_ids().collect()))
+    }
+
+    /// The index of a rule that can encrypt messages of a durable with these filters.
+    pub(crate) fn rule_within(&self, filters: &[String]) -> Option<usize> {
+        patterns(filters).iter().find_map(|filter| {
+            let rules = self.rules.iter().enumerate();
+            let mut reached =
+                rules.take_while(|(_, rule)| rule.method.is_some() || !rule.subject.covers(filter));
+            reached
+                .find(|(_, rule)| rule.method.is_some() && rule.subject.overlaps(filter))
+                .map(|(index, _)| index)
+        })
+    }
+
+    /// Whether every message of a durable with these filters is encrypted.
+    pub(crate) fn covers_all(&self, filters: &[String]) -> bool {
+        patterns(filters).iter().all(|filter| {
+            self.rules
+                .iter()
+                .take_while(|rule| rule.method.is_some() || !rule.subject.overlaps(filter))
+                .any(|rule| rule.subject.covers(filter))
+        })
+    }
+}
+
+impl RuleSettings {
+    fn key_ids(&self) -> impl Iterator<Item = &str> {
+        let keys: &[NamedKey] = match &self.method {
+            Some(Method::Jetsink(recipients)) => recipients,
+            Some(Method::NatsSinks(key)) => std::slice::from_ref(key),
+            None => &[],
+        };
+        keys.iter().map(|key| key.key_id.as_str())
+    }
+}
+
+/// A durable without filters gets every subject.
+fn patterns(filters: &[String]) -> Vec<SubjectPattern> {
+    if filters.is_empty() {
+        return vec![SubjectPattern::everything()];
+    }
+    let patterns = filters.iter().map(|filter| SubjectPattern::parse(filter));
+    patterns.filter_map(Result::ok).collect()
+}

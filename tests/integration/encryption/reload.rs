@@ -1,0 +1,110 @@
+//! SIGHUP with rules of encryption.
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use rustix::process::Signal;
+
+use super::{Keys, assert_hidden, body, json};
+use crate::harness::{Daemon, Endpoint, Rig, RigPlan, SOON, Settings, eventually};
+
+fn to_endpoint(rig: &Rig, url: &str) -> Settings {
+    let mut settings = rig.settings_for_small();
+    settings
+        .unset("sink")
+        .unset("delivery.max_attempts")
+        .unset("delivery.crash_limit")
+        .set("sink.type", "http")
+        .set("sink.http.url", url)
+        .set("sink.http.batch", "none");
+    settings
+}
+
+async fn reload(daemon: &Daemon, settings: &Settings, logged: &str) {
+    daemon.configure(settings);
+    daemon.signal(Signal::HUP);
+    daemon.logs(logged).await;
+}
+
+#[tokio::test]
+async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
+    let (rig, keys) = (RigPlan::patient().start().await, Keys::new().await);
+    let endpoint = Endpoint::start();
+    endpoint.answer(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
+    let plain = to_endpoint(&rig, &endpoint.url());
+    let mut daemon = Daemon::start(&plain, &[]);
+    daemon.ready().await;
+    let letters = rig.client.stream_info("DLQ").await["config"].clone();
+    rig.client.api("STREAM.DELETE.DLQ", &json("{}")).await;
+    rig.client.publish("src.a", body(1)).await;
+    rig.client.publish("src.a", body(2).repeat(100)).await;
+    daemon.logs("503").await;
+    daemon
+        .not_ready_because("dead_letter_unavailable", SOON)
+        .await;
+
+    reload(
+        &daemon,
+        &keys.encrypting(&plain, &["a"]),
+        r#"key_ids=["a"]"#,
+    )
+    .await;
+    // A request that began before the reload must not be the one that is accepted.
+    endpoint.answer(
+        |request| match String::from_utf8_lossy(&request.body).contains("CANARY") {
+            true => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            false => StatusCode::OK.into_response(),
+        },
+    );
+    rig.client.create_stream(&letters).await;
+    rig.drained(SOON).await;
+    let letter = rig.client.messages("DLQ").await.remove(0);
+    assert_hidden("the dead letter", &letter.payload);
+    let first = endpoint.accepted().remove(0).body;
+    assert_eq!(
+        keys.decrypt("--key a.key --raw", first).await.fine().text(),
+        body(1)
+    );
+
+    let missing = keys.encrypting(&plain, &["missing"]);
+    reload(&daemon, &missing, "everything stays as it was").await;
+    reload(
+        &daemon,
+        &keys.encrypting(&plain, &["b"]),
+        r#"key_ids=["b"]"#,
+    )
+    .await;
+    rig.client.publish("src.a", body(3)).await;
+    let second = eventually(SOON, "the next message is stored", async || {
+        let requests = endpoint.accepted();
+        requests
+            .get(1)
+            .map(|request| request.body.clone())
+            .ok_or_else(|| daemon.log())
+    })
+    .await;
+    let with_old_key = keys.decrypt("--key a.key", &second).await;
+    assert!(
+        with_old_key
+            .err
+            .contains("line 1: no given key opens the envelope: it needs the key b")
+    );
+    let with_both = keys.decrypt("--key a.key --key b.key --raw", second).await;
+    assert_eq!(with_both.fine().text(), body(3));
+    reload(&daemon, &plain, "bodies are now stored in plain text").await;
+}
+
+#[tokio::test]
+async fn a_rule_is_refused_while_the_running_sink_reads_bodies() {
+    let (rig, keys) = (Rig::start().await, Keys::new().await);
+    let endpoint = Endpoint::start();
+    let by_body = to_endpoint(&rig, &format!("{}/{{payload.n}}", endpoint.url()));
+    let mut daemon = Daemon::start(&by_body, &[]);
+    daemon.ready().await;
+    let fixed = keys.encrypting(&to_endpoint(&rig, &endpoint.url()), &["a"]);
+    reload(
+        &daemon,
+        &fixed,
+        "the running sink reads bodies for sink.http.url",
+    )
+    .await;
+}
