@@ -25,6 +25,11 @@ use crate::transforms::{self, ProtobufOrders};
 /// Unacknowledged messages that the durable allows: more than any contestant has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;
 
+/// Nobody has its private key.
+const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----
+MCowBQYDK2VuAyEAzh1URQvPtZkLZML33q0m1ezZZhYj1lwswtTiL2ZTBwA=
+-----END PUBLIC KEY-----";
+
 /// The program that writes the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contestant {
@@ -47,6 +52,8 @@ pub(crate) enum Contestant {
     Filter,
     /// The same, with one field masked and one added.
     FilterMaskSet,
+    /// Whole records, with bodies that are encrypted for one public key.
+    Encrypted,
     /// Whole records of Protobuf messages, stored as they came.
     ProtobufRaw,
     /// The same messages, decoded to JSON.
@@ -68,6 +75,7 @@ impl Contestant {
         Self::Cumulative,
         Self::Filter,
         Self::FilterMaskSet,
+        Self::Encrypted,
         Self::ProtobufRaw,
         Self::Protobuf,
     ];
@@ -87,14 +95,15 @@ impl Contestant {
             Self::Cumulative => "cumulative",
             Self::Filter => "filter",
             Self::FilterMaskSet => "filter-mask-set",
+            Self::Encrypted => "encrypted",
             Self::ProtobufRaw => "protobuf-raw",
             Self::Protobuf => "protobuf",
         }
     }
 
-    /// The same pipeline without its transform; `None` if it has none.
+    /// The same pipeline without its transform or encryption; `None` if it has neither.
     pub(crate) const fn without_transform(self) -> Option<Self> {
-        if matches!(self, Self::Filter | Self::FilterMaskSet) {
+        if matches!(self, Self::Filter | Self::FilterMaskSet | Self::Encrypted) {
             Some(Self::Full)
         } else if matches!(self, Self::Protobuf) {
             Some(Self::ProtobufRaw)
@@ -351,6 +360,10 @@ impl Track {
             ),
             Contestant::Filter => transforms::FILTER.to_owned(),
             Contestant::FilterMaskSet => [transforms::FILTER, transforms::MASK_AND_SET].concat(),
+            Contestant::Encrypted => format!(
+                "[[encryption.rules]]\nrecipients = [{{ key_id = \"bench\", public_key_file = {:?} }}]",
+                file("bench.pub", PUBLIC_KEY)
+            ),
             Contestant::Protobuf => {
                 transforms::decode_rule(&file("order.proto", transforms::PROTO))
             }
