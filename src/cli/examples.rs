@@ -97,6 +97,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink dlq show", &[
         ("One dead letter", "jetsink dlq show 17"),
         ("Only its body", "jetsink dlq show 17 --raw > body.json"),
+        ("One that is encrypted", "jetsink dlq show 17 --key-file archive.key"),
     ]),
     ("jetsink dlq redrive", &[
         ("See what would be published", "jetsink dlq redrive --reason sink_refused --dry-run"),

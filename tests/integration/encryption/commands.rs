@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
 use super::{Keys, assert_hidden, body, json, visible_content};
-use crate::harness::{Daemon, Rig, SOON, Settings, skipped};
+use crate::harness::{Daemon, Rig, SOON, Settings};
 
 const GUIDE: &str = include_str!("../../../docs/guides/encryption.md");
 /// Envelopes that nats-sinks 0.4.3 (https://pypi.org/project/nats-sinks/) has made with test keys,
@@ -178,12 +178,8 @@ async fn rules_choose_the_format_and_decrypt_names_each_line_that_does_not_open(
 
 #[tokio::test]
 async fn the_reader_of_the_guide_opens_records() {
-    let has_module = Command::new("python3")
-        .args(["-c", "import cryptography.hazmat.primitives.hpke"])
-        .output();
-    if !has_module.is_ok_and(|output| output.status.success()) {
-        return skipped("python3 lacks the package cryptography with its module hpke");
-    }
+    // tests/tools.sh installs the package `cryptography` along with moto.
+    let packages = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools/moto-files");
     let keys = Keys::new().await;
     let messages: [(&str, &[u8]); 2] = [("src.a", b"{\"n\":1}"), ("src.a", b"\xff")];
     keys.write(
@@ -195,6 +191,7 @@ async fn the_reader_of_the_guide_opens_records() {
     let (_, reader) = GUIDE.split_once("```python\n").unwrap();
     keys.write("reader.py", reader.split_once("```").unwrap().0);
     let output = Command::new("python3")
+        .env("PYTHONPATH", packages)
         .args([&keys.path("reader.py"), "b", &keys.path("b.key")])
         .stdin(File::open(keys.path("records")).unwrap())
         .output()
