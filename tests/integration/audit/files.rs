@@ -60,7 +60,7 @@ async fn a_repair_of_files_needs_a_yes_and_a_stopped_daemon() {
     edit_records(&rig.sink(), &[2], &[]);
     // A torn last line is no record. It deserves a warning only in a closed file.
     let segment = files_below(&rig.sink()).remove(0);
-    let text = fs::read_to_string(&segment).unwrap();
+    let text = fs::read(&segment).unwrap();
     fs::remove_file(&segment).unwrap();
     fs::write(rig.sink().join("old.ndjson"), &text[..text.len() - 5]).unwrap();
     let torn = rig.sink().join("torn.ndjson.open");

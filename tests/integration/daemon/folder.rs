@@ -71,7 +71,7 @@ impl<'a> Folder<'a> {
                 let stored = stored(&self.sink(durable));
                 (stored == expected)
                     .then_some(())
-                    .ok_or(format!("{stored:?}"))
+                    .ok_or_else(|| format!("{stored:?}"))
             },
         )
         .await;
@@ -232,7 +232,9 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
             .metrics()
             .await?
             .sum("jetsink_reloads_total", &labels);
-        (reloads == 1.0).then_some(()).ok_or(reloads.to_string())
+        (reloads == 1.0)
+            .then_some(())
+            .ok_or_else(|| reloads.to_string())
     })
     .await;
     let metrics = daemon.metrics().await.unwrap();
@@ -306,7 +308,7 @@ async fn a_pipeline_that_hangs_blocks_neither_the_others_nor_the_stop() {
         let has_one_stored = sinks.contains(&published) && sinks.contains(&Vec::new());
         (is_ready && has_one_stored)
             .then_some(())
-            .ok_or(format!("{sinks:?} {told:?}"))
+            .ok_or_else(|| format!("{sinks:?} {told:?}"))
     })
     .await;
     daemon.signal(Signal::TERM);

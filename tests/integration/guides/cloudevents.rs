@@ -1,5 +1,7 @@
 //! Runs the examples of docs/guides/cloudevents.md.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
 use super::blocks;
@@ -27,6 +29,15 @@ fn events() -> [Value; 5] {
     });
     let without_id = json!({ "source": "/shop", "type": "com.example.order.placed", "data": {} });
     [placed.clone(), without_time, other_type, placed, without_id]
+}
+
+fn rows(path: &Path) -> Vec<String> {
+    let database = rusqlite::Connection::open(path).unwrap();
+    let sql =
+        "SELECT concat_ws(' ', source, id, type, datetime(time), data) FROM events ORDER BY 1";
+    let mut query = database.prepare(sql).unwrap();
+    let rows = query.query_map([], |row| row.get(0)).unwrap();
+    rows.map(Result::unwrap).collect()
 }
 
 async fn events_become_rows(mode: Mode) {
@@ -71,14 +82,8 @@ async fn events_become_rows(mode: Mode) {
     rig.settled("EVENTS", "events-table", SOON).await;
     daemon.stop().await;
 
-    let database = rusqlite::Connection::open(path).unwrap();
-    let sql =
-        "SELECT concat_ws(' ', source, id, type, datetime(time), data) FROM events ORDER BY 1";
-    let mut query = database.prepare(sql).unwrap();
-    let rows = query.query_map([], |row| row.get(0)).unwrap();
-    let rows: Vec<String> = rows.map(Result::unwrap).collect();
     assert_eq!(
-        rows,
+        rows(&path),
         [
             r#"/shop 1 com.example.order.placed 2026-01-31 12:00:00 {"total":250}"#,
             r#"/till 1 com.example.order.paid {"total":20}"#,

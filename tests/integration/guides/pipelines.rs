@@ -44,7 +44,9 @@ async fn the_recipe_fans_out_to_a_bucket_and_a_webhook_that_is_down_at_first() {
     }
     let commands = blocks(PAGE, "sh")[0].lines();
     let commands = commands.map(|line| line.split('#').next().unwrap().trim());
-    let commands: Vec<_> = commands.map(|line| &line["jetsink ".len()..]).collect();
+    let commands: Vec<_> = commands
+        .map(|line| line.strip_prefix("jetsink ").unwrap())
+        .collect();
     let (run, before) = commands.split_last().unwrap();
     for command in before {
         let (code, out, err) = jetsink(rig.folder(), command);

@@ -51,7 +51,9 @@ fn screen(output: &str) -> String {
         let Some(end) = part.find(|sign: char| sign.is_ascii_alphabetic()) else {
             continue;
         };
-        match (&part[end..=end], part[..end].split_once(';')) {
+        let (parameters, rest) = part.split_at(end);
+        let (command, text) = rest.split_at(1);
+        match (command, parameters.split_once(';')) {
             ("H", Some((to_row, to_column))) => {
                 row = to_row.parse::<usize>().unwrap() - 1;
                 column = to_column.parse::<usize>().unwrap() - 1;
@@ -59,7 +61,7 @@ fn screen(output: &str) -> String {
             ("J", _) => cells = blank.clone(),
             _ => {}
         }
-        for sign in part[end + 1..].chars() {
+        for sign in text.chars() {
             cells[row][column] = sign;
             column += 1;
         }
