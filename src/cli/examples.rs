@@ -191,7 +191,7 @@ mod tests {
                 let words = line
                     .split(' ')
                     .take_while(|word| ![">", "|"].contains(word));
-                let parsed = Cli::try_parse_from(words);
+                let parsed = Cli::try_parse_from(words.map(|word| word.trim_matches('\'')));
                 assert!(
                     line.starts_with(path) && parsed.is_ok(),
                     "{line}: {parsed:?}"

@@ -5,6 +5,15 @@
 //! errors. So [`compile`] checks and rewrites the syntax tree, [`meter`] counts the work, and
 //! [`Failure`] names only the kind of an error. A bare field path never reaches `cel`.
 
+#![cfg_attr(
+    not(any(feature = "clickhouse", feature = "postgres", feature = "sqlite")),
+    expect(
+        dead_code,
+        unused_imports,
+        reason = "only tables evaluate rows and items"
+    )
+)]
+
 mod compile;
 mod error;
 mod functions;
