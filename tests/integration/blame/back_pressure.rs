@@ -54,7 +54,8 @@ async fn a_redrive_through_the_pipeline_passes_a_rate_limit() {
     rig.drained(SOON).await;
     daemon.stop().await;
 
-    let nginx = Nginx::start(&endpoint, "limit_req zone=api burst=10 nodelay;").await;
+    // A busy machine does not reach the rate of the other zone.
+    let nginx = Nginx::start(&endpoint, "limit_req zone=slow burst=2 nodelay;").await;
     let file = rig.folder().join("limited.toml");
     std::fs::write(&file, http_settings(&rig, &nginx.url()).text()).unwrap();
     dlq(

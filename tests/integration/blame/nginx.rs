@@ -36,6 +36,7 @@ impl Nginx {
                  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
                  log_format short '$request_method $status'; access_log access.log short;
                  limit_req_zone $server_port zone=api:1m rate=50r/s; limit_req_status 429;
+                 limit_req_zone $server_port zone=slow:1m rate=10r/s;
                  ssl_certificate tls.pem; ssl_certificate_key tls.pem;
                  server {{ listen 127.0.0.1:{port} {listen}; location / {{ {location} proxy_pass http://127.0.0.1:{}; }} }}
              }}",
