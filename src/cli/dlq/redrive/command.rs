@@ -164,8 +164,8 @@ fn line(letter: &Letter, destination: &Result<Destination, String>, format: Form
         return json_line(json!({
             "sequence": sequence,
             "redrive": destination.is_ok(),
-            "to": sent.and_then(|own| own.subject.as_ref()),
-            "to_stream": sent.and_then(|own| own.stream.as_ref()),
+            "to": sent.and_then(|target| target.subject.as_ref()),
+            "to_stream": sent.and_then(|target| target.stream.as_ref()),
             "from_source_stream": sent.is_some_and(|destination| destination.from_source_stream),
             "kept_because": destination.as_ref().err(),
         }));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use indicatif::{HumanCount, HumanDuration};
 
+use crate::admin::human;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::cli::dlq::letters::Letter;
 use crate::cli::dlq::redrive::Forecast;
@@ -34,8 +35,7 @@ fn cut(text: &str, characters: usize) -> String {
 
 /// `1 dead letter`, `20,000 dead letters`
 pub(super) fn letters(count: u64) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{} dead letter{plural}", HumanCount(count))
+    human::counted(count, "dead letter")
 }
 
 /// `2026-11-30 22:36:27 UTC`
