@@ -17,8 +17,8 @@ use super::listener::{
     Admin, AdminError, Routes, STANDS_STILL, Shown, html, json, metrics_response, plain, start,
 };
 use super::page;
-use super::status::Pipeline;
-use crate::telemetry::{Health, Metrics};
+use super::status::{Pipeline, Status};
+use crate::telemetry::{Health, Metrics, NotReady, Role};
 
 /// The pipelines that the listener shows, by name. Clones share the list.
 #[derive(Clone, Debug, Default)]
@@ -49,13 +49,22 @@ impl Pipelines {
         still.map(|(name, _)| name.clone()).collect()
     }
 
-    fn all(&self) -> BTreeMap<String, Shown> {
+    /// Whether the sink of one of the daemon's home partitions is down.
+    pub(crate) fn is_sink_down_at_home(&self) -> bool {
+        self.0.lock().values().any(|Shown { health, .. }| {
+            let assignment = health.assignment();
+            assignment.is_some_and(|assignment| assignment.role == Role::Home)
+                && health.has_reason(NotReady::SinkDown)
+        })
+    }
+
+    pub(super) fn all(&self) -> BTreeMap<String, Shown> {
         self.0.lock().clone()
     }
 
-    fn status(&self) -> FolderStatus {
+    pub(super) fn statuses(&self) -> BTreeMap<String, Status> {
         let all = self.all().into_iter();
-        FolderStatus::new(all.map(|(name, shown)| (name, shown.status())).collect())
+        all.map(|(name, shown)| (name, shown.status())).collect()
     }
 
     fn respond_for(&self, name: &str, respond: impl FnOnce(&Shown) -> Response) -> Response {
@@ -79,24 +88,38 @@ pub(crate) async fn serve_folder(
     pipelines: Pipelines,
     shutdown: CancellationToken,
 ) -> Result<Admin, AdminError> {
-    let pages = Router::new()
+    let Routes { pages, probes } = routes_of_each(process, pipelines.clone());
+    let overview = Router::new()
         .route("/", get(show_overview))
-        .route("/pipelines/{name}", get(show_page))
         .route("/status", get(show_all_statuses))
+        .with_state(pipelines.clone());
+    let readiness = Router::new()
+        .route("/readyz", get(show_all_readiness))
+        .with_state(pipelines);
+    let routes = Routes {
+        pages: pages.merge(overview),
+        probes: probes.merge(readiness),
+    };
+    start(listen, allowed_hosts, routes, shutdown).await
+}
+
+/// The routes that show one pipeline, or treat all alike.
+pub(super) fn routes_of_each(process: Arc<Metrics>, pipelines: Pipelines) -> Routes {
+    let pages = Router::new()
+        .route("/pipelines/{name}", get(show_page))
         .route("/status/{name}", get(show_status))
         .with_state(pipelines.clone());
     let probes = Router::new()
         .route("/livez", get(show_liveness))
-        .route("/readyz", get(show_all_readiness))
         .route("/readyz/{name}", get(show_readiness))
         .with_state(pipelines.clone())
         .route("/metrics", get(show_metrics))
         .with_state((process, pipelines));
-    start(listen, allowed_hosts, Routes { pages, probes }, shutdown).await
+    Routes { pages, probes }
 }
 
 async fn show_overview(State(pipelines): State<Pipelines>) -> Response {
-    html(page::overview(&pipelines.status().pipelines))
+    html(page::overview(&pipelines.statuses()))
 }
 
 async fn show_page(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
@@ -106,7 +129,7 @@ async fn show_page(State(pipelines): State<Pipelines>, Path(name): Path<String>)
 }
 
 async fn show_all_statuses(State(pipelines): State<Pipelines>) -> Response {
-    json(&pipelines.status())
+    json(&FolderStatus::new(pipelines.statuses()))
 }
 
 async fn show_status(State(pipelines): State<Pipelines>, Path(name): Path<String>) -> Response {
@@ -122,19 +145,30 @@ async fn show_liveness(State(pipelines): State<Pipelines>) -> Response {
     plain(StatusCode::SERVICE_UNAVAILABLE, lines.collect::<String>())
 }
 
-/// The lines of each pipeline's response, after its name.
 async fn show_all_readiness(
     State(pipelines): State<Pipelines>,
     RawQuery(query): RawQuery,
 ) -> Response {
     let all = pipelines.all();
     if all.is_empty() {
-        return plain(StatusCode::SERVICE_UNAVAILABLE, "there is no pipeline\n");
+        return no_pipeline();
     }
+    joint_readiness(all.into_iter(), query.as_deref())
+}
+
+pub(super) fn no_pipeline() -> Response {
+    plain(StatusCode::SERVICE_UNAVAILABLE, "there is no pipeline\n")
+}
+
+/// The lines of each pipeline's response, after its name.
+pub(super) fn joint_readiness(
+    all: impl Iterator<Item = (String, Shown)>,
+    query: Option<&str>,
+) -> Response {
     let mut worst = StatusCode::OK;
     let mut text = String::new();
     for (name, shown) in all {
-        let (status, lines) = shown.readiness(query.as_deref());
+        let (status, lines) = shown.readiness(query);
         worst = worst.max(status);
         text.extend(lines.lines().map(|line| format!("{name}: {line}\n")));
     }

@@ -57,7 +57,7 @@ fn affected(
     pipelines.iter().filter_map(describe).collect()
 }
 
-fn listed(items: &[String]) -> String {
+pub(super) fn listed(items: &[String]) -> String {
     match items.split_at_checked(MOST_NAMED) {
         Some((named, rest)) if !rest.is_empty() => {
             format!("{} and {} more", named.join(", "), rest.len())

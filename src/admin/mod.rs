@@ -3,7 +3,8 @@
 //! It presents what [`telemetry`](crate::telemetry) collects. `listener` serves the routes, behind
 //! the check of `hosts`, and `status` builds the [`Status`], with `counts`. `history` samples the
 //! metrics, and `trends` derives warnings from the samples. `folder_routes` and `folder_status` show
-//! a folder of pipelines. `page` renders HTML; it shares `wording`, `symptom` and `human` with the
+//! a folder of pipelines, `partition_routes` and `partition_status` the partitions.
+//! `page` renders HTML; it shares `wording`, `symptom` and `human` with the
 //! commands `status` and `top`.
 
 mod counts;
@@ -14,6 +15,8 @@ mod hosts;
 pub(crate) mod human;
 mod listener;
 mod page;
+mod partition_routes;
+mod partition_status;
 mod status;
 mod symptom;
 mod trends;
@@ -24,5 +27,7 @@ pub(crate) use folder_routes::{Pipelines, serve_folder};
 pub use folder_status::FolderStatus;
 pub(crate) use listener::serve_pipeline;
 pub use listener::{Admin, AdminError, serve};
+pub(crate) use partition_routes::serve_partitions;
+pub use partition_status::{Fleet, PartitionRole, PartitionedStatus};
 pub use status::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
 pub(crate) use wording::Tone;

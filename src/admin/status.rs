@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::counts::{Rates, Totals};
 use super::history::{EVERY, History, RECENT, Sample, since};
 use super::human;
+use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::telemetry::{Health, Metrics, NotReady, Standing, VERSION};
+use crate::telemetry::{Health, Metrics, NotReady, Role, Standing, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -58,6 +59,9 @@ pub struct Status {
     /// The rates of the last five seconds.
     #[serde(default)]
     pub rates: Rates,
+    /// What the daemon does for this partition, if it is one.
+    #[serde(flatten)]
+    pub partition: Option<PartitionRole>,
 }
 
 /// Why the daemon is not ready, or a warning.
@@ -148,7 +152,7 @@ impl Status {
     /// Whether the daemon knows how many messages wait.
     #[must_use]
     pub fn knows_waiting(&self) -> bool {
-        !self.reasons.iter().any(Reason::hides_waiting)
+        self.role() != Some(Role::Standby) && !self.reasons.iter().any(Reason::hides_waiting)
     }
 
     /// The state now.
@@ -172,9 +176,12 @@ impl Status {
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
         let flow = Flow::between(since(&samples, RECENT), &now, metrics);
         let letters_read = time(metrics.dead_letter_stream_read.value());
+        let assignment = health.assignment();
+        let stands_by = assignment.is_some_and(|assignment| assignment.role == Role::Standby);
+        let known_flow = (!stands_by).then_some(&flow);
         Self {
             ready: reasons.is_empty(),
-            verdict: verdict(&reasons, &warnings, health.since(), &flow),
+            verdict: verdict(&reasons, &warnings, health.since(), known_flow),
             since: brief(health.since()),
             reasons,
             warnings,
@@ -212,6 +219,12 @@ impl Status {
             now: brief(SystemClock.now()),
             totals: Totals::now(metrics, &now),
             rates: Rates::between(history.moments_ago().as_ref(), &now),
+            partition: assignment.map(|assignment| PartitionRole {
+                role: assignment.role,
+                pinned: metrics.pinned.value() > 0,
+                home: assignment.home,
+                holder: assignment.holder,
+            }),
         }
     }
 }
@@ -285,8 +298,14 @@ impl Series {
     }
 }
 
-/// The state in one or two sentences, for an operator who has just got an alert.
-fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flow) -> String {
+/// The state in one or two sentences, for an operator who has just got an alert. A standby
+/// has no `flow`.
+fn verdict(
+    reasons: &[Reason],
+    warnings: &[Reason],
+    since: Timestamp,
+    flow: Option<&Flow>,
+) -> String {
     let Timestamp(now) = SystemClock.now();
     let lasts = human::duration(Duration::from_nanos(whole(now - since.0)));
     // Shorter times say nothing.
@@ -298,10 +317,12 @@ fn verdict(reasons: &[Reason], warnings: &[Reason], since: Timestamp, flow: &Flo
             .map(|time| format!("{words} {}", human::duration(time)))
             .unwrap_or_default()
     };
-    let waiting = match flow.waiting {
+    let waiting = match flow {
         _ if reasons.iter().any(Reason::hides_waiting) => String::new(),
-        0 => "No message waits.".to_owned(),
-        count => {
+        None => "This daemon stands by.".to_owned(),
+        Some(Flow { waiting: 0, .. }) => "No message waits.".to_owned(),
+        Some(flow) => {
+            let count = flow.waiting;
             let verb = if count == 1 { "waits" } else { "wait" };
             let age = about(", for at most", flow.behind_seconds);
             let end = about(

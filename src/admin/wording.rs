@@ -7,7 +7,7 @@ use super::human;
 use super::status::{Pipeline, Reason, Status, whole};
 use super::symptom::Symptom;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::telemetry::NotReady;
+use crate::telemetry::{NotReady, Role};
 
 /// A pipeline that is fewer seconds behind is up to date.
 const NOTABLE_LAG: u64 = 10;
@@ -46,10 +46,19 @@ impl Status {
         }
     }
 
+    /// What a list shows beside the name: the role for a partition, else the route.
+    pub(crate) fn summary(&self) -> String {
+        self.partition
+            .map_or_else(|| self.pipeline.route(), |partition| partition.in_words())
+    }
+
     /// The verdict in a few words.
     pub(crate) fn headline(&self) -> &str {
         if let Some((_, problem)) = self.problems().first() {
             return problem.title();
+        }
+        if self.role() == Some(Role::Standby) {
+            return "Standing by";
         }
         let flow = &self.flow;
         let is_current = flow.behind_seconds.is_some_and(|lag| lag < NOTABLE_LAG);

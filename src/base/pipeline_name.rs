@@ -4,6 +4,8 @@
 //! spawn. With one configuration file no thread has a name.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 
 thread_local! {
@@ -26,6 +28,11 @@ pub(crate) fn scope<T>(name: &str, work: impl FnOnce() -> T) -> T {
     let result = work();
     set(before);
     result
+}
+
+/// As [`scope`], for work that waits in between.
+pub(crate) async fn scoped<F: Future + Unpin>(name: &str, mut work: F) -> F::Output {
+    poll_fn(|context| scope(name, || Pin::new(&mut work).poll(context))).await
 }
 
 /// Wraps the work of a new thread, so that it belongs to the pipeline of the current one.

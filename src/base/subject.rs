@@ -166,6 +166,23 @@ fn check_token(token: &str) -> Result<(), SubjectError> {
     Ok(())
 }
 
+/// The partition that a stored subject begins with, if its stream has partitions.
+pub(crate) fn partition_of(subject: &str) -> Option<u32> {
+    subject.split_once('.')?.0.parse().ok()
+}
+
+/// Removes the token that a stream's transform has put before a subject of this partition. Any
+/// other subject stays as it is.
+pub(crate) fn without_partition(mut subject: String, partition: Option<u32>) -> String {
+    if let Some(partition) = partition
+        && let Some((token, _)) = subject.split_once('.')
+        && token.parse() == Ok(partition)
+    {
+        subject.replace_range(..=token.len(), "");
+    }
+    subject
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, prop_oneof, proptest};

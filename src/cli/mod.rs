@@ -20,6 +20,7 @@ mod init;
 mod keygen;
 mod message;
 mod output;
+mod partition;
 mod permissions;
 pub(crate) mod progress;
 mod run;

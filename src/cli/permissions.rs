@@ -53,11 +53,11 @@ pub(super) fn print(arguments: &Arguments) -> Done {
         ));
     }
     let whom = arguments.whom;
-    let plan = plan(&settings);
+    let plans: Vec<_> = settings.pipelines().iter().map(plan).collect();
     let mut text = String::new();
     if whom != Whom::Command(For::Consumer)
-        && plan
-            .dead_letters
+        && settings
+            .dead_letter
             .as_ref()
             .is_some_and(|letters| letters.stream.is_none())
     {
@@ -65,9 +65,18 @@ pub(super) fn print(arguments: &Arguments) -> Done {
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",
         );
     }
-    text.push_str(&block(&match whom {
-        Whom::Command(command) => needed(&plan, command),
-        Whom::Audit => needed_for_audit(&plan),
-    }));
+    let needed_by = |plan| match whom {
+        Whom::Command(command) => needed(plan, command),
+        Whom::Audit => needed_for_audit(plan),
+    };
+    let mut plans = plans.iter();
+    let mut permissions = plans.next().map(needed_by).unwrap_or_default();
+    // A daemon can come to run any partition.
+    for permission in plans.flat_map(needed_by) {
+        if !permissions.contains(&permission) {
+            permissions.push(permission);
+        }
+    }
+    text.push_str(&block(&permissions));
     Ok(output::to_stdout(&text))
 }

@@ -18,6 +18,10 @@ const SERVERS_ACK_WAIT: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(1);
 /// What an orderly stop has for its writes after the last pull has ended, as with the two defaults.
 const STOP_AFTER_PULLS: Duration = Duration::from_secs(20);
+/// The priority group of partitions.
+const PRIORITY_GROUP: &str = "jetsink";
+/// Their `priority_timeout`. The server's default would add two minutes to each fail-over.
+const PRIORITY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A default that has given way.
 pub(super) struct Fitted {
@@ -38,6 +42,7 @@ pub(super) fn give_way(
         places,
         fitted: Vec::new(),
     };
+    fitting.pinning(&mut sections.consumer);
     fitting.batch_size(sections);
     fitting.shutdown(sections);
     fitting.write_timeout(sections);
@@ -85,6 +90,24 @@ impl Fitting<'_> {
             });
         }
         is_default
+    }
+
+    /// The durables of partitions are pinned.
+    fn pinning(&mut self, consumer: &mut ConsumerSettings) {
+        let partitions = "consumer.partitions.count";
+        if consumer.partitions.count.is_none() {
+            return;
+        }
+        if self.gives_way("consumer.priority_group", partitions, PRIORITY_GROUP) {
+            consumer.priority_group = Some(PRIORITY_GROUP.into());
+        }
+        if self.gives_way(
+            "consumer.priority_timeout",
+            partitions,
+            Span(PRIORITY_TIMEOUT),
+        ) {
+            consumer.priority_timeout = Some(PRIORITY_TIMEOUT);
+        }
     }
 
     fn batch_size(

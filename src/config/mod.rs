@@ -11,7 +11,8 @@
 //!
 //! The result is either settings or a list of everything that is wrong. Each key is declared once, in the
 //! `settings.rs` of the module that uses it: with its type, default and documentation. The table of keys, the JSON Schema and
-//! `show-config` are made from that. `folder` loads a folder of such files.
+//! `show-config` are made from that. `folder` loads a folder of such files, and `partitions` makes the
+//! settings of each partition.
 
 mod defaults;
 mod document;
@@ -22,6 +23,7 @@ pub(crate) mod folder;
 mod inspect;
 mod keys;
 mod nearest;
+mod partitions;
 mod problem;
 mod settings;
 mod spelling;
@@ -41,6 +43,7 @@ use serde_json::{Value, json};
 pub use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
 pub use nearest::choice as nearest;
+pub use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
 pub(crate) use written::insert;

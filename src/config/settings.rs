@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::partitions::Partitioned;
 use crate::base::value::Defaulted;
 use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
 use crate::runner::{DeliverySettings, RejectionSettings};
@@ -42,6 +43,8 @@ pub struct Settings {
     pub defaulted: Defaulted,
     /// Warnings for the log at start, without secrets.
     pub warnings: Vec<String>,
+    /// With `consumer.partitions`, these settings stand for one pipeline for each partition.
+    pub partitioned: Option<Partitioned>,
 }
 
 // Each section is declared where it is used. Doc comments are the descriptions of the JSON Schema.

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use super::defaults::{ack_wait, defaulted};
 use super::keys::join;
+use super::partitions::Partitioned;
+use super::problem::Problem;
 use super::settings::{Sections, Settings};
 use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
@@ -66,6 +68,7 @@ pub(super) fn validate(
         ..letters
     });
     let sink = Box::new(sink(&sections, instance, &mut run));
+    let partitioned = partitioned(&sections, instance, &mut run);
     run.section("", |checks| {
         check_batches(&sections, checks);
         check_deadlines(&sections, checks);
@@ -116,6 +119,7 @@ pub(super) fn validate(
         logging,
         defaulted: defaulted(places),
         warnings: Vec::new(),
+        partitioned,
     }
 }
 
@@ -146,6 +150,21 @@ impl<'run> Run<'run> {
             section => path.strip_prefix(section)?.strip_prefix('.'),
         };
         Checks::new(section, self.in_order.iter().filter_map(within).collect())
+    }
+
+    fn sink_checks<'a>(
+        &self,
+        section: &'a str,
+        sections: &Sections,
+        instance: Option<&'a str>,
+        partition: Option<&'a str>,
+    ) -> Checks<'a>
+    where
+        'run: 'a,
+    {
+        let without_bodies = sections.consumer.headers_only == HeadersOnly::Expected;
+        let checks = self.checks(section).for_sink(instance, without_bodies);
+        checks.for_partition(partition)
     }
 
     /// Reports the mistakes, except those about a key that is wrong already. A message names the first of its keys that is
@@ -191,7 +210,7 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
             format!("lower delivery.batch_size to {pending} or less, raise consumer.max_ack_pending, or remove the linger"),
         );
     }
-    if delivery.strict && consumer.max_ack_pending != Some(1) {
+    if delivery.strict && consumer.max_ack_pending != Some(1) && consumer.priority_group.is_none() {
         checks.warn(
             "delivery.strict keeps the order only if one jetsink pulls: run one on this durable, pin the durable, or set \
              consumer.max_ack_pending = 1",
@@ -551,10 +570,44 @@ fn sink(sections: &Sections, instance: Option<&str>, run: &mut Run<'_>) -> SinkT
     // If `sink.type` is wrong, jetsink cannot know which keys are missing.
     if !run.findings.is_bad("sink.type") {
         let section = format!("sink.{name}");
-        let without_bodies = sections.consumer.headers_only == HeadersOnly::Expected;
-        let mut checks = run.checks(&section).for_sink(instance, without_bodies);
+        // The placeholder stays in the sink that stands for all partitions.
+        let partition = sections.consumer.partitions.count.map(|_| "{partition}");
+        let mut checks = run.sink_checks(&section, sections, instance, partition);
         sink.chosen_mut().check_values(&mut checks);
         run.report(checks);
     }
     sink
+}
+
+/// Makes the sink of each partition, if there are partitions.
+fn partitioned(
+    sections: &Sections,
+    instance: Option<&str>,
+    run: &mut Run<'_>,
+) -> Option<Partitioned> {
+    let partitions = sections.consumer.partitions;
+    let (count, daemons) = partitions.count.zip(partitions.daemons)?;
+    let section = format!("sink.{}", sections.sink.name());
+    // The mistakes of the sink are reported already.
+    if run.findings.problems.iter().any(is_of_sink) {
+        return None;
+    }
+    let sinks = (0..count).map(|partition| {
+        let mut sink = sections.sink.clone();
+        sink.replace_old_settings();
+        let partition = partition.to_string();
+        let mut checks = run.sink_checks(&section, sections, instance, Some(&partition));
+        sink.chosen_mut().check_values(&mut checks);
+        sink
+    });
+    let partitioned = Partitioned::new(daemons, instance, sinks.collect());
+    run.section("", |checks| {
+        partitioned.check_sinks(&sections.consumer.durable, checks);
+    });
+    Some(partitioned)
+}
+
+fn is_of_sink(problem: &Problem) -> bool {
+    let key = problem.key.as_deref();
+    key.is_some_and(|key| key.starts_with("sink"))
 }

@@ -1,10 +1,12 @@
-//! The daemon: the process around a [`Pipeline`], or around a `folder` of them.
+//! The daemon: the process around a [`Pipeline`], a `folder` of them, or `partitions`.
 //!
 //! It sets up threads, logs, the admin listener and traces, and supervises the pipeline. Only this
 //! module knows signals, systemd and the exit codes of `jetsink run`.
 
 mod exit;
 pub(crate) mod folder;
+mod member;
+mod partitions;
 mod process;
 mod reload;
 mod signals;
@@ -58,6 +60,9 @@ pub(crate) fn run_pipeline(
     } = loaded;
     let effective = Arc::new(effective);
     let source = ConfigSource { file, effective };
+    if settings.partitioned.is_some() {
+        return partitions::run(source, settings);
+    }
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
     let runtimes = match Runtimes::new() {
@@ -74,6 +79,30 @@ pub(crate) fn run_pipeline(
         }
     });
     runtimes.shut_down();
+    exit.into()
+}
+
+/// Runs a daemon whose pipelines have threads of their own. `serve` gets the token of the graceful
+/// stop.
+fn run_on_control_thread(
+    longest_stop: Option<Duration>,
+    serve: impl AsyncFnOnce(&CancellationToken) -> Exit,
+) -> ExitCode {
+    process::disable_huge_pages();
+    process::raise_limit_on_open_files();
+    let control = match process::control_runtime() {
+        Ok(control) => control,
+        Err(error) => return cannot_create_threads(&error),
+    };
+    let exit = control.block_on(async {
+        let stop = CancellationToken::new();
+        tokio::select! {
+            biased;
+            () = second_signal(&stop, longest_stop) => Exit::Unfinished,
+            exit = serve(&stop) => exit,
+        }
+    });
+    control.shutdown_timeout(Duration::from_millis(100));
     exit.into()
 }
 

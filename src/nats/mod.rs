@@ -9,6 +9,7 @@
 //! | `client` | connection, authentication, requests |
 //! | `durable` | binds, verifies and changes the durable |
 //! | `pulls` | pulls messages |
+//! | `partitions` | the durables of partitions, and whether other daemons use them |
 //! | `isolation` | works around a fault of the client: some messages end its connection |
 //! | `advisories` | dead-letters messages that exceeded `max_deliver` |
 //! | `dead_letters` | verifies the dead-letter stream, and publishes to it |
@@ -22,6 +23,7 @@ mod dead_letters;
 mod durable;
 mod error;
 mod isolation;
+mod partitions;
 mod probe;
 mod pulls;
 mod reply;
@@ -51,12 +53,15 @@ pub use durable::reconcile::{Applied, Reconciler};
 pub use error::{ApiError, NatsError};
 pub use isolation::quarantine::Quarantine;
 pub use isolation::source::IsolatingSource;
+pub(crate) use partitions::occupancy::{Occupancy, OccupancyReader};
+pub(crate) use partitions::own_pulls::OwnPulls;
 pub use probe::facts::FactsReader;
 pub use probe::permissions::try_permissions;
 pub use pulls::pull::PullSettings;
 pub use settings::{
     AckPolicy, AdvisorySettings, BindMode, ConnectionSettings, ConsumerSettings, ConsumerStorage,
-    DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PublisherSettings, SignIn, TlsSettings,
+    DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PartitionSettings, PublisherSettings, SignIn,
+    TlsSettings,
 };
 pub use streams::pages::{Page, StreamPages, StreamState};
 pub use streams::replay::replayed;

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use super::client::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
+pub use super::partitions::settings::PartitionSettings;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{SubjectError, SubjectPattern};
 use crate::base::value::{Checks, JsonTexts, Name, Span};
@@ -38,7 +39,8 @@ pub struct ConsumerSettings {
     /// not ready until they are back, and then binds again. With `exit` it stops.
     pub on_gone: OnGone,
     /// The subject filters of the durable; an empty list counts as not set. They must not overlap,
-    /// and none may match `dead_letter.subject`.
+    /// and none may match `dead_letter.subject`. With `partitions`, write them without the
+    /// partition's token.
     #[schemars(with = "Vec<SubjectPattern>")]
     pub filter_subjects: Vec<String>,
     /// Where a new durable starts. `last_per_subject` needs `filter_subjects`; `start_sequence` and
@@ -78,10 +80,10 @@ pub struct ConsumerSettings {
     pub max_waiting: Option<u64>,
     /// The name of the durable's priority group, with the policy `pinned_client`: one daemon gets
     /// all messages and the others stand by. Needs nats-server 2.11. See docs/guides/scaling.md.
-    /// Example: `"jetsink"`.
+    /// With `partitions` the default is `jetsink`. Example: `"jetsink"`.
     pub priority_group: Option<String>,
-    /// How long the pinned daemon may be silent before another takes over; at least 1 s.
-    /// Example: `"1m"`.
+    /// How long the pinned daemon may be silent before another takes over; at least 1 s. With
+    /// `partitions` the default is `15s`. Example: `"1m"`.
     #[serde(with = "Span")]
     pub priority_timeout: Option<Duration>,
     /// The number of replicas of the durable. Example: `3`.
@@ -106,6 +108,12 @@ pub struct ConsumerSettings {
     /// 5 s.
     #[serde(with = "Span")]
     pub expires: Duration,
+    /// Shares the partitions of the stream's `partition()` transform among several daemons, and
+    /// keeps the order within each. Needs nats-server 2.11. See docs/guides/partitions.md.
+    pub partitions: PartitionSettings,
+    /// The partition whose durable this is. Not a key.
+    #[serde(skip)]
+    pub partition: Option<u32>,
 }
 
 impl Default for ConsumerSettings {
@@ -133,6 +141,8 @@ impl Default for ConsumerSettings {
             metadata: BTreeMap::new(),
             headers_only: HeadersOnly::default(),
             expires: Duration::from_secs(5),
+            partitions: PartitionSettings::default(),
+            partition: None,
         }
     }
 }
@@ -289,10 +299,11 @@ impl ConsumerSettings {
         self.check_start(checks);
         self.check_deliveries(checks);
         self.check_priority_group(checks);
+        self.check_partitions(checks);
         let is_alone =
             self.priority_group.is_none() && self.max_deliver.is_none_or(|most| most == -1);
         checks.require(
-            self.ack_policy == AckPolicy::Explicit || is_alone,
+            self.ack_policy == AckPolicy::Explicit || is_alone || self.partitions.count.is_some(),
             &["ack_policy", "priority_group", "max_deliver"],
             "one acknowledgement for many messages needs a durable for one daemon, without a limit of deliveries",
             "remove consumer.priority_group and consumer.max_deliver, or set consumer.ack_policy = \"explicit\"",

@@ -14,11 +14,10 @@ use crate::config::Settings;
 use crate::delivery::{DeadLetterPublisher, Sink};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
-use crate::jetstream::preflight::Past;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
-    LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, PullSettings, Quarantine,
-    advisory_durable, bind,
+    LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, OwnPulls, PullSettings,
+    Quarantine, advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -51,6 +50,7 @@ pub(super) struct Binder<'a> {
     /// What the reader of advisories remembers over all connections.
     advisories: Arc<AdvisoryMemory>,
     letter_encryption: Arc<LetterEncryption>,
+    own_pulls: OwnPulls,
 }
 
 impl<'a> Binder<'a> {
@@ -60,6 +60,7 @@ impl<'a> Binder<'a> {
         sink: Arc<dyn Sink>,
         metrics: &'a Arc<Metrics>,
         health: &'a Health,
+        own_pulls: OwnPulls,
     ) -> Self {
         Self {
             settings,
@@ -72,6 +73,7 @@ impl<'a> Binder<'a> {
             quarantine: Arc::default(),
             advisories: Arc::default(),
             letter_encryption: Arc::new(LetterEncryption::new(Arc::<Gate>::clone(gate))),
+            own_pulls,
         }
     }
 
@@ -179,10 +181,6 @@ impl<'a> Binder<'a> {
         } else {
             DestinationCheck::default()
         };
-        let fed_by = match &destination.past {
-            Past::FedBy { stream_created } => Some(*stream_created),
-            Past::New { .. } | Past::Unknown => None,
-        };
         if is_start {
             Box::pin(preflight::check_before_binding(
                 connection,
@@ -194,11 +192,12 @@ impl<'a> Binder<'a> {
         let plan = BindPlan {
             last: self.last_bound.clone(),
             bound_before: self.last_bound.as_ref().map(BoundConsumer::stream_created),
-            fed_by,
+            fed_by: destination.past.fed_by(),
             wanted_ack_pending: wanted_ack_pending(&self.settings.delivery),
             quarantine: Arc::clone(&self.quarantine),
         };
-        let bound = bind(connection, &self.settings.consumer, plan).await?;
+        let mut bound = bind(connection, &self.settings.consumer, plan).await?;
+        bound.own_pulls = self.own_pulls.clone();
         for warning in &bound.warnings {
             warn!("{warning}");
         }

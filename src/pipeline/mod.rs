@@ -6,6 +6,7 @@
 mod backfill;
 mod binder;
 mod binding_loop;
+mod creation;
 mod observer;
 mod open_sink;
 mod preflight;
@@ -23,12 +24,13 @@ use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
 use self::binder::CLOSE_TIMEOUT;
+pub(crate) use self::creation::create_durable;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
 pub use self::state::{PipelineError, State};
 use self::task::Task;
 use crate::config::Settings;
-use crate::nats::{NatsError, OnGone, apply_context};
+use crate::nats::{NatsError, OnGone, OwnPulls, apply_context};
 use crate::runner::Turns;
 use crate::stages::encryption::{EncryptionError, EncryptionSettings};
 use crate::stages::{Gate, GateError};
@@ -56,6 +58,11 @@ pub enum SetupError {
     /// A key or a schema of the checks cannot be used.
     #[error(transparent)]
     Checks(#[from] GateError),
+    /// The settings have `consumer.partitions`, so they describe several pipelines.
+    #[error(
+        "settings with consumer.partitions describe several pipelines; only the daemon runs them"
+    )]
+    Partitioned,
 }
 
 /// Moves the messages of one durable into one sink.
@@ -90,6 +97,9 @@ impl Pipeline {
         health: Health,
         spans: Option<Spans>,
     ) -> Result<Self, SetupError> {
+        if settings.partitioned.is_some() {
+            return Err(SetupError::Partitioned);
+        }
         metrics.pipeline_info.set(
             &settings.consumer.stream.to_string(),
             &settings.consumer.durable.to_string(),
@@ -100,7 +110,7 @@ impl Pipeline {
         let gate = Arc::new(Gate::open(settings.gate.clone())?);
         log_checks(&gate);
         log_encryption(&settings.gate.encryption);
-        let filter_subjects = settings.consumer.filter_subjects.clone();
+        let filter_subjects = settings.consumer.published_filters();
         let keys_reading_body = settings.sink.keys_reading_body();
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
@@ -114,6 +124,7 @@ impl Pipeline {
             health,
             spans,
             turns: None,
+            own_pulls: OwnPulls::default(),
             dead_letter_sequences: dead_letter_sequences.subscribe(),
             state: state.clone(),
             stop: stop.clone(),
@@ -137,6 +148,13 @@ impl Pipeline {
     pub(crate) fn take_turns(&mut self, turns: Turns) {
         if let Some(task) = &mut self.task {
             task.turns = Some(turns);
+        }
+    }
+
+    /// Makes the pipeline count its open pulls there. Call it before [`start`](Self::start).
+    pub(crate) fn count_pulls_in(&mut self, own_pulls: OwnPulls) {
+        if let Some(task) = &mut self.task {
+            task.own_pulls = own_pulls;
         }
     }
 
@@ -221,11 +239,7 @@ impl Pipeline {
     /// The new checks cannot be used. Nothing has changed.
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), GateError> {
         let encryption = settings.gate.encryption.clone();
-        if let Some(key) = self.keys_reading_body.first()
-            && encryption.rule_within(&self.filter_subjects).is_some()
-        {
-            return Err(EncryptionError::SinkReadsBody(key.clone()).into());
-        }
+        check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
         let had_rules = self.gate.encrypts();
         self.gate.replace(settings.gate)?;
         if had_rules && !self.gate.encrypts() {
@@ -252,6 +266,37 @@ impl Drop for Pipeline {
 /// Whether [`Pipeline::reload`] applies a change of this key.
 pub(crate) fn is_reloadable(key: &str) -> bool {
     RELOADABLE.iter().any(|section| key.starts_with(section))
+}
+
+/// Whether a pipeline that was started with `in_use` would accept a reload. It reads files, so it
+/// blocks.
+pub(crate) fn check_reload(in_use: &Settings, new: &Settings) -> Result<(), GateError> {
+    let (keys, filters) = (
+        in_use.sink.keys_reading_body(),
+        in_use.consumer.published_filters(),
+    );
+    check_encryption(&new.gate.encryption, &keys, &filters)?;
+    Gate::open(new.gate.clone()).map(drop)
+}
+
+/// Changes in `in_use` what [`Pipeline::reload`] changes in a running pipeline.
+pub(crate) fn take_reloadable(in_use: &mut Settings, new: &Settings) {
+    in_use.gate = new.gate.clone();
+    in_use.delivery.dead_letter_sequences = new.delivery.dead_letter_sequences.clone();
+}
+
+/// Refuses rules that would encrypt bodies which the open sink reads.
+fn check_encryption(
+    encryption: &EncryptionSettings,
+    keys_reading_body: &[String],
+    filter_subjects: &[String],
+) -> Result<(), GateError> {
+    match keys_reading_body.first() {
+        Some(key) if encryption.rule_within(filter_subjects).is_some() => {
+            Err(EncryptionError::SinkReadsBody(key.clone()).into())
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// The longest time that a stop takes: for the messages, then the connection, then the sink.

@@ -16,6 +16,9 @@ use crate::message::envelope::SourceNames;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::{Health, NotReady};
 
+/// A partition's home must get the lock of a guest that has left before the next guest does.
+const LOCK_RETRY_OF_PARTITION: Duration = Duration::from_millis(250);
+
 /// Why the sink is not open.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenSinkError {
@@ -64,8 +67,12 @@ pub(crate) async fn open_sink(
         health.not_ready(reason, cause);
         failures = failures.saturating_add(1);
         health.progress();
+        let mut delay = backoff.delay(failures, &mut rng);
+        if reason == NotReady::SinkLocked && settings.consumer.partition.is_some() {
+            delay = delay.min(LOCK_RETRY_OF_PARTITION);
+        }
         tokio::select! {
-            () = sleep(backoff.delay(failures, &mut rng)) => {}
+            () = sleep(delay) => {}
             () = stop.cancelled() => return Err(OpenSinkError::Stopped),
         }
     }

@@ -16,7 +16,7 @@ use crate::nats::{
 use crate::runner::DeliverySettings;
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
-use crate::stages::authenticity::Authenticity;
+use crate::stages::authenticity::{Authenticity, SignedField};
 
 /// Timeout of one request at the start. The server does not respond to a request that is not
 /// permitted.
@@ -72,6 +72,9 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
     Plan {
         stream: consumer.stream.clone(),
         durable: consumer.durable.clone(),
+        partition: consumer.partition,
+        partitions: consumer.partitions.count,
+        verifies_subjects: verifies_subjects(&settings.gate.authenticity),
         may_create: consumer.may_create(),
         resets: consumer.ack_policy == AckPolicy::All,
         first_run_only: consumer.mode == BindMode::CreateForFirstRun
@@ -108,6 +111,17 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
             .clone()
             .unwrap_or_else(|| "_INBOX".into()),
     }
+}
+
+fn verifies_subjects(authenticity: &Authenticity) -> bool {
+    let Authenticity::Required(asked) = authenticity else {
+        return false;
+    };
+    let mut signatures = asked
+        .rules
+        .iter()
+        .filter_map(|rule| rule.signature.as_ref());
+    signatures.any(|signature| signature.signed_fields.contains(&SignedField::Subject))
 }
 
 fn left_out(letters: &PublisherSettings, authenticity: &Authenticity) -> LeftOut {

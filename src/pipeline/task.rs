@@ -24,6 +24,7 @@ use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::disposition::Rng;
+use crate::nats::OwnPulls;
 use crate::runner::{Ports, Runner, Turns};
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics, Spans};
@@ -37,6 +38,7 @@ pub(super) struct Task {
     pub(super) health: Health,
     pub(super) spans: Option<Spans>,
     pub(super) turns: Option<Turns>,
+    pub(super) own_pulls: OwnPulls,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
@@ -65,6 +67,7 @@ impl Task {
             health,
             spans,
             turns,
+            own_pulls,
             dead_letter_sequences,
             state,
             stop,
@@ -100,7 +103,14 @@ impl Task {
             }
             let binding_loop = BindingLoop {
                 runner,
-                binder: Binder::new(&settings, &gate, Arc::clone(&sink), &metrics, &health),
+                binder: Binder::new(
+                    &settings,
+                    &gate,
+                    Arc::clone(&sink),
+                    &metrics,
+                    &health,
+                    own_pulls,
+                ),
                 settings: &settings,
                 metrics: &metrics,
                 health: &health,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::partition::Assignment;
 use super::warning::Warning;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::closed_set::closed_set;
@@ -144,6 +145,8 @@ struct Shared {
     has_ended: AtomicBool,
     /// Why the pipeline has to end.
     fatal: Mutex<Option<String>>,
+    /// Set if this is the health of a partition.
+    assignment: Mutex<Option<Assignment>>,
 }
 
 impl Health {
@@ -166,6 +169,7 @@ impl Health {
                 progressed: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
                 fatal: Mutex::default(),
+                assignment: Mutex::default(),
             }),
         }
     }
@@ -253,6 +257,35 @@ impl Health {
         self.not_ready(NotReady::Stopped, detail);
         self.lock().retain(|reason, _| *reason == NotReady::Stopped);
         self.end_warning(Warning::ReloadFailed);
+    }
+
+    /// Forgets the state of a pipeline that has ended, for a partition that goes on. The history
+    /// stays, and so does news of lost messages. `reason` is the only one afterwards.
+    pub(crate) fn reset(&self, reason: Option<NotReady>) {
+        let since = SystemClock.now();
+        let detail = String::new();
+        *self.lock() = reason
+            .map(|reason| (reason, Standing { detail, since }))
+            .into_iter()
+            .collect();
+        *self.shared.since.lock() = since;
+        self.shared.announced.lock().clear();
+        *self.shared.fatal.lock() = None;
+        self.end_warning(Warning::StreamUnseen);
+        self.progress();
+    }
+
+    pub(crate) fn has_reason(&self, reason: NotReady) -> bool {
+        self.lock().contains_key(&reason)
+    }
+
+    pub(crate) fn set_assignment(&self, assignment: Assignment) {
+        *self.shared.assignment.lock() = Some(assignment);
+    }
+
+    /// `None` if this is not the health of a partition.
+    pub(crate) fn assignment(&self) -> Option<Assignment> {
+        *self.shared.assignment.lock()
     }
 
     /// Notes that the loop has ended, so that it does not count as standing still.

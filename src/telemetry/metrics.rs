@@ -4,8 +4,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use prometheus::process_collector::ProcessCollector;
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGauge, Opts, Registry, TextEncoder};
+use prometheus::proto::{MetricFamily, MetricType};
+use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
 use super::build::COMMIT;
 use super::health::{Health, NotReady};
@@ -16,6 +16,7 @@ use super::measures::{
     Counter, CounterBy, DurationHistogram, Gauge, GaugeBy, Label as _, PipelineInfo, SecondsBy,
     SizeHistogram,
 };
+use super::partition::Role;
 use super::warning::Warning;
 use crate::base::reason::{ReasonCode, Stage};
 
@@ -31,6 +32,9 @@ const OF_PROCESS: [&str; 3] = [
     "jetsink_spans_left_out_total",
 ];
 
+/// The gauges of a partition for which the daemon only stands by.
+const OF_STANDBY: [&str; 3] = ["jetsink_partition_role", "jetsink_pinned", "jetsink_ready"];
+
 /// Declares the metrics. The documentation of a field is also the help text of its metric.
 macro_rules! metrics {
     ($(#[doc = $help:literal] $field:ident: $kind:ty = $name:literal,)*) => {
@@ -38,6 +42,8 @@ macro_rules! metrics {
         #[derive(Debug)]
         pub struct Metrics {
             registry: Registry,
+            /// Only a partition has it.
+            role: Option<IntGaugeVec>,
             $(#[doc = $help] pub $field: $kind,)*
         }
 
@@ -46,6 +52,7 @@ macro_rules! metrics {
                 Ok(Self {
                     $($field: <$kind>::register(&registry, $name, $help.trim())?,)*
                     registry,
+                    role: None,
                 })
             }
         }
@@ -258,6 +265,63 @@ impl Metrics {
         Self::register(Registry::new_custom(None, Some(labels))?)
     }
 
+    /// The metrics of one partition. Each has the label `partition`.
+    pub(crate) fn of_partition(number: u32) -> Result<Self, MetricsError> {
+        let labels = HashMap::from([("partition".to_owned(), number.to_string())]);
+        let registry = Registry::new_custom(None, Some(labels))?;
+        let help = "1 for the role that this daemon has for the partition.";
+        let role = IntGaugeVec::new(Opts::new("jetsink_partition_role", help), &["role"])?;
+        registry.register(Box::new(role.clone()))?;
+        Ok(Self {
+            role: Some(role),
+            ..Self::register(registry)?
+        })
+    }
+
+    /// Zeroes the gauges of messages in flight or waiting, after their pipeline has ended.
+    pub(crate) fn clear_activity(&self) {
+        for gauge in [
+            &self.pinned,
+            &self.hold_active,
+            &self.breaker_open,
+            &self.waiting_messages,
+            &self.waiting_age,
+            &self.in_hand_messages,
+            &self.in_hand_bytes,
+            &self.parked_messages,
+            &self.parked_bytes,
+            &self.withheld_messages,
+            &self.consumer_pending,
+            &self.consumer_ack_pending,
+            &self.consumer_redelivered,
+            &self.consumer_ack_floor_age,
+        ] {
+            gauge.set(0);
+        }
+    }
+
+    /// The metrics of a pipeline of a folder, or of a partition.
+    fn gather(&self, health: &Health) -> Vec<MetricFamily> {
+        self.show_health(health, NotReady::ALL.to_vec(), Warning::ALL.to_vec());
+        let role = health.assignment().map(|assignment| assignment.role);
+        if let Some(gauges) = &self.role {
+            for one in Role::ALL {
+                let gauge = gauges.with_label_values(&[one.as_str()]);
+                gauge.set(i64::from(role == Some(one)));
+            }
+        }
+        let mut families = self.registry.gather();
+        if role == Some(Role::Standby) {
+            // Its other gauges are stale, and its counters are zero unless it was a guest.
+            let has_run = self.messages_received.value() > 0;
+            families.retain(|family| {
+                OF_STANDBY.contains(&family.name())
+                    || (has_run && family.get_field_type() == MetricType::COUNTER)
+            });
+        }
+        families
+    }
+
     /// The metrics in the text format of Prometheus, readiness included.
     ///
     /// # Errors
@@ -276,10 +340,7 @@ impl Metrics {
             family.name().starts_with("process_") || OF_PROCESS.contains(&family.name())
         };
         let of_process = self.registry.gather().into_iter().filter(is_of_process);
-        let of_pipelines = pipelines.flat_map(|(metrics, health)| {
-            metrics.show_health(health, NotReady::ALL.to_vec(), Warning::ALL.to_vec());
-            metrics.registry.gather()
-        });
+        let of_pipelines = pipelines.flat_map(|(metrics, health)| metrics.gather(health));
         // The format wants all series of a metric together.
         let mut families = BTreeMap::new();
         for mut family in of_process.chain(of_pipelines.filter(|family| !is_of_process(family))) {

@@ -9,6 +9,7 @@ pub mod logs;
 mod measures;
 mod metrics;
 mod moved_targets;
+mod partition;
 mod pipeline_field;
 mod settings;
 mod spans;
@@ -25,6 +26,8 @@ pub use measures::{
     SizeHistogram,
 };
 pub use metrics::{Metrics, MetricsError};
+pub(crate) use partition::Assignment;
+pub use partition::{Holder, Role};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
 pub(crate) use warning::NEWS;

@@ -40,6 +40,8 @@ mod one_line;
 #[cfg(test)]
 mod outages;
 #[cfg(test)]
+mod partitions;
+#[cfg(test)]
 mod preflight;
 #[cfg(test)]
 mod security;

@@ -12,9 +12,10 @@ use askama::Template;
 use self::chart::Chart;
 use self::stages::Stage;
 use super::human;
+use super::partition_status::PartitionedStatus;
 use super::status::Status;
 use super::wording::Tone;
-use crate::telemetry::VERSION;
+use crate::telemetry::{Role, VERSION};
 
 const STYLE: &str = concat!(include_str!("../theme.css"), include_str!("page.css"));
 /// `/status` has more.
@@ -25,7 +26,7 @@ const MOST_CHANGES: usize = 10;
 #[template(config = "src/admin/askama.toml", path = "admin/page/pipeline.html")]
 struct PipelinePage<'a> {
     frame: Frame,
-    name: &'a str,
+    name: String,
     is_in_folder: bool,
     status: &'a Status,
     tone: &'static str,
@@ -43,6 +44,7 @@ struct PipelinePage<'a> {
 #[template(config = "src/admin/askama.toml", path = "admin/page/overview.html")]
 struct OverviewPage<'a> {
     frame: Frame,
+    heading: String,
     tone: &'static str,
     headline: String,
     rows: Vec<PipelineRow<'a>>,
@@ -86,7 +88,7 @@ struct ChangeRow<'a> {
 
 #[derive(Debug)]
 struct PipelineRow<'a> {
-    name: &'a str,
+    name: String,
     path: String,
     status: &'a Status,
     tone: &'static str,
@@ -95,7 +97,7 @@ struct PipelineRow<'a> {
 
 /// Renders the page of a pipeline. `name` is its name in a folder.
 pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<String> {
-    let shown_name = name.unwrap_or(&status.pipeline.durable);
+    let shown_name = title_of(name.unwrap_or(&status.pipeline.durable), status);
     let problems = status.problems();
     let code = problems
         .first()
@@ -143,15 +145,9 @@ pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<St
 
 /// Renders the overview of a folder, with the pipelines that need attention first.
 pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<String> {
-    let mut rows: Vec<_> = pipelines
-        .iter()
-        .map(|(name, status)| PipelineRow {
-            name,
-            path: path_segment(name),
-            status,
-            tone: class(status.tone()),
-            chart: Chart::stored(&status.history),
-        })
+    let rows = pipelines.iter();
+    let mut rows: Vec<_> = rows
+        .map(|(name, status)| PipelineRow::new(name, status))
         .collect();
     rows.sort_by_key(|row| std::cmp::Reverse(row.status.tone()));
     let ready = pipelines.values().filter(|status| status.ready).count();
@@ -159,11 +155,57 @@ pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<S
     let worst = pipelines.values().map(Status::tone).max();
     OverviewPage {
         frame: Frame::new(format!("Pipelines: {headline}"), None),
+        heading: "Pipelines".into(),
         tone: class(worst.unwrap_or(Tone::Good)),
         headline,
         rows,
     }
     .render()
+}
+
+/// Renders the overview of the partitions: first those that this daemon runs.
+pub(super) fn partitions(all: &PartitionedStatus) -> askama::Result<String> {
+    let rows = all.in_order().into_iter();
+    let mut rows: Vec<_> = rows
+        .map(|(name, status)| PipelineRow::new(name, status))
+        .collect();
+    rows.sort_by_key(|row| row.status.role() == Some(Role::Standby));
+    let worst = all.partitions.values().map(Status::tone).max();
+    let (tone, headline) = match worst {
+        _ if !all.ready => (Tone::Bad, "Not ready"),
+        Some(Tone::Good) | None => (Tone::Good, "Ready"),
+        Some(Tone::Warn | Tone::Bad) => (Tone::Warn, "Ready, with warnings"),
+    };
+    let fleet = &all.fleet;
+    let heading = format!("{} on daemon {}", fleet.pipeline.durable, fleet.daemon);
+    OverviewPage {
+        frame: Frame::new(format!("{heading}: {headline}"), None),
+        heading,
+        tone: class(tone),
+        headline: headline.into(),
+        rows,
+    }
+    .render()
+}
+
+impl<'a> PipelineRow<'a> {
+    fn new(name: &str, status: &'a Status) -> Self {
+        Self {
+            name: title_of(name, status),
+            path: path_segment(name),
+            status,
+            tone: class(status.tone()),
+            chart: Chart::stored(&status.history),
+        }
+    }
+}
+
+/// The name of a partition is only its number.
+fn title_of(name: &str, status: &Status) -> String {
+    match status.partition {
+        Some(_) => format!("Partition {name}"),
+        None => name.to_owned(),
+    }
 }
 
 impl Frame {

@@ -12,6 +12,8 @@ pub struct Checks<'a> {
     section: &'a str,
     written: Vec<&'a str>,
     instance: Option<&'a str>,
+    /// What stands for `{partition}`; `None` without partitions.
+    partition: Option<&'a str>,
     without_bodies: bool,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
@@ -45,6 +47,11 @@ impl<'a> Checks<'a> {
             without_bodies,
             ..self
         }
+    }
+
+    /// Lets `partition` replace `{partition}` wherever `{instance}` is replaced.
+    pub(crate) fn for_partition(self, partition: Option<&'a str>) -> Self {
+        Self { partition, ..self }
     }
 
     /// The whole path of a key, for texts that name it.
@@ -129,12 +136,19 @@ impl<'a> Checks<'a> {
         *path = text.into();
     }
 
-    /// Replaces `{instance}` in a text by `JETSINK_INSTANCE` or the host name.
+    /// Replaces `{instance}` in a text by `JETSINK_INSTANCE` or the host name, and `{partition}` by
+    /// the number of the partition.
     pub fn replace_instance(&mut self, key: &str, text: &mut String) {
-        match instance::expand(text, self.instance) {
+        match instance::expand_with_partition(text, self.instance, self.partition) {
             Ok(expanded) => *text = expanded,
             Err(Wrong { what, remedy }) => self.refuse(key, what, remedy),
         }
+    }
+
+    /// What stands for `{partition}`; `None` without partitions.
+    #[cfg(feature = "object_store")]
+    pub(crate) const fn partition(&self) -> Option<&'a str> {
+        self.partition
     }
 
     /// Requires a duration of at least `least`.

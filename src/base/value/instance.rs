@@ -1,4 +1,5 @@
-//! `{instance}` in a setting stands for `JETSINK_INSTANCE`, or for the host name.
+//! `{instance}` in a setting stands for `JETSINK_INSTANCE`, or for the host name. `{partition}`
+//! stands for the number of a partition.
 
 use super::Wrong;
 
@@ -7,11 +8,32 @@ const PLACEHOLDER: &str = "{instance}";
 /// The most characters of an instance name.
 const LONGEST: usize = 128;
 
+/// Replaces `{instance}`, and `{partition}` by `partition`.
+///
+/// # Errors
+/// As [`expand`], or there are no partitions.
+pub(super) fn expand_with_partition(
+    text: &str,
+    instance: Option<&str>,
+    partition: Option<&str>,
+) -> Result<String, Wrong> {
+    let parts = text.split("{partition}").map(|part| expand(part, instance));
+    let parts = parts.collect::<Result<Vec<_>, _>>()?;
+    if partition.is_none() && parts.len() > 1 {
+        let remedy = "set consumer.partitions, or take {partition} out";
+        return Err(Wrong::new(
+            "holds braces for {partition}, yet there are no partitions",
+            remedy,
+        ));
+    }
+    Ok(parts.join(partition.unwrap_or_default()))
+}
+
 /// Replaces `{instance}`. The name becomes part of paths, so only plain names are accepted.
 ///
 /// # Errors
 /// The name is not known or not plain, or there are other braces.
-pub(super) fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
+fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
     if text.replace(PLACEHOLDER, "").contains(['{', '}']) {
         let remedy = "write {instance} in lower case, or take the braces out";
         return Err(Wrong::new("holds braces that are not {instance}", remedy));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::snapshot::Snapshot;
+use crate::base::subject::without_partition;
 use crate::config::Settings;
 use crate::delivery::Screened;
 use crate::message::envelope::{Body, Envelope, SourceNames};
@@ -20,6 +21,7 @@ pub(super) struct Expectations<'a> {
     shape: RecordShape,
     /// `None` if the records do not depend on the content. Then the audit needs no key files.
     gate: Option<Gate>,
+    partition: Option<u32>,
     is_headers_only: bool,
     skips_markers: bool,
     hasher: RandomState,
@@ -44,6 +46,7 @@ impl<'a> Expectations<'a> {
             source: Arc::clone(source),
             shape,
             gate: gate.transpose()?,
+            partition: settings.consumer.partition,
             is_headers_only: snapshot.durable.config.headers_only,
             skips_markers: snapshot.stream.config.makes_markers()
                 && !sink.takes_markers(&source.stream),
@@ -58,6 +61,7 @@ impl<'a> Expectations<'a> {
     /// The message as the durable would deliver it.
     pub(super) fn envelope(&self, message: StreamMessage) -> Envelope {
         let mut envelope = message.into_envelope(&self.source, 1);
+        envelope.subject = without_partition(envelope.subject, self.partition);
         if self.is_headers_only {
             let size = std::mem::take(&mut envelope.payload).len();
             let header = Bytes::from(size.to_string());

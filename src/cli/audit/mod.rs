@@ -35,6 +35,7 @@ use self::report::Report;
 use super::dlq::parse_range;
 use super::flags::parse_time;
 use super::output::Format;
+use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::clock::Timestamp;
 use crate::base::error::chain;
@@ -50,6 +51,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
+    #[command(flatten)]
+    partition: PartitionFlag,
     /// Stream sequences to audit: 7, 7.., ..9 or 7..9 (both ends included)
     #[arg(long, value_name = "RANGE", value_parser = parse_range)]
     sequence: Option<RangeInclusive<u64>>,
@@ -120,6 +123,8 @@ impl AuditError {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let settings = arguments.file.load()?.settings;
+    let chosen = arguments.partition.choose(settings, "an audit");
+    let settings = chosen.map_err(|error| error.report())?;
     let report = block_on(Box::pin(audit(arguments, settings)))?.map_err(|error| {
         let text = format!("jetsink audit: {}", chain(&error));
         fail(error.exit_code(), &text)

@@ -88,8 +88,8 @@ async fn preview(
     let mut messages = auditor.stream.read("preview", &tally.missing);
     while let Some(message) = messages.next().await? {
         let (sequence, time) = (message.sequence, message.stored_at.rfc3339());
-        let mut line = format!("{sequence:>10}  {time}  {}", message.subject);
         let envelope = auditor.expectations.envelope(message);
+        let mut line = format!("{sequence:>10}  {time}  {}", envelope.subject);
         let of_its_kind = match refusal(auditor, envelope, gate) {
             Some(cause) => {
                 line.push_str(&format!("  cannot be written: {cause}"));

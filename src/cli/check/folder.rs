@@ -17,7 +17,7 @@ use crate::config::folder::{Folder, reads_same_stream};
 use crate::jetstream::preflight::{Finding, overlap_on_work_queue};
 
 /// How many pipelines are checked at the server at once.
-const CONCURRENCY: usize = 8;
+pub(super) const CONCURRENCY: usize = 8;
 
 pub(super) fn check(path: &Path, connect: bool, format: Format) -> Done {
     let folder = folder::load(path)?;
@@ -79,7 +79,7 @@ fn summary(folder: &Folder, problems: &[String]) -> String {
 }
 
 /// The bytes of messages that a pipeline can have in memory (docs/internals/guarantees.md#sizing).
-const fn memory(settings: &Settings) -> usize {
+pub(super) const fn memory(settings: &Settings) -> usize {
     let delivery = &settings.delivery;
     let batches = delivery
         .batch_bytes
@@ -87,7 +87,7 @@ const fn memory(settings: &Settings) -> usize {
     batches.saturating_add(delivery.parked_bytes)
 }
 
-fn in_mebibytes(bytes: usize) -> String {
+pub(super) fn in_mebibytes(bytes: usize) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 

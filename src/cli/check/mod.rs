@@ -5,6 +5,7 @@
 //! key is an error, as it is for the daemon.
 
 mod folder;
+mod partitions;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,7 +19,9 @@ use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::jetstream::preflight::{Code, Finding, For, Level, inspect, needed};
+use crate::jetstream::preflight::{
+    Code, Finding, For, Level, describe_partitions, inspect, needed,
+};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
@@ -74,11 +77,12 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         let faults = format!("{text}{faults}\nthe configuration is not valid: {problems}");
         return Err(fail(EXIT_CONFIG, &faults));
     }
-    let text = format!("configuration is valid\n{text}");
+    let partitions = partitions::describe(&loaded.settings);
+    let text = format!("configuration is valid\n{partitions}{text}");
     if arguments.connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&text);
-        return connected(loaded.settings, keys, arguments.format);
+        return connected(&loaded.settings, keys, arguments.format);
     }
     Ok(output::to_stdout(&text))
 }
@@ -234,8 +238,8 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     result
 }
 
-fn connected(settings: Settings, keys: Vec<String>, format: Format) -> Done {
-    let result = super::block_on(at_server(settings, keys))?;
+fn connected(settings: &Settings, keys: Vec<String>, format: Format) -> Done {
+    let result = super::block_on(partitions::at_server_for_all(settings, keys))?;
     let Some((code, error)) = result.failure().zip(result.error.as_ref()) else {
         return Ok(print(&result.findings, format));
     };
@@ -286,10 +290,16 @@ async fn look(
     let mut facts = reader.read(&settings.consumer, &plan, trials).await;
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
+    let mut findings = inspect(&plan, &facts);
+    // The first partition reports what concerns all.
+    if let (Some(0), Some(count)) = (plan.partition, plan.partitions) {
+        let outside = reader.outside_partitions(&plan.stream, count).await;
+        findings.extend(describe_partitions(&plan, &facts, &outside));
+    }
     connection.close(CLOSE).await;
     let stream = facts.stream.found();
     Ok(AtServer {
-        findings: inspect(&plan, &facts),
+        findings,
         error: None,
         joins_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue())
             && facts.durable.found().is_none(),

@@ -15,6 +15,7 @@ use self::proposal::Sample;
 use self::transform::SampleTransform;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
 use crate::base::error::chain;
+use crate::base::subject::{partition_of, without_partition};
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::nats::{ApiError, Connection, NatsError, StreamPages, StreamReader};
@@ -90,14 +91,15 @@ async fn read(
     let stream = &settings.consumer.stream;
     let (_, state) = StreamPages::open(connection, stream).await?;
     let reader = StreamReader::new(connection, stream);
-    let mut filters: Vec<_> = settings
-        .consumer
-        .filter_subjects
-        .iter()
-        .map(String::as_str)
-        .collect();
+    let mut filters = settings.consumer.filter_subjects.clone();
     if filters.is_empty() {
-        filters.push(">");
+        filters.push(">".into());
+    }
+    let is_partitioned = settings.partitioned.is_some();
+    if is_partitioned {
+        filters
+            .iter_mut()
+            .for_each(|filter| filter.insert_str(0, "*."));
     }
     let share = messages.div_ceil(filters.len().try_into().unwrap_or(u64::MAX));
     let mut sample = Sample::default();
@@ -109,12 +111,16 @@ async fn read(
             let start = end.saturating_sub(length).max(state.first);
             let mut next = start;
             while wanted > 0 {
-                let message = match reader.next(next, filter).await {
+                let mut message = match reader.next(next, &filter).await {
                     Ok(message) if message.sequence < end => message,
                     Ok(_) | Err(ApiError::MessageNotFound) => break,
                     Err(error) => return Err(error.into()),
                 };
                 next = message.sequence + 1;
+                if is_partitioned {
+                    let partition = partition_of(&message.subject);
+                    message.subject = without_partition(message.subject, partition);
+                }
                 let stored_at = message.stored_at;
                 if let Some(body) = transform.body(message) {
                     sample.add(&body, stored_at);

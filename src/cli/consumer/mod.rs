@@ -1,4 +1,5 @@
-//! `jetsink consumer`: shows the durable, plans what the file asks of it, and changes it.
+//! `jetsink consumer`: shows the durable, plans what the file asks of it, and changes it. With partitions it does so for all
+//! their durables.
 //!
 //! Exit codes of `plan`: 0 = nothing to do, 2 = changes are pending, 78 = jetsink refuses a change. Of `apply`: 0 = the durable
 //! is what the file says, 1 = the operator did not agree, the server refuses the change, or somebody else has changed the
@@ -13,13 +14,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use self::print::{print_plan, print_standing};
+use self::print::Printer;
 use super::output::Format;
+use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, output};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::preflight::refused_dry_run;
-use crate::nats::{ApiError, Applied, FactsReader, NatsError, Outcome, Reconciler};
+use crate::nats::{ApiError, Applied, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler};
 use crate::pipeline::{self, wanted_ack_pending};
 
 /// Changes are pending.
@@ -49,6 +51,8 @@ pub(super) enum Command {
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
+    #[command(flatten)]
+    partition: PartitionFlag,
     /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -58,6 +62,8 @@ pub(super) fn run(command: &Command) -> Done {
     let (Command::Show(arguments) | Command::Plan(arguments) | Command::Apply { arguments, .. }) =
         command;
     let settings = arguments.file.load()?.settings;
+    let narrowed = arguments.partition.narrow(settings);
+    let settings = narrowed.map_err(|error| error.report())?;
     super::block_on(connected(command, settings, arguments.format))?.map_err(|error| report(&error))
 }
 
@@ -85,36 +91,46 @@ async fn connected(
     format: Format,
 ) -> Result<ExitCode, NatsError> {
     let connection = super::connect(&mut settings, "consumer", Arc::new(())).await?;
-    let reconciler = Reconciler::new(
-        &connection,
-        &settings.consumer,
-        wanted_ack_pending(&settings.delivery),
-    );
+    let with_reconciler = |settings: Settings| Durable {
+        reconciler: Reconciler::new(
+            &connection,
+            &settings.consumer,
+            wanted_ack_pending(&settings.delivery),
+        ),
+        settings,
+    };
+    let pipelines = settings.pipelines().into_iter();
+    let durables: Vec<_> = pipelines.map(with_reconciler).collect();
+    let printer = Printer::new(format, settings.partitioned.is_some());
     let done = match command {
-        Command::Show(_) => reconciler.read().await.and_then(|info| match info {
-            Some(info) => Ok(print_standing(&settings.consumer, info, format)),
-            None => Err(reconciler.missing("")),
-        }),
+        Command::Show(_) => show(&durables, printer).await,
         Command::Plan(_) | Command::Apply { .. } => {
             let reader = FactsReader::new(&connection, REQUEST_TIMEOUT);
-            plan_and_apply(command, &reconciler, &reader, &settings, format).await
+            Box::pin(plan_and_apply(command, &durables, &reader, printer)).await
         }
     };
     connection.close(CLOSE).await;
     done
 }
 
-async fn plan_and_apply(
-    command: &Command,
-    reconciler: &Reconciler,
-    reader: &FactsReader,
-    settings: &Settings,
-    format: Format,
-) -> Result<ExitCode, NatsError> {
-    let consumer = &settings.consumer;
-    let mut plan = reconciler.plan().await?;
-    if !plan.is_done() {
-        let configured = pipeline::plan(settings);
+/// The durable of the configuration, or of one of its partitions.
+struct Durable {
+    settings: Settings,
+    reconciler: Reconciler,
+}
+
+impl Durable {
+    /// What has to change, and what jetsink or the server would refuse.
+    async fn plan(
+        &self,
+        command: &Command,
+        reader: &FactsReader,
+    ) -> Result<ConsumerPlan, NatsError> {
+        let plan = self.reconciler.plan().await?;
+        if plan.is_done() {
+            return Ok(plan);
+        }
+        let configured = pipeline::plan(&self.settings);
         let mut refusals = reader.refusals(&configured, &plan).await;
         // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
         if matches!(command, Command::Plan(_))
@@ -122,36 +138,88 @@ async fn plan_and_apply(
             && plan.refusals().next().is_none()
         {
             let why = reader.dry_run(&configured, &plan).await;
-            refusals.extend(why.map(|why| refused_dry_run(&consumer.durable, &why)));
+            refusals.extend(why.map(|why| refused_dry_run(&configured.durable, &why)));
         }
-        plan = plan.refused_for(refusals);
+        Ok(plan.refused_for(refusals))
     }
-    let nothing = Outcome::from(Applied::Nothing);
-    let (code, outcome) = if plan.refusals().next().is_some() {
-        (ExitCode::from(EXIT_CONFIG), nothing)
-    } else if plan.is_done() {
-        (ExitCode::SUCCESS, nothing)
+}
+
+async fn show(durables: &[Durable], mut printer: Printer) -> Result<ExitCode, NatsError> {
+    for Durable {
+        settings,
+        reconciler,
+    } in durables
+    {
+        let info = reconciler.read().await?;
+        printer.standing(
+            &settings.consumer,
+            info.ok_or_else(|| reconciler.missing(""))?,
+        );
+    }
+    Ok(printer.finish())
+}
+
+/// If the plan of one durable is refused, none is changed.
+async fn plan_and_apply(
+    command: &Command,
+    durables: &[Durable],
+    reader: &FactsReader,
+    mut printer: Printer,
+) -> Result<ExitCode, NatsError> {
+    let mut plans = Vec::new();
+    for durable in durables {
+        plans.push((durable, durable.plan(command, reader).await?));
+    }
+    let pending: Vec<_> = plans.iter().filter(|(_, plan)| !plan.is_done()).collect();
+    let is_refused = plans
+        .iter()
+        .any(|(_, plan)| plan.refusals().next().is_some());
+    let (code, applies) = if is_refused {
+        (ExitCode::from(EXIT_CONFIG), false)
+    } else if pending.is_empty() {
+        (ExitCode::SUCCESS, false)
     } else if let Command::Apply { yes, .. } = command {
-        if format == Format::Text {
-            print_plan(consumer, &plan, format, None);
+        for (durable, plan) in &pending {
+            printer.preview(&durable.settings.consumer, plan);
         }
-        let verb = if plan.creates() { "create" } else { "change" };
-        if let Err(why) = output::confirm(&format!("{verb} durable {}", consumer.durable), *yes) {
+        if let Err(why) = output::confirm(&question(&pending), *yes) {
             output::to_stderr(&format!("jetsink consumer: {why}\n"));
             return Ok(ExitCode::FAILURE);
         }
-        (ExitCode::SUCCESS, reconciler.carry_out(&plan).await?)
+        (ExitCode::SUCCESS, true)
     } else {
-        (ExitCode::from(EXIT_PENDING), nothing)
+        (ExitCode::from(EXIT_PENDING), false)
     };
-    if let Some(text) = &outcome.passed_over {
-        output::to_stderr(&format!("warning: {text}\n"));
+    for (durable, plan) in &plans {
+        let outcome = if applies {
+            durable.reconciler.carry_out(plan).await?
+        } else {
+            Outcome::from(Applied::Nothing)
+        };
+        if let Some(text) = &outcome.passed_over {
+            output::to_stderr(&format!("warning: {text}\n"));
+        }
+        let outcome = matches!(command, Command::Apply { .. }).then_some(&outcome);
+        printer.plan(&durable.settings.consumer, plan, outcome);
     }
-    let outcome = matches!(command, Command::Apply { .. }).then_some(&outcome);
-    let written = print_plan(consumer, &plan, format, outcome);
+    let written = printer.finish();
     Ok(if written == ExitCode::SUCCESS {
         code
     } else {
         written
     })
+}
+
+/// What `apply` asks the operator to confirm.
+fn question(pending: &[&(&Durable, ConsumerPlan)]) -> String {
+    let created = pending.iter().filter(|(_, plan)| plan.creates()).count();
+    let verb = match created {
+        0 => "change",
+        all if all == pending.len() => "create",
+        _ => "create or change",
+    };
+    match pending {
+        [(durable, _)] => format!("{verb} durable {}", durable.settings.consumer.durable),
+        several => format!("{verb} {} durables", several.len()),
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
@@ -10,21 +10,88 @@ use crate::nats::{
     Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
 };
 
-/// Shows the plan or, once it is carried out, the result. JSON has both.
-pub(super) fn print_plan(
-    settings: &ConsumerSettings,
-    plan: &ConsumerPlan,
+/// Prints the results for one durable, or for those of all partitions.
+pub(super) struct Printer {
     format: Format,
-    outcome: Option<&Outcome>,
-) -> ExitCode {
-    match (format, outcome.map(|outcome| outcome.applied)) {
-        (Format::Json, _) => output::json_to_stdout(&plan_value(settings, plan, outcome)),
-        (Format::Text, None | Some(Applied::Nothing)) => {
-            output::to_stdout(&plan_text(settings, plan))
+    /// The JSON of each partition, which makes one document at the end. `None` for one durable.
+    partitions: Option<Map<String, Value>>,
+    /// The first failure to write.
+    written: ExitCode,
+}
+
+impl Printer {
+    pub(super) fn new(format: Format, has_partitions: bool) -> Self {
+        Self {
+            format,
+            partitions: has_partitions.then(Map::new),
+            written: ExitCode::SUCCESS,
         }
-        (Format::Text, Some(applied)) => output::to_stdout(&format!(
-            "the durable was {applied}, and is what the file says\n"
-        )),
+    }
+
+    /// Shows a plan before the operator is asked. JSON has it in the result.
+    pub(super) fn preview(&mut self, settings: &ConsumerSettings, plan: &ConsumerPlan) {
+        if self.format == Format::Text {
+            self.text(&plan_text(settings, plan));
+        }
+    }
+
+    /// Shows the plan or, once it is carried out, the result. JSON has both.
+    pub(super) fn plan(
+        &mut self,
+        settings: &ConsumerSettings,
+        plan: &ConsumerPlan,
+        outcome: Option<&Outcome>,
+    ) {
+        match (self.format, outcome.map(|outcome| outcome.applied)) {
+            (Format::Json, _) => self.json(settings, plan_value(settings, plan, outcome)),
+            (Format::Text, None | Some(Applied::Nothing)) => self.text(&plan_text(settings, plan)),
+            (Format::Text, Some(applied)) => {
+                let durable = match settings.partition {
+                    Some(_) => format!("durable {}", settings.durable),
+                    None => "the durable".to_owned(),
+                };
+                self.text(&format!(
+                    "{durable} was {applied}, and is what the file says\n"
+                ));
+            }
+        }
+    }
+
+    /// Shows the response of the server to `CONSUMER.INFO`.
+    pub(super) fn standing(&mut self, settings: &ConsumerSettings, mut info: Value) {
+        if self.format == Format::Text {
+            return self.text(&standing_text(settings, &info));
+        }
+        if let Some(object) = info.as_object_mut() {
+            object.insert("stream".into(), json!(settings.stream));
+            object.insert("durable".into(), json!(settings.durable));
+            // The server leaves the field out unless it is true.
+            object.entry("paused").or_insert(Value::Bool(false));
+        }
+        self.json(settings, info);
+    }
+
+    /// Returns whether everything could be written.
+    pub(super) fn finish(self) -> ExitCode {
+        match self.partitions {
+            Some(all) if self.format == Format::Json => {
+                output::json_to_stdout(&json!({ "partitions": all }))
+            }
+            Some(_) | None => self.written,
+        }
+    }
+
+    fn text(&mut self, text: &str) {
+        if self.written == ExitCode::SUCCESS {
+            self.written = output::to_stdout(text);
+        }
+    }
+
+    fn json(&mut self, settings: &ConsumerSettings, value: Value) {
+        match self.partitions.as_mut().zip(settings.partition) {
+            Some((all, partition)) => drop(all.insert(partition.to_string(), value)),
+            None => self.written = output::json_to_stdout(&value),
+        }
     }
 }
 
@@ -101,21 +168,7 @@ fn plan_text(settings: &ConsumerSettings, plan: &ConsumerPlan) -> String {
     text
 }
 
-/// Shows the answer of the server to `CONSUMER.INFO`.
-pub(super) fn print_standing(
-    settings: &ConsumerSettings,
-    mut info: Value,
-    format: Format,
-) -> ExitCode {
-    if format == Format::Json {
-        if let Some(object) = info.as_object_mut() {
-            object.insert("stream".into(), json!(settings.stream));
-            object.insert("durable".into(), json!(settings.durable));
-            // The server leaves the field out unless it is true.
-            object.entry("paused").or_insert(Value::Bool(false));
-        }
-        return output::json_to_stdout(&info);
-    }
+fn standing_text(settings: &ConsumerSettings, info: &Value) -> String {
     let get = |pointer| info.pointer(pointer).unwrap_or(&Value::Null);
     let created = get("/created").as_str().unwrap_or_default();
     let mut text = format!(
@@ -138,5 +191,5 @@ pub(super) fn print_standing(
         get("/num_waiting"),
         if *get("/paused") == Value::Bool(true) { ", paused" } else { "" },
     ));
-    output::to_stdout(&text)
+    text
 }

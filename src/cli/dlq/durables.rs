@@ -38,7 +38,7 @@ impl Durables {
         let configured = session.settings.as_ref().map(|settings| &settings.consumer);
         let is_foreign = |(durable, stream): &(String, String)| {
             configured.is_some_and(|configured| {
-                configured.durable != *durable || configured.stream != *stream
+                !configured.has_durable(durable) || configured.stream != *stream
             })
         };
         if self.named.len() > 1 || self.named.keys().any(is_foreign) {

@@ -17,7 +17,7 @@ use crate::config::{Settings, parse_duration, parse_size};
 use crate::jetstream::api::AccountInfo;
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_durable, advisory_durable_configuration,
-    create_advisory_durable, find_capturing_stream, stream_configuration,
+    advisory_subjects, create_advisory_durable, find_capturing_stream, stream_configuration,
 };
 
 /// How long a restart of the daemon may take.
@@ -67,10 +67,12 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         let plan = arguments.dead_letters(settings.as_ref(), None, replicas)?;
         let mut commands = command("stream", &plan.name, &plan.config());
-        if let Some((source, durable, plan)) = arguments.advisories(settings.as_ref(), replicas) {
+        if let Some((source, durables, plan)) = arguments.advisories(settings.as_ref(), replicas) {
             commands.push_str(&command("stream", &plan.name, &plan.config()));
-            let durable = advisory_durable_configuration(source, durable);
-            commands.push_str(&command("consumer", &plan.name, &durable));
+            for durable in &durables {
+                let durable = advisory_durable_configuration(source, durable);
+                commands.push_str(&command("consumer", &plan.name, &durable));
+            }
         }
         return Ok(std::io::stdout().write_all(commands.as_bytes())?);
     }
@@ -96,12 +98,12 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let dead_letters = make(&connection, &plan, &account, "is suitable", "--stream").await;
     // The advisory stream is useful even if the dead-letter stream was created by hand with other settings.
     let advisories = match arguments.advisories(settings.as_ref(), replicas) {
-        Some((source, durable, plan)) => {
+        Some((source, durables, plan)) => {
             let letters = settings
                 .as_ref()
                 .and_then(|settings| settings.dead_letter.as_ref());
             let is_named = letters.is_some_and(|letters| letters.advisories.stream.is_some());
-            make_advisories(&connection, (source, durable), plan, is_named, &account).await
+            make_advisories(&connection, (source, &durables), plan, is_named, &account).await
         }
         None => Ok(()),
     };
@@ -112,11 +114,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     advisories.and(dead_letters)
 }
 
-/// Creates the stream for the advisories of a durable, and the durable that reads them. Where the configuration names no stream,
+/// Creates the stream for the advisories of these durables, and the durables that read them. Where the configuration names no stream,
 /// any stream that captures the advisories will do.
 async fn make_advisories(
     connection: &Connection,
-    (source, durable): (&str, &str),
+    (source, durables): (&str, &[String]),
     mut plan: StreamPlan,
     is_named: bool,
     account: &AccountInfo,
@@ -135,13 +137,16 @@ async fn make_advisories(
         "dead_letter.advisory_stream",
     )
     .await?;
-    let is_new = create_advisory_durable(connection, &plan.name, source, durable).await?;
-    let (durable, stream) = (advisory_durable(source, durable), &plan.name);
-    if is_new {
-        say(&format!("created durable {durable} on {stream}"))
-    } else {
-        say(&format!("durable {durable} exists on {stream}"))
+    for durable in durables {
+        let is_new = create_advisory_durable(connection, &plan.name, source, durable).await?;
+        let (durable, stream) = (advisory_durable(source, durable), &plan.name);
+        if is_new {
+            say(&format!("created durable {durable} on {stream}"))?;
+        } else {
+            say(&format!("durable {durable} exists on {stream}"))?;
+        }
     }
+    Ok(())
 }
 
 fn say(line: &str) -> Result<(), Failure> {
@@ -229,23 +234,28 @@ fn warn_of_short_window(plan: &StreamPlan, config: &Value) {
 }
 
 impl Arguments {
-    /// The source stream and the durable of the pipeline, and the stream for their advisories.
+    /// The source stream and the durable of the pipeline or of each partition, and the stream for their advisories.
     fn advisories<'a>(
         &self,
         settings: Option<&'a Settings>,
         replicas: u32,
-    ) -> Option<(&'a str, &'a str, StreamPlan)> {
+    ) -> Option<(&'a str, Vec<String>, StreamPlan)> {
         let settings = settings.filter(|_| !self.without_advisories)?;
         let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
         let (source, durable) = (
             settings.consumer.stream.as_str(),
             settings.consumer.durable.as_str(),
         );
-        Some((
-            source,
-            durable,
-            StreamPlan::advisories(name, source, durable, replicas),
-        ))
+        let pipelines = settings.pipelines().into_iter();
+        let durables: Vec<_> = pipelines.map(|one| one.consumer.durable).collect();
+        let subjects = durables
+            .iter()
+            .flat_map(|one| advisory_subjects(source, one));
+        let plan = StreamPlan {
+            subjects: subjects.collect(),
+            ..StreamPlan::advisories(name, source, durable, replicas)
+        };
+        Some((source, durables, plan))
     }
 
     /// The name of the dead-letter stream in the flags or in the configuration.

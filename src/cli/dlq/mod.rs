@@ -153,14 +153,14 @@ pub(super) fn run(command: &Command) -> Done {
 
 async fn dispatch(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Ls(arguments) => ls::run(arguments).await,
+        Command::Ls(arguments) => Box::pin(ls::run(arguments)).await,
         Command::Stats(arguments) => Box::pin(stats::run(arguments)).await,
         Command::Show(arguments) => Box::pin(show::run(arguments)).await,
         Command::Redrive(arguments) => Box::pin(redrive::run(arguments)).await,
-        Command::Discard(arguments) => discard::run(arguments).await,
-        Command::Export(arguments) => export::run(arguments).await,
+        Command::Discard(arguments) => Box::pin(discard::run(arguments)).await,
+        Command::Export(arguments) => Box::pin(export::run(arguments)).await,
         Command::Import(arguments) => Box::pin(import::run(arguments)).await,
-        Command::Tail(arguments) => tail::run(arguments).await,
+        Command::Tail(arguments) => Box::pin(tail::run(arguments)).await,
         Command::Ui(arguments) => Box::pin(ui::run(arguments)).await,
         Command::Init(arguments) => init::run(arguments).await,
     }

@@ -5,6 +5,7 @@ use super::Failure;
 use super::letters::at;
 use super::session::Session;
 use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::subject::{partition_of, without_partition};
 use crate::cli::message::Message;
 use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, StreamReader};
@@ -113,7 +114,7 @@ impl Originals {
         {
             return Err(Absence::Unproven(why.clone()));
         }
-        let found = match StreamReader::new(&self.connection, stream)
+        let mut found = match StreamReader::new(&self.connection, stream)
             .get(sequence)
             .await
         {
@@ -136,6 +137,10 @@ impl Originals {
         if found.stored_at != stored_at {
             return Err(Absence::Gone(another));
         }
+        if found.subject != summary.subject && self.has_partitions(stream).await {
+            let partition = partition_of(&found.subject);
+            found.subject = without_partition(found.subject, partition);
+        }
         // Anybody who can write to the dead-letter stream can name a message that he must not read. So the subject in the letter
         // must be that of the message.
         if found.subject != summary.subject {
@@ -143,6 +148,12 @@ impl Originals {
         }
         Message::stored(found)
             .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
+    }
+
+    /// Whether the stream puts a partition before its subjects, which dead letters then lack.
+    async fn has_partitions(&self, stream: &str) -> bool {
+        let found = self.connection.stream(stream).await;
+        found.is_ok_and(|found| found.config.partitions().is_some())
     }
 }
 

@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 
 use self::backfill::EndFlags;
 use super::flags::{EXIT_USAGE, PipelineFlags};
+use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail};
 use crate::nats::BindMode;
 use crate::pipeline::Until;
@@ -24,10 +25,16 @@ pub(super) struct Arguments {
     flags: PipelineFlags,
     #[command(flatten)]
     end: EndFlags,
+    #[command(flatten)]
+    partition: PartitionFlag,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let until = arguments.end.until()?;
+    if arguments.partition.is_given() && until.is_none() {
+        let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
+        return Err(fail(EXIT_USAGE, text));
+    }
     let (file, mut loaded) = match arguments.flags.draft()? {
         Some(draft) => (None, without_file::prepare(draft)?),
         None if arguments.file.is_folder() => return run_folder(arguments, until),
@@ -41,7 +48,11 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     loaded.settings.consumer.apply |= arguments.apply;
     Ok(match until {
-        Some(until) => backfill::run(file, loaded, until),
+        Some(until) => {
+            let chosen = arguments.partition.choose(loaded.settings, "a backfill");
+            loaded.settings = chosen.map_err(|error| error.report())?;
+            backfill::run(file, loaded, until)
+        }
         None => crate::daemon::run_pipeline(file, loaded, None),
     })
 }

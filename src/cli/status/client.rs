@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::admin::{FolderStatus, Pipeline, Status};
+use crate::admin::{FolderStatus, PartitionedStatus, Pipeline, Status};
 
 /// The daemon responds at once, or it hangs.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,6 +19,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 pub(super) enum Report {
     One(Box<Status>),
     Folder(FolderStatus),
+    Partitions(PartitionedStatus),
 }
 
 /// Why there is no status.
@@ -71,6 +72,7 @@ impl Report {
         match self {
             Self::One(status) => status.ready,
             Self::Folder(folder) => folder.ready,
+            Self::Partitions(all) => all.ready,
         }
     }
 
@@ -83,6 +85,7 @@ impl Report {
                 .iter()
                 .map(|(name, status)| (name.as_str(), status))
                 .collect(),
+            Self::Partitions(all) => all.in_order(),
         }
     }
 
@@ -122,6 +125,11 @@ impl Client {
         let Some(wanted) = &self.wanted else {
             return Ok(report);
         };
+        if let Report::Partitions(all) = &report
+            && wanted.is("", &all.fleet.pipeline)
+        {
+            return Ok(report);
+        }
         let pipelines = report.pipelines();
         let found = pipelines
             .iter()
@@ -145,9 +153,12 @@ impl Client {
     /// destination can depend on the daemon's environment.
     pub(super) fn doubt(&self, report: &Report) -> Option<String> {
         let wanted = &self.wanted.as_ref()?.pipeline.destination;
-        let (_, status) = *report.pipelines().first()?;
-        let found = &status.pipeline.destination;
-        (status.pipeline.is_configured() && wanted != found).then(|| {
+        let running = match report {
+            Report::Partitions(all) => &all.fleet.pipeline,
+            Report::One(_) | Report::Folder(_) => &report.pipelines().first()?.1.pipeline,
+        };
+        let found = &running.destination;
+        (running.is_configured() && wanted != found).then(|| {
             format!(
                 "the daemon at {} writes {found}, and this configuration {wanted}; is it another pipeline?",
                 self.address

@@ -26,8 +26,8 @@ const PRINT_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Show this pipeline of a folder in full
-    #[arg(long, value_name = "NAME")]
+    /// Show this pipeline of a folder, or the partition with this number, in full
+    #[arg(long, visible_alias = "partition", value_name = "NAME")]
     pipeline: Option<String>,
     /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]

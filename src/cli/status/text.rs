@@ -12,7 +12,7 @@ const COLUMNS: usize = 40;
 const MOST_CHANGES: usize = 10;
 
 /// The headings of the table of pipelines. The columns of [`NUMBERS`] are aligned to the right.
-pub(super) const HEADINGS: [&str; 7] = [
+const HEADINGS: [&str; 7] = [
     "PIPELINE",
     "STATE",
     "STORED",
@@ -23,11 +23,25 @@ pub(super) const HEADINGS: [&str; 7] = [
 ];
 pub(super) const NUMBERS: std::ops::Range<usize> = 2..6;
 
+/// The headings above these pipelines or partitions.
+pub(super) fn headings(pipelines: &[(&str, &Status)]) -> [String; 7] {
+    let mut headings = HEADINGS;
+    if pipelines
+        .iter()
+        .any(|(_, status)| status.partition.is_some())
+    {
+        let [name, .., summary] = &mut headings;
+        (*name, *summary) = ("PARTITION", "ROLE");
+    }
+    headings.map(String::from)
+}
+
 /// What `jetsink status` prints.
 pub(super) fn of(report: &Report) -> String {
     let lines = match report {
         Report::One(status) => of_pipeline(status),
         Report::Folder(folder) => of_folder(&folder.verdict, &report.pipelines()),
+        Report::Partitions(all) => of_folder(&all.verdict, &report.pipelines()),
     };
     lines.iter().map(|line| on_one_line(line) + "\n").collect()
 }
@@ -73,9 +87,9 @@ fn of_folder(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
         .iter()
         .map(|(name, status)| row(name, status))
         .collect();
-    let widths = widths(&rows);
+    let widths = widths(&rows, pipelines);
     let mut lines = vec![verdict.to_owned(), String::new()];
-    for row in [HEADINGS.map(String::from)].iter().chain(&rows) {
+    for row in [headings(pipelines)].iter().chain(&rows) {
         let cells = row.iter().zip(widths).enumerate();
         let cells = cells.map(|(column, (cell, width))| {
             if NUMBERS.contains(&column) {
@@ -105,14 +119,14 @@ pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
         status.waiting(),
         status.rejected_count(),
         status.dead_letter_count(),
-        status.pipeline.route(),
+        status.summary(),
     ]
     .map(|cell| on_one_line(&cell))
 }
 
 /// The width of each column, with its heading.
-pub(super) fn widths(rows: &[[String; 7]]) -> [usize; 7] {
-    let mut widths = HEADINGS.map(|heading| heading.chars().count());
+pub(super) fn widths(rows: &[[String; 7]], pipelines: &[(&str, &Status)]) -> [usize; 7] {
+    let mut widths = headings(pipelines).map(|heading| heading.chars().count());
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.chars().count().max(*width);
@@ -163,6 +177,9 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
         ("stream", stream),
         ("published", format!("{published} over the last 30 s")),
     ];
+    if status.partition.is_some() {
+        facts.insert(1, ("role", status.summary()));
+    }
     if !status.has_counts() {
         facts.push(("waiting", waiting));
         facts.push(("stored", status.stored_rate()));

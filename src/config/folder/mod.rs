@@ -212,7 +212,16 @@ fn check(
         return Err(wrong_file(&path, "cannot name a pipeline", remedy));
     }
     let loaded = super::check(layers?, &path, environment)?;
-    Ok(PipelineFile { path, loaded })
+    let file = PipelineFile { path, loaded };
+    if file.loaded.settings.partitioned.is_some() {
+        let wrong = Wrong::new(
+            "a pipeline of a folder cannot have partitions",
+            "move the file out of the folder, and run it in daemons of its own with -c FILE",
+        );
+        let problem = file.problem("consumer.partitions.count", wrong);
+        return Err(ConfigError::Invalid(vec![problem]));
+    }
+    Ok(file)
 }
 
 /// The result for a file that is wrong because of this problem.

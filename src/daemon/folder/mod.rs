@@ -1,48 +1,27 @@
 //! The daemon for a folder of pipelines (docs/guides/pipelines.md).
 //!
-//! `supervisor` decides which pipelines run, `member` is one of them, and `threads` is where it
-//! runs. They share the signals, the log, the admin listener and the export of traces.
+//! `supervisor` decides which pipelines run. They share the signals, the log, the admin listener
+//! and the export of traces.
 
-mod member;
 mod supervisor;
-mod threads;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use self::member::Shared;
 use self::supervisor::Supervisor;
 use super::exit::Exit;
+use super::member::Shared;
 use super::signals::Listener;
-use super::{
-    cannot_create_threads, cannot_start, finish, process, second_signal, start_logs, start_traces,
-    systemd,
-};
+use super::{cannot_start, finish, run_on_control_thread, start_logs, start_traces};
 use crate::admin::{self, Pipelines};
 use crate::config::folder::Folder;
 
 /// Runs the pipelines of the folder at `path`, until a signal comes or the last one has ended.
 pub(crate) fn run(path: &Path, folder: Folder) -> ExitCode {
-    process::disable_huge_pages();
-    process::raise_limit_on_open_files();
-    let control = match process::control_runtime() {
-        Ok(control) => control,
-        Err(error) => return cannot_create_threads(&error),
-    };
-    let exit = control.block_on(async {
-        let stop = CancellationToken::new();
-        tokio::select! {
-            biased;
-            () = second_signal(&stop, None) => Exit::Unfinished,
-            exit = serve(path, folder, &stop) => exit,
-        }
-    });
-    control.shutdown_timeout(Duration::from_millis(100));
-    exit.into()
+    run_on_control_thread(None, async move |stop| serve(path, folder, stop).await)
 }
 
 async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
@@ -65,15 +44,11 @@ async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
     }
     let (spans, export) = start_traces(&metrics);
 
-    let shared = Shared::new(pipelines.clone(), spans);
-    let pings = shared.pings.clone();
-    let is_alive = || async {
-        pings.ping_all().await;
-        pipelines.standing_still().is_empty()
-    };
+    let shared = Shared::new(pipelines, spans);
+    let watchdog = shared.feed_watchdog();
     let exit = tokio::select! {
         exit = Supervisor::new(path, folder, shared).run(hangup, stop) => exit,
-        never = systemd::feed_watchdog(is_alive) => match never {},
+        never = watchdog => match never {},
     };
     finish(export, admin, &admin_stop).await;
     exit

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -14,8 +13,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use super::member::{Member, Shared, Telemetry};
-use super::threads::Threads;
 use crate::admin::Pipeline as PipelineStatus;
 use crate::base::pipeline_name;
 use crate::config::folder::{
@@ -23,13 +20,12 @@ use crate::config::folder::{
 };
 use crate::config::{ConfigError, Environment};
 use crate::daemon::exit::Exit;
+use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::daemon::signals::Listener;
 use crate::daemon::{FLUSH_TIMEOUT, pipeline_status, process, systemd};
+use crate::nats::OwnPulls;
 use crate::pipeline::longest_stop;
-use crate::telemetry::Reload;
-
-/// What a pipeline gets beyond its longest stop, before the daemon exits without it.
-const STOP_MARGIN: Duration = Duration::from_secs(2);
+use crate::telemetry::{Metrics, Reload};
 
 /// A pipeline that the daemon shows.
 #[derive(Debug)]
@@ -167,7 +163,7 @@ impl Supervisor {
             return;
         }
         match (self.due.remove(name), now_shared) {
-            (Some(file), _) => member.reload(file),
+            (Some(file), _) => member.reload(file.map(|file| file.loaded)),
             // It can be damaged or half written. Only removing a file stops its pipeline.
             (None, Some(path)) => {
                 let what = "has no valid [consumer] or [sink] any more";
@@ -222,7 +218,13 @@ impl Supervisor {
             return;
         };
         info!("the pipeline starts");
-        let (member, end) = Member::start(file.loaded, threads, &telemetry, &self.shared);
+        let (member, end) = Member::start(
+            file.loaded,
+            threads,
+            &telemetry,
+            &self.shared,
+            OwnPulls::default(),
+        );
         let phase = Phase::Active(member);
         let name = name.to_owned();
         self.slots.insert(name.clone(), Slot { telemetry, phase });
@@ -250,7 +252,8 @@ impl Supervisor {
     }
 
     fn show(&self, name: &str, status: PipelineStatus) -> Option<Telemetry> {
-        let shown = self.shared.show(name, status);
+        let shown =
+            Metrics::of_pipeline(name).map(|metrics| self.shared.show(name, metrics, status));
         // This fails only by a bug, which the metrics of the process would have shown first.
         shown
             .inspect_err(|error| error!(%error, "the pipeline cannot start"))

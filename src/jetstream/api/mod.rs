@@ -7,6 +7,7 @@ mod account;
 mod consumer;
 mod response;
 mod stream;
+mod transform;
 
 pub use account::{AccountInfo, AccountLimits};
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
@@ -14,6 +15,7 @@ pub use response::{ConsumerList, Failure, Look, PubAck, StreamNames};
 pub use stream::{
     ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
+pub(crate) use transform::SubjectTransform;
 
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";

@@ -6,6 +6,7 @@ use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, Outcome, Seen};
 use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, overlaps, time};
+use crate::base::subject::without_partition;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.
@@ -429,13 +430,14 @@ fn outside(filters: &[String], plan: &Plan, facts: &Facts, findings: &mut Vec<Fi
     };
     let (name, subjects, messages) = (&plan.stream, &stream.config.subjects, stream.state.messages);
     for filter in filters {
+        let filter = &without_partition(filter.clone(), plan.partition);
         if !subjects.is_empty() && !subjects.iter().any(|subject| overlaps(subject, filter)) {
             let subjects = subjects.join(", ");
             let seen =
                 format!("filter {filter} is outside the subjects of stream {name} ({subjects})");
             let remedy = "correct the filter or the stream's subjects";
             findings.push(Finding::warning(Code::FilterOutsideStream, seen, remedy));
-        } else if facts.unmatched.contains(filter) {
+        } else if facts.unmatched.contains(filter) && plan.partition.is_none() {
             let seen = format!(
                 "filter {filter} matches none of the {messages} messages that stream {name} holds"
             );

@@ -69,6 +69,12 @@ closed_set! {
         StreamHasSources = "stream_has_sources",
         /// Subjects are rewritten on their way into the stream.
         SubjectTransform = "subject_transform",
+        /// A transform changes subjects that signatures cover.
+        SignedSubjectChanged = "signed_subject_changed",
+        /// Whether the stream's transform makes the partitions of the configuration.
+        PartitionTransform = "partition_transform",
+        /// Messages or subjects that belong to no partition.
+        OutsidePartitions = "outside_partitions",
         /// Interest retention and no consumer: publishes succeed and vanish.
         InterestWithoutConsumer = "interest_without_consumer",
         /// Interest retention, and this durable is the only consumer.

@@ -11,6 +11,7 @@ mod dead_letters;
 mod facts;
 mod finding;
 mod only_copy;
+mod partitions;
 mod permissions;
 mod plan;
 mod retention;
@@ -37,6 +38,7 @@ pub use facts::{
 pub use finding::{Code, Finding, Level};
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::assess_skips;
+pub(crate) use partitions::{Outside, describe as describe_partitions};
 pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub use plan::{LeftOut, LetterPlan, Past, Plan};
@@ -67,6 +69,7 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
     }
     account::assess(facts, &mut findings);
     stream::origin(plan, facts, &mut findings);
+    partitions::assess(plan, facts, &mut findings);
     retention::assess(plan, facts, &mut findings);
     retention::work_queue(plan, facts, &mut findings);
     retention::schedules(plan, facts, &mut findings);

@@ -12,6 +12,12 @@ pub struct Plan {
     pub stream: String,
     /// The durable.
     pub durable: String,
+    /// The partition whose durable it is. The filters then begin with its token.
+    pub partition: Option<u32>,
+    /// How many partitions there are.
+    pub partitions: Option<u32>,
+    /// A rule verifies signatures that cover the subject.
+    pub verifies_subjects: bool,
     /// The durable may be created.
     pub may_create: bool,
     /// jetsink resets the durable to the last acknowledged message (`ack_policy = "all"`).
@@ -84,6 +90,16 @@ pub enum Past {
         /// When that stream was created, in nanoseconds since 1970.
         stream_created: i64,
     },
+}
+
+impl Past {
+    /// When the stream was created whose records the destination has, if it has any.
+    pub(crate) const fn fed_by(&self) -> Option<i64> {
+        match self {
+            Self::FedBy { stream_created } => Some(*stream_created),
+            Self::New { .. } | Self::Unknown => None,
+        }
+    }
 }
 
 /// Where dead letters go.

@@ -248,6 +248,10 @@ pub(crate) fn overlap_on_work_queue(
 
 /// Subjects that no consumer filters.
 fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+    // The filters of partitions match renamed subjects. `partitions.rs` checks what they leave out.
+    if plan.partition.is_some() {
+        return;
+    }
     let (Some(stream), Some(consumers)) = (facts.stream.found(), facts.consumers.found()) else {
         return;
     };

@@ -81,9 +81,7 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         );
         findings.push(Finding::info(Code::StreamHasSources, seen));
     }
-    if config.subject_transform.is_some()
-        || feeds.iter().any(|feed| !feed.subject_transforms.is_empty())
-    {
+    if !config.transforms().is_empty() && plan.partition.is_none() {
         let seen = format!(
             "stream {name} rewrites subjects: checks, filters and the sink see the rewritten subject; the idempotency key does \
              not depend on it"

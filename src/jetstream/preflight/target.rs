@@ -3,7 +3,7 @@
 use super::facts::Seen;
 use crate::base::subject::SubjectPattern;
 use crate::jetstream::api::limit;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
 
 /// Why the stream would refuse a message with this subject and size (with headers); `None` if nothing is known against it.
 #[must_use]
@@ -57,7 +57,14 @@ pub fn forgets(
             .filter_map(|filter| SubjectPattern::parse(filter).ok());
         filters.is_empty() || (!is_rewritten && patterns.any(|pattern| pattern.matches(subject)))
     };
-    if consumers.iter().any(wants) {
+    let transform = stream.config.own_transform();
+    let partitions = transform.filter(|transform| transform.only_adds_partition());
+    let partitions = partitions.and_then(SubjectTransform::partitions);
+    let has_consumer = |partition| {
+        let stored = format!("{partition}.{subject}");
+        consumers.iter().any(|one| one.config.delivers(&stored))
+    };
+    if consumers.iter().any(wants) || partitions.is_some_and(|count| (0..count).all(has_consumer)) {
         return None;
     }
     let why = if is_rewritten {

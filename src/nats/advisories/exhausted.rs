@@ -108,9 +108,10 @@ impl AdvisoryReader {
     }
 
     async fn hand_over_exhausted(&self, sequence: u64) {
-        let Ok(message) = self.stored.get(sequence).await else {
+        let Ok(mut message) = self.stored.get(sequence).await else {
             return;
         };
+        message.subject = self.bound.as_published(message.subject);
         let advisory = Advisory {
             kind: Kind::Stuck,
             stream_sequence: sequence,

@@ -156,7 +156,8 @@ impl AdvisoryReader {
         let (names, incarnation) = (&self.bound.names, self.bound.incarnation());
         let reply = |message: Bytes| reply::with_advisory(&message, captured.lease().reply());
         match (belief, found) {
-            (Belief::Read { may_settle }, Some(message)) => {
+            (Belief::Read { may_settle }, Some(mut message)) => {
+                message.subject = self.bound.as_published(message.subject);
                 let may_settle = may_settle && self.settings.remove_exhausted;
                 let own = if may_settle {
                     reply::rebuilt(names, sequence, 1)
@@ -168,7 +169,8 @@ impl AdvisoryReader {
                 self.hand_over(received, AdvisoryOutcome::HandedOver).await
             }
             (Belief::Lost, _) => {
-                let filters = self.bound.info.config.filters();
+                let filters = self.bound.info.config.filters().into_iter();
+                let filters: Vec<_> = filters.map(|one| self.bound.as_published(one)).collect();
                 let received = lost(
                     &advisory,
                     only_subject(&filters),

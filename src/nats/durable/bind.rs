@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tracing::info;
 
+use crate::base::subject::without_partition;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds, version};
 use crate::jetstream::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
@@ -22,6 +23,7 @@ use crate::nats::durable::sole_client::refuse_other_client;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
+use crate::nats::partitions::own_pulls::OwnPulls;
 use crate::nats::settings::{BindMode, ConsumerSettings};
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
@@ -31,6 +33,9 @@ pub struct BoundConsumer {
     pub(in crate::nats) guard: Arc<Guard>,
     pub(in crate::nats) names: Arc<SourceNames>,
     pub(in crate::nats) quarantine: Arc<Quarantine>,
+    partition: Option<u32>,
+    /// Where its source counts its pulls.
+    pub(crate) own_pulls: OwnPulls,
     /// What the server said about it.
     pub info: Arc<ConsumerInfo>,
     /// The stream of the durable. `None` if STREAM.INFO failed, for example because the user lacks the permission.
@@ -46,6 +51,11 @@ impl BoundConsumer {
     #[must_use]
     pub const fn connection(&self) -> &Connection {
         &self.connection
+    }
+
+    /// The subject of one of its messages as it was published: without the token of a partition.
+    pub(in crate::nats) fn as_published(&self, stored: String) -> String {
+        without_partition(stored, self.partition)
     }
 
     /// Distinguishes this durable from earlier and later ones of the same name.
@@ -191,6 +201,8 @@ pub async fn bind(
         guard,
         names,
         quarantine,
+        partition: settings.partition,
+        own_pulls: OwnPulls::default(),
         info,
         stream,
         created_now,

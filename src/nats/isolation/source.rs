@@ -283,7 +283,8 @@ impl IsolatingSource {
         self.alarm
             .raise("malformed messages arrive: each ends the connection, and is dead-lettered");
         let reply = reply::rebuilt(&self.bound.names, message.sequence, 1);
-        let envelope = message.into_envelope(&self.bound.names, 1);
+        let mut envelope = message.into_envelope(&self.bound.names, 1);
+        envelope.subject = self.bound.as_published(envelope.subject);
         let received = Received::doomed(envelope, reply, self.bound.incarnation(), rejection);
         self.bound.guard.note_read(received.identity());
         received

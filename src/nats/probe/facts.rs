@@ -213,7 +213,11 @@ impl FactsReader {
         answer
     }
 
-    async fn one<T: DeserializeOwned>(&self, operation: &str, body: &Value) -> Seen<T> {
+    pub(super) fn may_cross_leaf(&self) -> bool {
+        self.connection.leaf_reads.may_cross_leaf(&self.connection)
+    }
+
+    pub(super) async fn one<T: DeserializeOwned>(&self, operation: &str, body: &Value) -> Seen<T> {
         seen(self.call(operation, body).await)
     }
 

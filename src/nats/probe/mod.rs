@@ -4,4 +4,5 @@
 mod exhausted;
 pub(in crate::nats) mod facts;
 mod filtered;
+mod outside;
 pub(in crate::nats) mod permissions;

@@ -128,7 +128,7 @@ impl PullSource {
             Body::Present
         };
         let envelope = Envelope {
-            subject: message.subject.into_string(),
+            subject: self.bound.as_published(message.subject.into_string()),
             headers,
             payload: message.payload,
             body,

@@ -48,6 +48,7 @@ impl PullSource {
         match pin.renewal_due() {
             Some(due) if due <= now => {
                 pin.asked(now);
+                self.bound.own_pulls.note_renewal();
                 let body = pin.renewal();
                 self.request(RENEWAL, body.into()).await
             }

@@ -206,6 +206,7 @@ impl PullSource {
                 return Ok(Vec::new());
             }
             self.send_pulls(budget).await?;
+            self.bound.own_pulls.set_open(self.pulls.count());
             self.watch_link();
             self.renew_pin().await?;
             let wake = self.next_wake(budget);
@@ -222,6 +223,7 @@ impl PullSource {
                     return Err(self.denied());
                 }
                 () = self.closing.advance() => {}
+                () = self.bound.own_pulls.resumed() => {}
                 () = sleep_until(wake) => {
                     if let Some(answer) = self.take_silence() {
                         return answer;
@@ -319,6 +321,7 @@ impl PullSource {
         let is_single = self.is_standing_by();
         self.pulls.resize(&self.throughput);
         while now >= self.pace.not_before()
+            && !self.bound.own_pulls.is_paused()
             && !(is_single && self.pulls.count() > 0)
             && let Some(ask) = self.next_ask(budget)
         {
@@ -476,6 +479,7 @@ impl Drop for PullSource {
     /// What arrives from now on is lost.
     fn drop(&mut self) {
         self.bound.connection.link.set_backlog(0);
+        self.bound.own_pulls.set_open(0);
         if let Some(cumulative) = &self.bound.guard.cumulative {
             cumulative.end();
         }

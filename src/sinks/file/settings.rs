@@ -28,7 +28,8 @@ const SMALLEST_SEGMENT: u64 = 64 << 10;
 #[serde(default, deny_unknown_fields)]
 pub struct FileSettings {
     /// The directory; only one daemon writes to it. `{instance}` is `JETSINK_INSTANCE` or the host
-    /// name. Required. Example: `"/var/lib/jetsink/orders"`.
+    /// name, and `{partition}` the number of a partition of `consumer.partitions`. Required.
+    /// Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
     /// Kept for older configurations. Instead of `one_file_per_message`, set `sink.type = "files"`.

@@ -22,7 +22,8 @@ use crate::sinks::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FilesSettings {
-    /// The directory. `{instance}` is `JETSINK_INSTANCE` or the host name. Required.
+    /// The directory. `{instance}` is `JETSINK_INSTANCE` or the host name, and `{partition}` the
+    /// number of a partition of `consumer.partitions`. Required.
     /// Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,

@@ -68,7 +68,8 @@ const RECORD_FIELDS: [&str; 8] = [
 pub struct ObjectStoreSettings {
     /// The bucket and a folder in it: `s3://bucket/folder`, `gs://…` for Google Cloud Storage,
     /// `az://…` for Azure. Required, unless `url_file`, `url_env` or `url_credential` is set. This
-    /// sink reads `url_file` only at startup. Example: `"s3://events/orders"`.
+    /// sink reads `url_file` only at startup. With `consumer.partitions`, `{partition}` in `url` is
+    /// the number of the partition. Example: `"s3://events/orders"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
@@ -188,6 +189,20 @@ impl ObjectStoreSettings {
         }
     }
 
+    /// The objects of partitions have overlapping sequences, so in one folder each write would
+    /// download those of the other partitions to look for its messages.
+    fn replace_partition(&mut self, checks: &mut Checks<'_>) {
+        let (url, placeholder) = (self.url.expose(), "{partition}");
+        match (checks.partition(), url.contains(placeholder)) {
+            (Some(partition), true) => self.url = Url::from(url.replace(placeholder, partition)),
+            (Some(_), false) => checks.warn(
+                "sink.object_store.url has no {partition}, so each write downloads the recent objects of the other partitions: \
+                 add a folder such as /partition={partition}",
+            ),
+            (None, _) => {}
+        }
+    }
+
     /// These settings with the URL as it is now. An open sink keeps it, since what it knows of stored messages is about one bucket.
     fn with_current_url(&self) -> Result<Self, String> {
         Ok(Self {
@@ -259,6 +274,7 @@ impl UrlSettings for ObjectStoreSettings {
 
 impl SinkSettings for ObjectStoreSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        self.replace_partition(checks);
         self.check_url_keys(checks);
         if let Some(endpoint) = &self.endpoint {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);

@@ -52,8 +52,12 @@ impl Audience {
             .consumer
             .as_ref()
             .filter(|_| letter.stream.as_deref() == Some(stream));
+        // The message returns to its partition, where the partitions of other pipelines get it too.
+        let partition = own.and_then(|own| own.rsplit_once('-')?.1.parse::<u32>().ok());
+        let stored = partition.map(|partition| format!("{partition}.{subject}"));
         let is_reached = |consumer: &mut ConsumerInfo| {
-            Some(&consumer.name) != own && consumer.config.delivers(subject)
+            let mut subjects = stored.as_deref().into_iter().chain([subject]);
+            Some(&consumer.name) != own && subjects.any(|one| consumer.config.delivers(one))
         };
         let mut names: Vec<_> = consumers
             .extract_if(.., is_reached)

@@ -16,6 +16,7 @@ use crate::cli::dlq::reporter::Reporter;
 use crate::cli::dlq::selection::{Change, ask};
 use crate::cli::dlq::session::{Session, Target};
 use crate::cli::output::Format;
+use crate::cli::partition::PartitionFlag;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -30,11 +31,18 @@ pub(in crate::cli) struct Arguments {
     change: Change,
     #[command(flatten)]
     target: Target,
+    #[command(flatten)]
+    partition: PartitionFlag,
 }
 
 pub(in crate::cli::dlq) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let options = &arguments.options;
     let mut session = arguments.target.open_with_keys(&arguments.keys).await?;
+    let settings = session.settings.take();
+    let settings = settings.map(|settings| arguments.partition.narrow(settings));
+    session.settings = settings
+        .transpose()
+        .map_err(|error| Failure::refused(error.to_string()))?;
     let how = options.how();
     if !options.dry_run {
         session.can_delete()?;

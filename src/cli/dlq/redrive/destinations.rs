@@ -7,11 +7,11 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::message::{COUNT, MESSAGE_ID, Plan};
-use crate::base::subject::SubjectPattern;
+use crate::base::subject::{SubjectPattern, partition_of};
 use crate::cli::dlq::print::visible;
 use crate::cli::message::Message;
 use crate::dead_letter::Summary;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
 use crate::jetstream::preflight::{Seen, forgets, refuses};
 use crate::nats::{
     ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration,
@@ -230,16 +230,11 @@ impl Destinations {
         };
         let (shown, own) = (visible(subject), visible(stream));
         // If the stream renames subjects, the dead letter has the new name, and jetsink does not know the published one.
-        if let Some(transform) = found.and_then(|found| found.config.subject_transform.as_ref())
+        if let Some(transform) = found.and_then(|found| found.config.own_transform())
             && *subject == original.subject
+            && !lacks_partition(original, transform)
         {
-            let text = |name| {
-                transform
-                    .get(name)
-                    .and_then(Value::as_str)
-                    .filter(|text| !text.is_empty())
-            };
-            let (from, to) = (text("src").unwrap_or(">"), text("dest").unwrap_or(">"));
+            let (from, to) = (transform.source, transform.destination);
             let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
             if is_renamed || other.is_some() || *captured == Captured::ByNone {
                 return Err(format!(
@@ -375,7 +370,8 @@ impl Sight {
         let is_home =
             original.stream.as_deref() == Some(stream) && original.subject == message.subject;
         let must_be_there = is_home && config.keeps_what_is_settled();
-        if !is_home && config.subject_transform.is_some() {
+        let is_stored_name = |transform| is_home && !lacks_partition(original, transform);
+        if !config.own_transform().is_none_or(is_stored_name) {
             return Err(format!(
                 "{keeps} and renames subjects, so its newest message is not known; {INSTEAD}"
             ));
@@ -402,6 +398,19 @@ impl Sight {
             )),
         }
     }
+}
+
+/// Whether the dead letter is from the durable of a partition, and so has its subject as it was
+/// published.
+fn lacks_partition(original: &Summary, transform: SubjectTransform<'_>) -> bool {
+    let durable = original.consumer.as_deref().unwrap_or_default();
+    let partition = durable.rsplit_once('-').map(|(_, number)| number.parse());
+    let Some(Ok(partition)) = partition else {
+        return false;
+    };
+    transform.only_adds_partition()
+        && partition_of(&original.subject) != Some(partition)
+        && SubjectPattern::parse(transform.source).is_ok_and(|from| from.matches(&original.subject))
 }
 
 /// Whether the newest message is still the original.

@@ -60,6 +60,18 @@ impl ThroughPipeline {
                 "--through-pipeline needs the configuration of the pipeline: -c FILE",
             ));
         };
+        if !is_dry_run
+            && settings
+                .partitioned
+                .as_ref()
+                .is_some_and(|all| !all.has_one_sink())
+        {
+            return Err(Failure::refused(format!(
+                "each partition has a sink of its own; redrive one at a time, such as with jetsink dlq redrive --through-pipeline \
+                 --partition 0 --consumer {}",
+                settings.consumer.durable_of(0)
+            )));
+        }
         let gate =
             Gate::open(settings.gate.clone()).map_err(|error| Failure::refused(chain(&error)))?;
         let gate = Arc::new(gate);
@@ -210,12 +222,14 @@ pub(super) async fn envelope(
         return Err("it does not say when and where its original was stored".into());
     };
     let original = originals.proven(letter).await?;
+    // With partitions the letter says which durable it is.
+    let durable = summary.consumer.as_ref().unwrap_or(&consumer.durable);
     let envelope = Envelope {
         stream_sequence,
         consumer_sequence: 0,
         delivery_count: summary.delivery_count.unwrap_or(1).max(1),
         stored_at,
-        ..original.envelope(SourceNames::shared(&consumer.stream, &consumer.durable))
+        ..original.envelope(SourceNames::shared(&consumer.stream, durable))
     };
     Ok(envelope)
 }
@@ -233,7 +247,7 @@ pub(super) fn foreign(letter: &Summary, settings: &Settings) -> Option<String> {
     let durable = letter
         .consumer
         .as_ref()
-        .filter(|durable| *durable != pipeline_durable)?;
+        .filter(|durable| !settings.consumer.has_durable(durable))?;
     Some(format!(
         "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive it with the configuration of {durable}; \
          --consumer {pipeline_durable} skips such letters"

@@ -60,6 +60,12 @@ impl Verdicts {
                 "--wait needs a configuration with a [dead_letter] section: -c FILE",
             ));
         };
+        if settings.partitioned.is_some() {
+            return Err(Failure::refused(format!(
+                "--wait follows one durable, and each partition has its own; name one, such as by --partition 0 --consumer {}",
+                settings.consumer.durable_of(0)
+            )));
+        }
         let own = SubjectPattern::parse(&captured(letters)).ok();
         let subjects = session
             .state

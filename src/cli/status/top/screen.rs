@@ -13,7 +13,7 @@ use ratatui::widgets::{
 use super::view::View;
 use crate::admin::{Status, Tone, human};
 use crate::cli::output::on_one_line;
-use crate::cli::status::text::{self, HEADINGS, NUMBERS};
+use crate::cli::status::text::{self, NUMBERS};
 
 /// The details have charts beside them from this width on.
 const WIDE: u16 = 110;
@@ -70,7 +70,7 @@ fn draw_table(frame: &mut Frame<'_>, area: Rect, view: &View, pipelines: &[(&str
         .iter()
         .map(|(name, status)| text::row(name, status))
         .collect();
-    let [name, state, stored, waiting, rejected, letters, _] = text::widths(&cells)
+    let [name, state, stored, waiting, rejected, letters, _] = text::widths(&cells, pipelines)
         .map(|width| u16::try_from(width).unwrap_or(u16::MAX).min(WIDEST_COLUMN));
     // The lower limits keep the columns from moving with each change of a figure.
     let widths = fitting(
@@ -98,7 +98,7 @@ fn draw_table(frame: &mut Frame<'_>, area: Rect, view: &View, pipelines: &[(&str
             }
         });
     let table = Table::new(rows, widths)
-        .header(table_row(HEADINGS.map(String::from), Style::new()).dim())
+        .header(table_row(text::headings(pipelines), Style::new()).dim())
         .column_spacing(GAP)
         .highlight_symbol("> ")
         .row_highlight_style(Style::new().bold());

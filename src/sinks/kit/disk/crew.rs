@@ -25,29 +25,48 @@ type Answer = (usize, Result<(), FileFailure>);
 pub(in crate::sinks) struct Crew {
     jobs: SyncSender<(usize, Job)>,
     answers: Receiver<Answer>,
+    queue: Arc<Mutex<Receiver<(usize, Job)>>>,
+    /// For the threads that are not started yet, one each.
+    spare: Vec<SyncSender<Answer>>,
+    started: usize,
 }
 
 impl Crew {
-    /// Starts `threads` ≥ 1 threads.
+    /// Starts one thread, and up to `threads` in all when there are that many jobs. A process can
+    /// have many sinks, and most need one.
     pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
         let (jobs, queue) = sync_channel::<(usize, Job)>(threads);
         // Large enough that no thread ever waits to send its answer.
         let (sender, answers) = sync_channel(threads * 2 + 2);
-        let queue = Arc::new(Mutex::new(queue));
-        for _ in 0..threads {
-            let (queue, sender) = (Arc::clone(&queue), sender.clone());
+        let mut crew = Self {
+            jobs,
+            answers,
+            queue: Arc::new(Mutex::new(queue)),
+            spare: vec![sender; threads],
+            started: 0,
+        };
+        crew.grow_to(1).map_err(|cause| {
+            FileFailure::new("start a thread for", Path::new("the file sink"), cause)
+        })?;
+        Ok(crew)
+    }
+
+    fn grow_to(&mut self, threads: usize) -> io::Result<()> {
+        while self.started < threads
+            && let Some(sender) = self.spare.pop()
+        {
+            let queue = Arc::clone(&self.queue);
             std::thread::Builder::new()
                 .name("jetsink-sync".into())
-                .spawn(inherited(move || work(&queue, &sender)))
-                .map_err(|cause| {
-                    FileFailure::new("start a thread for", Path::new("the file sink"), cause)
-                })?;
+                .spawn(inherited(move || work(&queue, &sender)))?;
+            self.started += 1;
         }
-        Ok(Self { jobs, answers })
+        Ok(())
     }
 
     /// Runs all jobs, also on the calling thread. Returns the results in order.
     pub(in crate::sinks) fn run(&mut self, jobs: Vec<Job>) -> Vec<Result<(), FileFailure>> {
+        let _works_with_fewer = self.grow_to(jobs.len().saturating_sub(1));
         let mut results: Vec<_> = jobs.iter().map(|_| Err(lost())).collect();
         let mut jobs = jobs.into_iter().enumerate();
         let own = jobs.next();

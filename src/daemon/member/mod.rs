@@ -1,4 +1,7 @@
-//! One running pipeline of a folder: its task, and the handle by which the supervisor controls it.
+//! One of several pipelines in a process, of a folder or of a partition: its task, and the handle by
+//! which its supervisor controls it. `threads` is where it runs.
+
+mod threads;
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -12,26 +15,33 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use super::threads::Threads;
+pub(super) use self::threads::Threads;
+use super::systemd;
 use crate::admin::{Pipeline as PipelineStatus, Pipelines};
 use crate::base::error::chain;
-use crate::config::folder::Checked;
-use crate::config::{Effective, Loaded, Settings};
+use crate::config::{ConfigError, Effective, Loaded, Settings};
 use crate::daemon::exit::Exit;
 use crate::daemon::reload::{ReloadError, reload};
 use crate::daemon::supervisor::{forward_stop, report_start};
+use crate::nats::OwnPulls;
 use crate::pipeline::Pipeline;
 use crate::runner::Turns;
-use crate::telemetry::{Health, Metrics, MetricsError, Spans, Warning};
+use crate::telemetry::{Health, Metrics, Spans, Warning};
 
 /// The warning of a failed reload lasts until a reload succeeds.
 const UNTIL_ENDED: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// What all pipelines of the folder use.
+/// What a pipeline gets beyond its longest stop, before the daemon exits without it.
+pub(super) const STOP_MARGIN: Duration = Duration::from_secs(2);
+
+/// A configuration that was read again, or what is wrong with it.
+type Reloaded = Result<Loaded, Arc<ConfigError>>;
+
+/// What all pipelines of the process use.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) shown: Pipelines,
-    pub(super) pings: Pings,
+    pings: Pings,
     spans: Option<Spans>,
     turns: Turns,
 }
@@ -46,23 +56,32 @@ impl Shared {
         }
     }
 
-    /// Makes new metrics and health for a pipeline, and shows them in place of earlier ones.
-    pub(super) fn show(
-        &self,
-        name: &str,
-        status: PipelineStatus,
-    ) -> Result<Telemetry, MetricsError> {
-        let metrics = Arc::new(Metrics::of_pipeline(name)?);
+    /// Shows a pipeline with these metrics and a new health, in place of an earlier one.
+    pub(super) fn show(&self, name: &str, metrics: Metrics, status: PipelineStatus) -> Telemetry {
+        let metrics = Arc::new(metrics);
         let health = Health::new();
         self.shown
             .insert(name, Arc::clone(&metrics), health.clone(), status);
-        Ok(Telemetry { metrics, health })
+        Telemetry { metrics, health }
+    }
+
+    /// Feeds systemd's watchdog while all pipelines make progress. The future keeps no sender of
+    /// spans alive.
+    pub(super) fn feed_watchdog(&self) -> impl Future<Output = Infallible> + use<> {
+        let (pings, shown) = (self.pings.clone(), self.shown.clone());
+        async move {
+            let is_alive = || async {
+                pings.ping_all().await;
+                shown.standing_still().is_empty()
+            };
+            systemd::feed_watchdog(is_alive).await
+        }
     }
 }
 
 /// The running pipelines, for the watchdog.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pings(Arc<Mutex<Vec<Weak<Pipeline>>>>);
+struct Pings(Arc<Mutex<Vec<Weak<Pipeline>>>>);
 
 impl Pings {
     fn add(&self, pipeline: &Arc<Pipeline>) {
@@ -72,7 +91,7 @@ impl Pings {
     }
 
     /// Hangs as long as the task of any pipeline does.
-    pub(super) async fn ping_all(&self) {
+    async fn ping_all(&self) {
         let pipelines: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         for pipeline in pipelines {
             pipeline.ping().await;
@@ -86,13 +105,23 @@ pub(super) struct Telemetry {
     pub(super) health: Health,
 }
 
+impl Telemetry {
+    /// Begins or ends the warning of a failed reload.
+    pub(super) fn note_reload(&self, result: Result<(), String>) {
+        match result {
+            Ok(()) => self.health.end_warning(Warning::ReloadFailed),
+            Err(error) => self.health.warn(Warning::ReloadFailed, error, UNTIL_ENDED),
+        }
+    }
+}
+
 /// A pipeline that was started and has not ended yet.
 #[derive(Debug)]
 pub(super) struct Member {
     /// As at its start.
     pub(super) settings: Box<Settings>,
     stop: CancellationToken,
-    reloads: watch::Sender<Option<Checked>>,
+    reloads: watch::Sender<Option<Reloaded>>,
 }
 
 impl Member {
@@ -102,6 +131,7 @@ impl Member {
         threads: Threads,
         telemetry: &Telemetry,
         shared: &Shared,
+        own_pulls: OwnPulls,
     ) -> (Self, impl Future<Output = Exit> + use<>) {
         let member = Self {
             settings: Box::new(loaded.settings.clone()),
@@ -113,6 +143,7 @@ impl Member {
             telemetry: telemetry.clone(),
             pings: shared.pings.clone(),
             stop: member.stop.clone(),
+            own_pulls,
         };
         let (spans, turns) = (shared.spans.clone(), shared.turns.clone());
         let running = task.run(loaded.settings, spans, turns, member.reloads.subscribe());
@@ -135,7 +166,7 @@ impl Member {
     }
 
     /// Passes on the file as it is now. If it is wrong, the pipeline goes on as before.
-    pub(super) fn reload(&self, file: Checked) {
+    pub(super) fn reload(&self, file: Reloaded) {
         self.reloads.send_replace(Some(file));
     }
 }
@@ -146,6 +177,7 @@ struct Task {
     telemetry: Telemetry,
     pings: Pings,
     stop: CancellationToken,
+    own_pulls: OwnPulls,
 }
 
 impl Task {
@@ -154,7 +186,7 @@ impl Task {
         settings: Settings,
         spans: Option<Spans>,
         turns: Turns,
-        reloads: watch::Receiver<Option<Checked>>,
+        reloads: watch::Receiver<Option<Reloaded>>,
     ) -> Exit {
         for warning in &settings.warnings {
             warn!("{warning}");
@@ -172,6 +204,7 @@ impl Task {
             Err(_panic) => return Exit::Software,
         };
         pipeline.take_turns(turns);
+        pipeline.count_pulls_in(self.own_pulls.clone());
         pipeline.start(&Handle::current());
         let pipeline = Arc::new(pipeline);
         self.pings.add(&pipeline);
@@ -187,19 +220,16 @@ impl Task {
     async fn apply_reloads(
         &self,
         pipeline: &Arc<Pipeline>,
-        mut reloads: watch::Receiver<Option<Checked>>,
+        mut reloads: watch::Receiver<Option<Reloaded>>,
     ) -> Infallible {
         let Telemetry { metrics, health } = &self.telemetry;
         while reloads.changed().await.is_ok() {
             let Some(file) = reloads.borrow_and_update().clone() else {
                 continue;
             };
-            let load =
-                move |_: &Effective| file.map(|file| file.loaded).map_err(ReloadError::InFolder);
-            match reload(pipeline, &self.effective, load, metrics, health).await {
-                Ok(()) => health.end_warning(Warning::ReloadFailed),
-                Err(error) => health.warn(Warning::ReloadFailed, error, UNTIL_ENDED),
-            }
+            let load = move |_: &Effective| file.map_err(ReloadError::InFolder);
+            let result = reload(pipeline, &self.effective, load, metrics, health).await;
+            self.telemetry.note_reload(result);
         }
         pending().await
     }

@@ -18,14 +18,14 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A runtime that can be dropped within another one.
 #[derive(Debug)]
-pub(super) struct Threads {
+pub(in crate::daemon) struct Threads {
     handle: Handle,
     /// `None` once it is shut down.
     runtime: Option<Runtime>,
 }
 
 impl Threads {
-    pub(super) fn start(name: &str, workers: usize) -> io::Result<Self> {
+    pub(in crate::daemon) fn start(name: &str, workers: usize) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(workers).thread_name(name);
         let name = Arc::<str>::from(name);

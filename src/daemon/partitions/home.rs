@@ -1,0 +1,113 @@
+//! A partition that belongs to this daemon. Its pipeline runs all the time, and its waiting pull
+//! makes a guest give way.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
+use crate::base::value::duration;
+use crate::daemon::exit::Exit;
+use crate::telemetry::{Holder, NotReady, Role};
+
+/// A sink can pass its probes and still fail every write. Its home would then take the partition
+/// from a working guest again and again. So it rests: this long at first, then twice as long.
+const FIRST_REST: Duration = Duration::from_secs(30);
+const LONGEST_REST: Duration = Duration::from_secs(8 * 60);
+/// After a run of this length the rests begin with the shortest again.
+const HEALTHY_RUN: Duration = Duration::from_secs(30 * 60);
+
+/// Runs the partition until the daemon stops or its pipeline fails.
+pub(super) async fn supervise(partition: &Partition<'_>) -> Exit {
+    let mut next_rest = FIRST_REST;
+    loop {
+        let began = Instant::now();
+        match partition.run_until(watch(partition)).await {
+            End::Final(exit) | End::Failed(exit) => return exit,
+            End::Left => {}
+        }
+        if began.elapsed() >= HEALTHY_RUN {
+            next_rest = FIRST_REST;
+        }
+        let resting = rest(partition, next_rest);
+        partition.common.stop.run_until_cancelled(resting).await;
+        next_rest = (next_rest * 2).min(LONGEST_REST);
+    }
+}
+
+/// Watches the running pipeline. Returns when it has failed to write, and a guest has the pin.
+async fn watch(partition: &Partition<'_>) {
+    let (health, metrics) = (&partition.telemetry.health, &partition.telemetry.metrics);
+    let received_before = metrics.messages_received.value();
+    let mut was_displaced = false;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if partition.is_pinned() && health.is_ready() {
+            partition.show(Role::Home, Holder::ThisDaemon);
+            was_displaced = false;
+            continue;
+        }
+        let occupancy = partition.read().await.ok().flatten();
+        let is_pinned_elsewhere =
+            !partition.is_pinned() && occupancy.as_ref().is_some_and(|seen| seen.is_pinned());
+        let is_ours = partition.is_pinned() || (health.is_ready() && !is_pinned_elsewhere);
+        let holder = match holder_of(occupancy.as_ref()) {
+            Holder::AnotherDaemon if is_ours => Holder::ThisDaemon,
+            holder @ (Holder::ThisDaemon
+            | Holder::AnotherDaemon
+            | Holder::Nobody
+            | Holder::Unknown) => holder,
+        };
+        partition.show(Role::Home, holder);
+        // A guest on the same disk has the lock, so the pipeline cannot pull before it is gone.
+        if holder == Holder::AnotherDaemon && health.has_reason(NotReady::SinkLocked) {
+            announce_while_locked(partition).await;
+        }
+        let has_failed = health.has_reason(NotReady::SinkDown)
+            && metrics.messages_received.value() > received_before;
+        let is_displaced = has_failed && is_pinned_elsewhere;
+        // One read can show a pin that is on its way to this daemon.
+        if std::mem::replace(&mut was_displaced, is_displaced) && is_displaced {
+            return;
+        }
+    }
+}
+
+/// Keeps a pull waiting until the sink is open, or the durable is vacant.
+async fn announce_while_locked(partition: &Partition<'_>) {
+    let is_locked = || partition.telemetry.health.has_reason(NotReady::SinkLocked);
+    let is_in_use = async || matches!(partition.read().await, Ok(Some(seen)) if !seen.is_vacant());
+    while is_locked() && is_in_use().await {
+        let announcement = partition.common.reader.announce(partition.consumer);
+        // The server can end the pull at once.
+        tokio::join!(announcement, sleep(POLL_INTERVAL));
+    }
+}
+
+/// Leaves the partition to its guest for a while, or until that one is gone too.
+async fn rest(partition: &Partition<'_>, length: Duration) {
+    let health = &partition.telemetry.health;
+    let length_text = duration::format(length);
+    warn!(
+        rest = length_text,
+        "the sink fails here, and another daemon has taken the partition over: this daemon tries again after a rest"
+    );
+    health.reset(None);
+    health.not_ready(
+        NotReady::SinkDown,
+        format!("writes have failed here, and another daemon runs the partition; this daemon tries again within {length_text}"),
+    );
+    let end = Instant::now() + length;
+    let mut was_vacant = false;
+    while Instant::now() < end {
+        health.progress();
+        sleep(POLL_INTERVAL).await;
+        let holder = holder_of(partition.read().await.ok().flatten().as_ref());
+        partition.show(Role::Home, holder);
+        let is_vacant = holder == Holder::Nobody;
+        if std::mem::replace(&mut was_vacant, is_vacant) && is_vacant {
+            return;
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! How many pulls a pipeline has open.
+//!
+//! The server counts the waiting pulls of a durable, but does not say whose they are. If it counts
+//! more than this daemon can have, another client pulls. A busy daemon always has pulls in flight
+//! that would hide that one, so it sends no new pulls while the server is asked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+/// How long a pull that renews the pin can wait at the server, with its way there.
+const RENEWAL_LIFETIME: Duration = Duration::from_millis(250);
+/// How long a pause waits for the open pulls to be served.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+const DRAIN_POLL: Duration = Duration::from_millis(5);
+
+/// Shared by a pipeline's source and whoever compares its pulls with the server's count.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OwnPulls(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: Mutex<State>,
+    resumed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    open: usize,
+    last_renewal: Option<Instant>,
+    is_paused: bool,
+}
+
+/// The source sends no new pulls until this is dropped. It still renews its pin.
+struct Pause<'a>(&'a Shared);
+
+impl OwnPulls {
+    /// Runs `request` during a pause. Also returns the most pulls of this daemon that the server can
+    /// have counted meanwhile. `has_backlog`: the open pulls will be served soon.
+    pub(crate) async fn count_during<T>(
+        &self,
+        has_backlog: bool,
+        request: impl Future<Output = T>,
+    ) -> (T, usize) {
+        let _pause = Pause::begin(&self.0);
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
+        while has_backlog && self.open() > 0 && Instant::now() < deadline {
+            sleep(DRAIN_POLL).await;
+        }
+        let (asked, open) = (Instant::now(), self.open());
+        let response = request.await;
+        let state = self.0.state.lock();
+        let has_renewed = state
+            .last_renewal
+            .is_some_and(|sent| sent + RENEWAL_LIFETIME > asked);
+        (response, open.max(state.open) + usize::from(has_renewed))
+    }
+
+    fn open(&self) -> usize {
+        self.0.state.lock().open
+    }
+
+    pub(in crate::nats) fn set_open(&self, open: usize) {
+        self.0.state.lock().open = open;
+    }
+
+    pub(in crate::nats) fn note_renewal(&self) {
+        self.0.state.lock().last_renewal = Some(Instant::now());
+    }
+
+    pub(in crate::nats) fn is_paused(&self) -> bool {
+        self.0.state.lock().is_paused
+    }
+
+    /// Returns when a pause has ended. Cancel-safe.
+    pub(in crate::nats) async fn resumed(&self) {
+        self.0.resumed.notified().await;
+    }
+}
+
+impl<'a> Pause<'a> {
+    fn begin(shared: &'a Shared) -> Self {
+        shared.state.lock().is_paused = true;
+        Self(shared)
+    }
+}
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().is_paused = false;
+        self.0.resumed.notify_one();
+    }
+}

@@ -1,0 +1,51 @@
+//! Counts the stored messages whose subject does not begin with a partition.
+
+use serde_json::json;
+
+use super::facts::FactsReader;
+use crate::jetstream::api::StreamInfo;
+use crate::jetstream::preflight::{Outside, Seen};
+
+/// The server lists 100,000 subjects a page, and sorts all of them for each page.
+const MOST_PAGES: usize = 5;
+
+impl FactsReader {
+    /// The messages of the stream that belong to none of `count` partitions.
+    pub(crate) async fn outside_partitions(&self, stream: &str, count: u32) -> Seen<Outside> {
+        if self.may_cross_leaf() {
+            return Seen::Unseen("the list of subjects could close a leaf link".into());
+        }
+        let operation = format!("STREAM.INFO.{stream}");
+        let mut outside = Outside::default();
+        let mut offset = 0;
+        for _ in 0..MOST_PAGES {
+            let request = json!({ "subjects_filter": ">", "offset": offset });
+            let page: StreamInfo = match self.one(&operation, &request).await {
+                Seen::Found(page) => page,
+                Seen::Unseen(why) => return Seen::Unseen(why),
+                Seen::Missing | Seen::NotAsked => return Seen::Missing,
+            };
+            let subjects = page.state.subjects.unwrap_or_default();
+            offset += subjects.len();
+            outside.is_complete = subjects.is_empty() || offset >= page.total;
+            for (subject, messages) in subjects {
+                if !is_within(&subject, count) {
+                    outside.messages += messages;
+                    outside.example.get_or_insert(subject);
+                }
+            }
+            if outside.is_complete {
+                break;
+            }
+        }
+        Seen::Found(outside)
+    }
+}
+
+fn is_within(subject: &str, count: u32) -> bool {
+    subject.split_once('.').is_some_and(|(token, _)| {
+        // No filter matches `07` or `+7`.
+        let is_partition = |number: u32| number < count && number.to_string() == token;
+        token.parse().is_ok_and(is_partition)
+    })
+}

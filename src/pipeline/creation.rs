@@ -1,0 +1,25 @@
+//! Creates a durable without running its pipeline.
+
+use super::open_sink::check_destination;
+use super::preflight::{check_before_binding, wanted_ack_pending};
+use crate::config::Settings;
+use crate::nats::{BindPlan, Connection, NatsError, bind};
+
+/// Creates the durable if a pipeline with these settings would do so at its start.
+///
+/// # Errors
+/// Why that pipeline would not start.
+pub(crate) async fn create_durable(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<(), NatsError> {
+    let past = check_destination(settings).await.past;
+    Box::pin(check_before_binding(connection, settings, &past)).await?;
+    let plan = BindPlan {
+        fed_by: past.fed_by(),
+        wanted_ack_pending: wanted_ack_pending(&settings.delivery),
+        ..BindPlan::default()
+    };
+    Box::pin(bind(connection, &settings.consumer, plan)).await?;
+    Ok(())
+}

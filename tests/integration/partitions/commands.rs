@@ -1,0 +1,208 @@
+//! The commands with a configuration that has partitions.
+
+use serde_json::{Value, json};
+
+use super::{KEYS, daemon, jetsink, publish, rig, settings, settled, stream};
+use crate::harness::{Daemon, Ran, Rig, RigPlan, Settings, records};
+
+#[track_caller]
+fn says(ran: &Ran, code: i32, texts: &[&str]) {
+    let all = format!("{}{}", ran.text(), ran.err);
+    assert_eq!(ran.code, Some(code), "{all}");
+    for text in texts {
+        assert!(all.contains(text), "{text} is not in:\n{all}");
+    }
+}
+
+/// The subjects of all records, in no order.
+fn subjects(rig: &Rig) -> Vec<String> {
+    let records = records(&rig.sink()).into_iter();
+    let subjects = records.map(|record| record.json["subject"].as_str().unwrap().to_owned());
+    subjects.collect()
+}
+
+#[tokio::test]
+async fn check_compares_the_stream_with_the_partitions() {
+    let plan = RigPlan::default().source("subjects", json!(["src.*"]));
+    let rig = plan.start().await;
+    let settings = settings(&rig, 3, 2);
+    rig.client.publish("src.early", "{}").await;
+    let edit = "nats stream edit SRC --transform-source 'src.*' \
+                --transform-destination '{{partition(3,1)}}.src.{{wildcard(1)}}'";
+    let ran = jetsink(&rig, &settings, "check --connect").await;
+    says(&ran, 78, &["refusal partition_transform", edit]);
+    assert_eq!(ran.text().matches(edit).count(), 1);
+    assert!(daemon(&settings, 0).refuses().await.contains(edit));
+
+    rig.client.update_stream(&stream(4)).await;
+    let ran = jetsink(&rig, &settings, "check --connect").await;
+    says(
+        &ran,
+        78,
+        &["makes 4 partitions, and consumer.partitions.count is 3"],
+    );
+
+    rig.client.update_stream(&stream(3)).await;
+    publish(&rig, "{}").await;
+    let ran = jetsink(&rig, &settings, "check --connect").await;
+    let outside = "1 message outside all partitions, such as on src.early";
+    says(
+        &ran,
+        2,
+        &["has 3 partitions", outside, "(likewise partitions 1, 2)"],
+    );
+    assert!(!ran.text().contains("filter_"), "{}", ran.text());
+
+    let key = rig.folder().join("key");
+    std::fs::write(&key, "bWFkZS11cCBrZXkgb2YgdGhpcnR5LXR3byBieXRlcyE=").unwrap();
+    let signatures = Settings::parse(&format!(
+        "message_authenticity.enabled = true
+         message_authenticity.rules = [{{ subject = '>', algorithm = 'hmac-sha256', key_id = 'k', key_file = {key:?} }}]"
+    ));
+    for (mut settings, warns) in [(settings, false), (rig.settings(), true)] {
+        let ran = jetsink(&rig, settings.merge(&signatures), "check --connect").await;
+        assert_eq!(
+            ran.text().contains("signed_subject_changed"),
+            warns,
+            "{}",
+            ran.text()
+        );
+    }
+}
+
+#[tokio::test]
+async fn what_partitions_cannot_do_is_refused_with_a_remedy() {
+    let rig = rig(2).await;
+    let usual = settings(&rig, 2, 2);
+    let with = |key: &str, value: &str| {
+        let mut settings = settings(&rig, 2, 2);
+        settings.set(key, value);
+        settings
+    };
+    for (settings, words, code, text) in [
+        (&usual, "check", 0, "its name does not end with its number"),
+        (&usual, "run", 78, "set JETSINK_INSTANCE"),
+        (
+            &usual,
+            "run --until-end",
+            2,
+            "--partition 0 to --partition 1",
+        ),
+        (&usual, "audit", 2, "--partition 0 to --partition 1"),
+        (&usual, "audit --partition 2", 2, "there is no partition 2"),
+        (
+            &rig.settings(),
+            "audit --partition 0",
+            2,
+            "needs a configuration with",
+        ),
+        (
+            &with("sink.file.directory", "/data"),
+            "check",
+            78,
+            "put {partition} into it",
+        ),
+        (
+            &with("sink.type", "stdout"),
+            "check",
+            78,
+            "cannot share standard output",
+        ),
+        (
+            &with("consumer.ack_policy", "all"),
+            "check",
+            78,
+            "remove consumer.ack_policy",
+        ),
+    ] {
+        says(&jetsink(&rig, settings, words).await, code, &[text]);
+    }
+    let folder = rig.folder().join("pipelines");
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("a.toml"), usual.text()).unwrap();
+    let log = Daemon::start_folder(&folder, &[]).refuses().await;
+    assert!(log.contains("run it in daemons of its own"), "{log}");
+}
+
+#[tokio::test]
+async fn the_tools_see_subjects_as_they_were_published() {
+    let rig = rig(2).await;
+    let mut settings = settings(&rig, 2, 1);
+    settings
+        .set("consumer.filter_subjects", vec!["src.*"])
+        .set("dead_letter.include_payload", false)
+        .set("size_policy.max_payload_bytes", 4);
+    says(
+        &jetsink(&rig, &settings, "consumer plan").await,
+        2,
+        &["p-0", "1.src.*"],
+    );
+    says(
+        &jetsink(&rig, &settings, "consumer apply --yes").await,
+        0,
+        &["durable p-1 was created"],
+    );
+    let shown = jetsink(&rig, &settings, "consumer show --format json").await;
+    let shown: Value = serde_json::from_str(&shown.text()).unwrap();
+    assert_eq!(
+        shown["partitions"]["1"]["config"]["filter_subject"],
+        "1.src.*"
+    );
+    says(
+        &jetsink(&rig, &settings, "permissions").await,
+        0,
+        &["NEXT.SRC.p-0", "NEXT.SRC.p-1"],
+    );
+    let created = jetsink(&rig, &settings, "dlq init").await;
+    assert_eq!(
+        created.text().matches("created durable").count(),
+        2,
+        "{}",
+        created.err
+    );
+
+    publish(&rig, "{}").await;
+    publish(&rig, "too large").await;
+    let backfill = jetsink(&rig, &settings, "run --until-end --partition 0").await;
+    says(&backfill, 0, &["Backfill complete"]);
+    let running = daemon(&settings, 0);
+    settled(&rig, 2).await;
+    running.stop().await;
+    let letters = rig.client.messages("DLQ").await;
+    assert_eq!(letters.len(), KEYS);
+    for letter in letters {
+        assert!(
+            letter.json()["subject"]
+                .as_str()
+                .unwrap()
+                .starts_with("src.k")
+        );
+    }
+
+    // The letters have no bodies, so both ways read the originals from the stream.
+    settings.unset("size_policy");
+    let through = "dlq redrive --through-pipeline --yes --consumer p-0";
+    let refused = jetsink(&rig, &settings, through).await;
+    assert!(refused.err.contains("--partition 0"), "{}", refused.err);
+    says(
+        &jetsink(&rig, &settings, &format!("{through} --partition 0")).await,
+        0,
+        &["kept 0"],
+    );
+    let running = daemon(&settings, 0);
+    let published = "dlq redrive --yes --wait --partition 1 --consumer p-1";
+    says(
+        &jetsink(&rig, &settings, published).await,
+        0,
+        &["kept 0", "undecided 0"],
+    );
+    running.stop().await;
+
+    let subjects = subjects(&rig);
+    assert_eq!(subjects.len(), 2 * KEYS);
+    assert!(subjects.iter().all(|subject| subject.starts_with("src.k")));
+    for partition in 0..2 {
+        let words = format!("audit --partition {partition} --format json");
+        says(&jetsink(&rig, &settings, &words).await, 0, &["\"clean\""]);
+    }
+}
