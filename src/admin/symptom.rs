@@ -46,6 +46,7 @@ const fn of_reason(reason: NotReady) -> (&'static str, Option<Part>) {
         NotReady::AcksUnconfirmed => ("Acks are not confirmed", Part::Consumer),
         NotReady::PullRefused => ("NATS refuses the pulls", Part::Consumer),
         NotReady::UndeliverableMessage => ("A message is malformed", Part::Consumer),
+        NotReady::CatchingUp => ("Waiting for older messages", Part::Consumer),
         NotReady::TooManyRejections => ("Too many messages are rejected", Part::Checks),
         NotReady::SinkDown => ("The sink is down", Part::Sink),
         NotReady::SinkPlaceDown => ("A part of the sink is down", Part::Sink),

@@ -57,6 +57,16 @@ pub trait Source: Send {
     /// works, but not during a hold, since another daemon can perhaps write.
     fn stay_pinned(&mut self, _stays: bool) {}
 
+    /// Whether the durable is pinned, and this daemon does not have the pin.
+    fn is_standing_by(&self) -> bool {
+        false
+    }
+
+    /// Gives up the pin, if this daemon has it. Called last at a graceful stop.
+    fn unpin(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// The messages that a client left unsettled when it ended, since the last call.
     fn take_left_behind(&mut self) -> Option<LeftBehind> {
         None

@@ -249,6 +249,8 @@ fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
     Durable {
         incarnation: bound.incarnation(),
         ack_wait: Duration::from_nanos(config.shortest_wait()),
+        longest_ack_wait: Duration::from_nanos(config.longest_wait()),
+        is_pinned: !config.priority_groups.is_empty(),
         max_ack_pending: limit(config.max_ack_pending)
             .and_then(|limit| usize::try_from(limit).ok()),
         max_deliver: limit(config.max_deliver),

@@ -22,12 +22,13 @@ pub(super) struct ConnectionObserver {
 /// counts as granted.
 const QUIET: Duration = Duration::from_secs(10);
 
-/// Requests that only give more information. A denial does no harm.
-const OPTIONAL: [&str; 4] = [
+/// Requests that jetsink can do without. A denial does no harm.
+const OPTIONAL: [&str; 5] = [
     ".STREAM.INFO.",
     ".STREAM.NAMES",
     ".STREAM.MSG.GET.",
     ".CONSUMER.LIST.",
+    ".CONSUMER.UNPIN.",
 ];
 
 impl ConnectionObserver {

@@ -74,6 +74,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         durable: consumer.durable.clone(),
         may_create: consumer.may_create(),
         resets: consumer.ack_policy == AckPolicy::All,
+        unpins: consumer.priority_group.is_some(),
         first_run_only: consumer.mode == BindMode::CreateForFirstRun
             && consumer.deliver_policy.is_none(),
         defaulted: settings.defaulted,

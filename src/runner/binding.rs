@@ -38,6 +38,10 @@ pub struct Durable {
     pub incarnation: Incarnation,
     /// The effective ack wait: the shortest that any delivery can get.
     pub ack_wait: Duration,
+    /// The longest ack wait that any delivery can get: the steps of `backoff` can differ.
+    pub longest_ack_wait: Duration,
+    /// The durable has a priority group, so one daemon at a time gets its messages.
+    pub is_pinned: bool,
     /// `max_ack_pending`; `None` = unlimited.
     pub max_ack_pending: Option<usize>,
     /// `max_deliver`; `None` = unlimited.

@@ -15,7 +15,7 @@ use super::binding::{Binding, Bound, CurrentBinding};
 use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
 use super::flow_control::{FlowControl, View};
 use super::in_hand::{InHand, Load};
-use super::intake::{Intake, IntakeEvent};
+use super::intake::{Intake, IntakeEvent, Situation};
 use super::limits::{fit_crash_limit, fit_memory};
 use super::monitor::{Monitor, Occasion, Response};
 use super::outcome::{Ended, RunError};
@@ -36,6 +36,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long the stop asks the stream whether it still has the unfinished messages. At most a
 /// quarter of `delivery.shutdown_timeout`.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the stop tries to give up the pin, within `delivery.shutdown_timeout`.
+const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The loop. All its tasks end when it is dropped.
 pub struct Runner {
@@ -144,8 +146,9 @@ impl Runner {
         let (batch_size, bounds) = fit_memory(&self.settings, durable.max_ack_pending);
         self.in_hand
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
+        let permits = bounds.batches.messages;
         self.intake
-            .bind(source, &durable, bounds.batches.messages, crash_limit);
+            .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
         self.dead_letters.note_new_binding();
         self.monitor.bind(durable.max_ack_pending, now);
@@ -267,6 +270,9 @@ impl Runner {
         };
         if let Some(error) = ended {
             self.unbind();
+            if matches!(error, RunError::Ended(SourceError::Gone { .. })) {
+                self.intake.catch_up_mut().forget_durable(&mut self.output);
+            }
             return Err(error);
         }
         self.tick();
@@ -306,6 +312,9 @@ impl Runner {
                     let why = "the sink does not answer whether it has a message";
                     self.output.begin_hold(why);
                 }
+                IntakeEvent::Counted(response) => {
+                    self.intake.continue_catch_up(&response, self.situation(), &mut self.output);
+                }
                 IntakeEvent::Handled => {}
             },
             () = sleep_until(wake) => {}
@@ -335,7 +344,9 @@ impl Runner {
             self.turn.leave();
             return budget;
         }
-        let has_untried = self.in_hand.usage().batches.messages > self.output.tried();
+        // A catch-up collects only messages that can spare a delivery.
+        let harmless = self.output.tried() + self.intake.catch_up().collected();
+        let has_untried = self.in_hand.usage().batches.messages > harmless;
         let is_exposed = self.intake.has_open_pulls() || (has_untried && !self.output.is_held());
         let wants_to_pull = budget.messages > 0;
         if self
@@ -364,6 +375,7 @@ impl Runner {
             .into_iter()
             .chain(of_monitor)
             .chain(of_backfill)
+            .chain(self.intake.catch_up().next_wake(now))
             .fold(now + TICK, Instant::min)
     }
 
@@ -372,6 +384,7 @@ impl Runner {
         if !deliveries.is_empty() {
             self.monitor.note_progress(now);
         }
+        self.intake.catch_up_mut().observe(&deliveries, now);
         let deliveries = match &mut self.backfill {
             Some(backfill) => backfill.select(deliveries, now),
             None => deliveries,
@@ -404,6 +417,13 @@ impl Runner {
         Ok(())
     }
 
+    fn situation(&self) -> Situation {
+        Situation {
+            may_pull: !self.flow_control.is_paused() && !self.turn.is_waiting(),
+            set_aside: self.backfill.as_deref().map_or(0, Backfill::set_aside),
+        }
+    }
+
     fn position(&self) -> Position {
         let usage = self.in_hand.usage();
         // A message without its dead letter holds up the acknowledgements of those after it.
@@ -414,6 +434,7 @@ impl Runner {
                 || self.dead_letters.is_breaker_open()
                 || waits_for_dead_letter
                 || self.turn.is_waiting()
+                || self.intake.catch_up().is_waiting()
                 || self.output.waits_for_destination(),
             open_pulls: self.intake.open_pulls(),
         }
@@ -462,6 +483,7 @@ impl Runner {
             .start_due_probe(self.dead_letters.is_breaker_open(), now);
         self.ask_whether_others_pull(now);
         self.monitor.request_if_due(now);
+        self.intake.catch_up_mut().request_if_due(&self.output, now);
         if self.backfill.is_some() {
             self.check_backfill();
         }
@@ -515,6 +537,7 @@ impl Runner {
         }
         let released = self.output.hand_over();
         if released > 0 {
+            self.intake.catch_up_mut().note_given_back();
             info!(
                 released,
                 why,
@@ -564,6 +587,9 @@ impl Runner {
             unfinished = Unfinished::find(&self.in_hand, &self.binding, Duration::ZERO).await;
         }
         unfinished.report(&self.metrics);
+        let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(now + shutdown_timeout);
+        // Otherwise the pin ends after `priority_timeout`.
+        let _timed_out = timeout_at(unpinned_by, self.intake.unpin()).await;
         Ok(Ended {
             drained,
             unfinished: unfinished.count(),
@@ -578,6 +604,7 @@ impl Runner {
                 // good messages reach their crash limit.
                 if !self.intake.has_open_pulls() {
                     self.intake.finish();
+                    self.intake.catch_up_mut().give_back(&mut self.output);
                     self.give_back_what_cannot_be_written();
                 }
                 self.dispatch();

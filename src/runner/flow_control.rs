@@ -75,6 +75,10 @@ impl FlowControl {
         )
     }
 
+    pub(super) const fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
     /// Tells `/livez` that the loop runs.
     pub(super) fn note_alive(&self) {
         self.health.progress();
@@ -90,6 +94,9 @@ impl FlowControl {
             return Budget::default();
         }
         let free = view.in_hand.free();
+        if let Some(wanted) = view.intake.catch_up().wanted(self.updated_at) {
+            return self.budget_for_catch_up(wanted, free);
+        }
         let room = room(view, free.messages);
         if self.uses_reserve(view, free) {
             return Budget {
@@ -102,6 +109,25 @@ impl FlowControl {
             messages: free.messages.min(room).min(wanted),
             ..free
         }
+    }
+
+    /// The missing messages can use the room of parked ones, but only one at a time.
+    fn budget_for_catch_up(&self, wanted: usize, free: Budget) -> Budget {
+        if self.is_full(free) {
+            Budget {
+                messages: wanted.min(1),
+                bytes: self.batch_bytes,
+            }
+        } else {
+            Budget {
+                messages: wanted.min(free.messages),
+                ..free
+            }
+        }
+    }
+
+    const fn is_full(&self, free: Budget) -> bool {
+        free.messages == 0 || free.bytes < self.batch_bytes
     }
 
     fn update_pause(&mut self, view: &View<'_>) {
@@ -130,8 +156,8 @@ impl FlowControl {
     /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
     /// up, and only another message can show who is to blame.
     fn uses_reserve(&self, view: &View<'_>, free: Budget) -> bool {
-        let is_full = free.messages == 0 || free.bytes < self.batch_bytes;
-        is_full && view.output.needs_witness() && view.in_hand.has_reserve()
+        let is_needed = || view.output.needs_witness() || view.intake.catch_up().is_waiting();
+        self.is_full(free) && is_needed() && view.in_hand.has_reserve()
     }
 
     /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
@@ -181,6 +207,7 @@ impl FlowControl {
             (NotReady::SinkPlaceDown, partitions_down),
             (NotReady::TooManyRejections, dead_letters.breaker_detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),
+            (NotReady::CatchingUp, view.intake.catch_up().detail()),
             (NotReady::NoProgress, no_progress),
             (NotReady::Draining, self.stopping.clone()),
         ];

@@ -265,6 +265,17 @@ impl InHand {
         open.map(|(identity, _)| *identity).collect()
     }
 
+    /// The messages of this durable for which no ack or term can have been sent, with their numbers
+    /// of deliveries.
+    pub(super) fn unsettled(&self, durable: Incarnation) -> Vec<(Identity, u64)> {
+        let contents = self.lock();
+        let entries = contents.entries.iter();
+        entries
+            .filter(|(_, entry)| !entry.stored && entry.lease.incarnation() == durable)
+            .map(|(identity, entry)| (*identity, entry.deliveries))
+            .collect()
+    }
+
     /// Whether a message with this stream sequence is in memory, whatever its stored time is. Searches all entries.
     pub(super) fn holds_sequence(&self, sequence: u64) -> bool {
         self.lock()
@@ -414,12 +425,20 @@ impl InHand {
 
     /// Whether one more message fits if it uses the room for parked ones.
     pub(super) fn has_reserve(&self) -> bool {
+        self.room_with_reserve() > 0
+    }
+
+    /// How many more messages fit if they use the room for parked ones. None once the bytes are
+    /// used up.
+    pub(super) fn room_with_reserve(&self) -> usize {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.bounds);
-        usage.batches.messages + usage.parked.messages
-            < bounds.batches.messages + bounds.parked.messages
-            && usage.batches.bytes + usage.parked.bytes
-                < bounds.batches.bytes.saturating_add(bounds.parked.bytes)
+        let most_bytes = bounds.batches.bytes.saturating_add(bounds.parked.bytes);
+        if usage.batches.bytes + usage.parked.bytes >= most_bytes {
+            return 0;
+        }
+        (bounds.batches.messages + bounds.parked.messages)
+            .saturating_sub(usage.batches.messages + usage.parked.messages)
     }
 
     /// How much is in memory.

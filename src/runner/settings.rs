@@ -56,8 +56,9 @@ pub struct DeliverySettings {
     /// The order in which the sink stores records: that of the `stream`, that of the stream within
     /// each `subject`, or `any`.
     pub order: Order,
-    /// When a write fails temporarily, the messages that must be stored after it wait. Needs
-    /// `hold_batch` and an `order` other than `any`. Run only one daemon.
+    /// When a write fails temporarily, the messages that must be stored after it wait. After a
+    /// crash or a lost delivery, newer messages wait for the unsettled ones, up to the ack wait.
+    /// Needs `hold_batch` and an `order` other than `any`. Run only one daemon, or pin the durable.
     pub strict: bool,
     /// Send in-progress acknowledgements for messages in flight, so that the server does not
     /// redeliver them.

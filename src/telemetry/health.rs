@@ -60,6 +60,8 @@ closed_set! {
         Draining = "draining",
         /// A pipeline of a folder has ended or could not start, while the others go on.
         Stopped = "stopped",
+        /// Older messages are unsettled elsewhere, and newer ones wait for them to keep the order.
+        CatchingUp = "catching_up",
     }
 }
 
@@ -107,6 +109,7 @@ impl NotReady {
             Self::NoProgress => {
                 "Look at the figures in the line: another client has the messages, or the sink hangs."
             }
+            Self::CatchingUp => "Wait. It ends soon after the ack wait.",
             Self::Draining => "Wait until it has stopped.",
             Self::Stopped => "Fix what the line names, and send SIGHUP.",
         }

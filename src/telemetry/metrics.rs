@@ -119,6 +119,8 @@ metrics! {
     markers_acknowledged: Counter = "jetsink_markers_acknowledged_total",
     /// Deliveries of messages that the daemon had already received and not settled.
     second_deliveries: Counter = "jetsink_second_deliveries_total",
+    /// Times that the daemon stopped waiting for unsettled messages, so that the order may be broken.
+    catch_ups_abandoned: Counter = "jetsink_catch_ups_abandoned_total",
     /// Failed attempts that were counted against a record.
     attempts_counted: Counter = "jetsink_attempts_counted_total",
     /// Records that were given to the sink again.

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
+use std::hash::Hash;
 use std::time::Duration;
 
 use jetsink::delivery::SettlementKind;
@@ -38,7 +39,7 @@ pub(crate) struct Expectations {
 /// A broken invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
-    /// Which one, `I1` to `I10`.
+    /// Which one, `I1` to `I11`.
     pub(crate) invariant: &'static str,
     /// What broke it.
     pub(crate) detail: String,
@@ -63,6 +64,26 @@ pub(crate) fn check(entries: &[Entry], expectations: &Expectations) -> Vec<Viola
     violations.extend(never_idle_in_silence(entries, expectations));
     if expectations.stream_may_remove {
         violations.extend(memory_is_kept(entries, expectations));
+    }
+    violations
+}
+
+/// I11: messages with the same `lane` are first stored in the order of the stream.
+pub(crate) fn order_is_kept<Lane: Eq + Hash>(
+    entries: &[Entry],
+    lane: impl Fn(Identity) -> Lane,
+) -> Vec<Violation> {
+    let (mut stored, mut newest) = (HashSet::new(), HashMap::new());
+    let mut violations = Vec::new();
+    for entry in entries {
+        if let Step::Committed { identity } = entry.step
+            && stored.insert(identity)
+            && let Some(before) = newest.insert(lane(identity), identity)
+            && before > identity
+        {
+            let detail = format!("{identity} was stored after {before}");
+            violations.push(about("I11", identity, detail));
+        }
     }
     violations
 }

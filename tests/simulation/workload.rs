@@ -1,6 +1,6 @@
 //! One simulated run from one seed: settings, messages, faults, and what must be true afterwards.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use jetsink::testing::model_stream::{
 use jetsink::testing::{Conduct, Disturbance, Entry, FaultPlan, PlannedFault, RecordFault};
 use tokio::time::{Instant, sleep_until};
 
-use crate::invariants::{Expectations, Violation, check, trace};
+use crate::invariants::{Expectations, Violation, check, order_is_kept, trace};
 use crate::world::{GROWN_BYTES, Setup, Treatment, World};
 
 /// Everything that a seed decides.
@@ -117,6 +117,21 @@ impl Case {
     /// Runs the case and returns its journal.
     pub(crate) async fn entries(self) -> Vec<Entry> {
         self.played().await.world.journal().entries()
+    }
+
+    /// Whether the order must hold, unless a daemon reports that it gave up.
+    fn promises_order(&self) -> bool {
+        let rewinds = self.plan.faults.iter().any(|fault| {
+            matches!(
+                fault.disturbance,
+                Disturbance::RecreateConsumer | Disturbance::RollBack | Disturbance::SetBack
+            )
+        });
+        // A daemon that has lost the ownership of its messages drops them.
+        self.setup.delivery.strict
+            && self.setup.guarantee != Guarantee::OnceWithOneWriter
+            && !self.setup.stream.removes_unsettled()
+            && !rewinds
     }
 
     async fn played(&self) -> Run {
@@ -288,6 +303,7 @@ struct Run {
     world: World,
     bad: HashSet<Identity>,
     doomed: HashSet<Identity>,
+    subjects: HashMap<Identity, String>,
     mends: Vec<(Instant, Mend)>,
     snapshot: Option<(Snapshot, HashSet<Identity>)>,
     rng: Rng,
@@ -321,6 +337,7 @@ impl Run {
             world,
             bad: HashSet::new(),
             doomed: HashSet::new(),
+            subjects: HashMap::new(),
             mends: Vec::new(),
             snapshot: None,
             rng: Rng::seeded(case.seed ^ 0x5EED),
@@ -340,6 +357,7 @@ impl Run {
                 messages.next_if(|((at, _, _), _)| start + *at <= now)
             {
                 let identity = self.world.publish_for(subject, *bad, *treatment);
+                self.subjects.insert(identity, subject.clone());
                 if *bad {
                     self.bad.insert(identity);
                 }
@@ -494,6 +512,11 @@ impl Run {
         };
         let entries = self.world.journal().entries();
         let mut violations = check(&entries, &expectations);
+        if case.promises_order() && self.world.abandoned_catch_ups() == 0 {
+            let by_subject = setup.delivery.order == Order::Subject;
+            let lane = |identity| self.subjects.get(&identity).filter(|_| by_subject);
+            violations.extend(order_is_kept(&entries, lane));
+        }
         violations.extend(self.world.failures.iter().map(|failure| Violation {
             invariant: "run",
             detail: failure.clone(),

@@ -172,6 +172,8 @@ fn binding(
         durable: Durable {
             incarnation: facts.incarnation,
             ack_wait: setup.durable.ack_wait,
+            longest_ack_wait: setup.durable.ack_wait,
+            is_pinned: false,
             max_ack_pending: Some(setup.durable.max_ack_pending),
             max_deliver: setup.durable.max_deliver,
             stream_makes_markers: false,
@@ -197,6 +199,8 @@ pub(crate) struct World {
     pub(crate) crashes: usize,
     pub(crate) failures: Vec<String>,
     starts: u64,
+    /// Of every daemon that has run.
+    all_metrics: Vec<Arc<Metrics>>,
 }
 
 /// How long the supervisor waits before it starts a daemon again that ended by itself.
@@ -225,6 +229,7 @@ impl World {
             crashes: 0,
             failures: Vec::new(),
             starts: 0,
+            all_metrics: Vec::new(),
             setup,
         }
     }
@@ -305,6 +310,7 @@ impl World {
         });
         let (health, metrics) = (Health::new(), Arc::new(Metrics::new().expect("metrics")));
         health.clear(NotReady::Starting);
+        self.all_metrics.push(Arc::clone(&metrics));
         let mut runner = Runner::new(
             ports,
             self.setup.delivery.clone(),
@@ -488,6 +494,12 @@ impl World {
             .flatten()
             .map(|daemon| daemon.metrics.in_hand_messages.value())
             .sum()
+    }
+
+    /// How often daemons have reported that they cannot keep the order.
+    pub(crate) fn abandoned_catch_ups(&self) -> u64 {
+        let all = self.all_metrics.iter();
+        all.map(|metrics| metrics.catch_ups_abandoned.value()).sum()
     }
 
     /// Supervises until everything is settled, or until `patience` is over; says whether it is.

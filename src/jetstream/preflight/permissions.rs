@@ -87,6 +87,11 @@ const DAEMON: &[Row] = &[
     ),
     (
         TellsMore,
+        "{api}.CONSUMER.UNPIN.{pinned}",
+        "a graceful stop gives up the pin, so that a standby takes over at once",
+    ),
+    (
+        TellsMore,
         "{api}.STREAM.INFO.{stream}",
         "the stream is read, at the start and later",
     ),
@@ -328,6 +333,7 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
         ("{stream}", Some(plan.stream.clone())),
         ("{durable}", Some(durable.clone())),
         ("{reset}", plan.resets.then(|| durable.clone())),
+        ("{pinned}", plan.unpins.then(|| durable.clone())),
         ("{created}", plan.may_create.then_some(durable)),
         ("{letters}", letters.map(|letters| letters.pattern.clone())),
         // `*` stands there where the file does not name the stream.

@@ -16,6 +16,8 @@ pub struct Plan {
     pub may_create: bool,
     /// jetsink resets the durable to the last acknowledged message (`ack_policy = "all"`).
     pub resets: bool,
+    /// jetsink gives up the pin of the durable when it stops (`priority_group`).
+    pub unpins: bool,
     /// jetsink does not create the durable if that could deliver messages again that the sink already has.
     pub first_run_only: bool,
     /// The settings that give way to limits of the server and the durable.

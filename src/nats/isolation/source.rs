@@ -404,6 +404,14 @@ impl Source for IsolatingSource {
         self.source.stay_pinned(stays);
     }
 
+    fn is_standing_by(&self) -> bool {
+        self.source.is_standing_by()
+    }
+
+    fn unpin(&mut self) -> BoxFuture<'_, ()> {
+        self.source.unpin()
+    }
+
     fn take_left_behind(&mut self) -> Option<LeftBehind> {
         self.left_behind.take()
     }

@@ -3,7 +3,7 @@
 //! [`pull`] has the loop. `inbox` keeps what has arrived, `open_pulls` counts what may still arrive, `pace` delays pulls after a
 //! refusal, and `pin` knows whether another daemon has its turn. `arrivals` reads deliveries, and `meaning` reacts to statuses.
 //! `throughput` sizes the pulls for the link, and `congestion` notices when the link does not carry them.
-//! `closing` ends the pulls early at a stop.
+//! `closing` ends the pulls early at a stop, and `unpin` gives up the pin after it.
 
 mod arrivals;
 mod closing;
@@ -18,5 +18,6 @@ pub(super) mod pull;
 mod responses;
 mod status;
 mod throughput;
+mod unpin;
 
 pub(super) use arrivals::read_headers;

@@ -65,6 +65,11 @@ impl GroupPin {
         self.id.take().is_some()
     }
 
+    /// Forgets the pin. Returns the group and the id if this daemon had it.
+    pub(super) fn take(&mut self) -> Option<(String, String)> {
+        self.id.take().map(|id| (self.group.clone(), id))
+    }
+
     /// A pull with the id was sent.
     pub(super) const fn asked(&mut self, now: Instant) {
         self.asked = now;

@@ -164,11 +164,6 @@ impl PullSource {
         self.connects
     }
 
-    /// Whether another daemon has the pin of the durable.
-    pub(in crate::nats) fn is_standing_by(&self) -> bool {
-        self.pin.as_ref().is_some_and(|pin| !pin.is_ours())
-    }
-
     /// The bytes per second of the link, if it was congested when the last connection was lost.
     pub(in crate::nats) fn take_congestion(&mut self) -> Option<u64> {
         self.congestion.take_recent(Instant::now())
@@ -465,6 +460,14 @@ impl Source for PullSource {
         if let Some(pin) = &mut self.pin {
             pin.keep(stays);
         }
+    }
+
+    fn is_standing_by(&self) -> bool {
+        self.pin.as_ref().is_some_and(|pin| !pin.is_ours())
+    }
+
+    fn unpin(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(self.give_up_pin())
     }
 
     fn take_rest(&mut self) -> Vec<Received> {

@@ -125,6 +125,11 @@ impl Backfill {
         deliveries
     }
 
+    /// How many messages after the range have arrived.
+    pub(super) fn set_aside(&self) -> usize {
+        self.later.len()
+    }
+
     /// The naks for the messages after the range, in the order of the stream.
     pub(super) fn take_later(&mut self) -> Vec<Settlement> {
         let later = std::mem::take(&mut self.later);

@@ -1,5 +1,6 @@
 //! Intake: pulls deliveries, takes them into memory, and decides where each goes.
 
+mod catch_up;
 mod suspicion;
 mod unread;
 
@@ -9,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+pub(super) use self::catch_up::{CatchUp, Situation};
 use self::suspicion::Suspicion;
 pub(super) use self::unread::Unread;
 use super::binding::{CurrentBinding, Durable, Unbound};
@@ -29,6 +31,7 @@ pub(super) struct Intake {
     /// Why the binding will end, once its open pulls have ended.
     ending: Option<SourceError>,
     suspicion: Suspicion,
+    catch_up: CatchUp,
     /// How many messages the batches can have together.
     permits: usize,
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
@@ -53,6 +56,8 @@ pub(super) enum IntakeEvent {
     Pulled(Vec<Received>),
     /// The sink does not say whether it has a message.
     SinkUnresponsive,
+    /// The state of the durable, for [`Intake::continue_catch_up`].
+    Counted(catch_up::Response),
     /// Something that the intake has handled itself.
     Handled,
 }
@@ -60,7 +65,7 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread: Unread,
-        sink_takes_markers: bool,
+        catch_up: CatchUp,
         binding: &Arc<CurrentBinding>,
         in_hand: &Arc<InHand>,
         settler: &Arc<Settler>,
@@ -71,9 +76,10 @@ impl Intake {
             source: Box::new(Unbound),
             ending: None,
             suspicion: Suspicion::new(0, binding.crash_limit()),
+            catch_up,
             permits: 0,
             stream_makes_markers: false,
-            sink_takes_markers,
+            sink_takes_markers: unread.sink_takes_markers(),
             undecided: Vec::new(),
             tasks: JoinSet::new(),
             unread: Arc::new(unread),
@@ -92,7 +98,9 @@ impl Intake {
         durable: &Durable,
         permits: usize,
         crash_limit: u64,
+        output: &mut Output,
     ) {
+        self.catch_up.bind(durable, crash_limit, output);
         self.permits = permits;
         self.stream_makes_markers = durable.stream_makes_markers;
         self.suspicion = Suspicion::new(permits, crash_limit);
@@ -138,6 +146,9 @@ impl Intake {
                 self.undecided.push(*undecided);
                 Ok(IntakeEvent::SinkUnresponsive)
             }
+            response = self.catch_up.next_response() => {
+                Ok(response?.map_or(IntakeEvent::Handled, IntakeEvent::Counted))
+            }
             pulled = self.source.pull(budget) => match pulled {
                 Ok(deliveries) => Ok(IntakeEvent::Pulled(deliveries)),
                 Err(SourceError::Again { detail }) => {
@@ -152,6 +163,7 @@ impl Intake {
     fn note_failed_pull(&mut self, detail: &str) {
         debug!(detail, "the pull failed; jetsink pulls again soon");
         self.suspicion.restart();
+        self.catch_up.note_interruption();
         if let Some(left) = self.source.take_left_behind() {
             self.suspicion.left_behind(left, Instant::now());
         }
@@ -237,7 +249,7 @@ impl Intake {
             let unread = Arc::clone(&self.unread);
             self.tasks
                 .spawn(async move { unread.settle(received).await.err() });
-        } else {
+        } else if let Some(received) = self.catch_up.hold(received, now) {
             output.push(received, now);
         }
     }
@@ -264,6 +276,28 @@ impl Intake {
                     Work::Again(_) => None,
                 }
             });
+        }
+    }
+
+    pub(super) const fn catch_up(&self) -> &CatchUp {
+        &self.catch_up
+    }
+
+    pub(super) const fn catch_up_mut(&mut self) -> &mut CatchUp {
+        &mut self.catch_up
+    }
+
+    /// Passes the collected messages to `output` if the response shows that the wait is over.
+    pub(super) fn continue_catch_up(
+        &mut self,
+        response: &catch_up::Response,
+        situation: Situation,
+        output: &mut Output,
+    ) {
+        let is_standing_by = self.source.is_standing_by();
+        let catch_up = &mut self.catch_up;
+        if let Some(left) = catch_up.accept(response, situation, is_standing_by, output) {
+            self.suspicion.left_behind(left, Instant::now());
         }
     }
 
@@ -295,6 +329,11 @@ impl Intake {
         self.source.stay_pinned(stays);
     }
 
+    /// See [`Source::unpin`].
+    pub(super) async fn unpin(&mut self) {
+        self.source.unpin().await;
+    }
+
     /// See [`Source::finish`].
     pub(super) fn finish(&mut self) {
         self.source.finish();
@@ -322,7 +361,13 @@ impl Intake {
     /// How many more messages the cap allows, if `tried` of those in memory have been in a write.
     pub(super) fn room(&self, tried: usize) -> usize {
         let in_flight = self.in_hand.usage().batches.messages;
-        self.suspicion.room(in_flight, tried, Instant::now())
+        let room = self.suspicion.room(in_flight, tried, Instant::now());
+        // New messages come with the pin, and must leave the memory to those of its last owner.
+        if self.catch_up.keeps_order() && self.source.is_standing_by() {
+            room.min(1)
+        } else {
+            room
+        }
     }
 }
 

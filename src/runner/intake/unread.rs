@@ -39,6 +39,10 @@ impl Unread {
         }
     }
 
+    pub(super) fn sink_takes_markers(&self) -> bool {
+        self.sink.takes_markers()
+    }
+
     /// Settles a message without reading it, since it has reached the crash limit, the server gave
     /// up on it, or another client terminated it. If the sink has the message, jetsink acknowledges
     /// it: a server or a daemon that is killed between commit and ack also raises the count.

@@ -63,6 +63,10 @@ pub(super) struct Output {
     running: usize,
     /// Those of them that retry waiting records.
     retrying: usize,
+    /// The running round is that of a suspect, and newer messages wait for its end.
+    is_suspect_ahead: bool,
+    /// Tasks that give messages back.
+    giving_back: usize,
     max_in_flight_batches: usize,
     linger: Duration,
     rounds: Arc<Rounds>,
@@ -129,6 +133,8 @@ impl Output {
             probes: JoinSet::new(),
             running: 0,
             retrying: 0,
+            is_suspect_ahead: false,
+            giving_back: 0,
             max_in_flight_batches: settings.max_in_flight_batches,
             linger: settings.linger,
             rounds: Arc::new(rounds),
@@ -156,6 +162,21 @@ impl Output {
     /// Queues a new delivery for the sink.
     pub(super) fn push(&mut self, received: Received, now: Instant) {
         self.queues.push(received, now);
+    }
+
+    /// Queues messages ahead of all newer ones that wait.
+    pub(super) fn put_back(&mut self, work: Vec<Work>) {
+        self.queues.put_back(work);
+    }
+
+    /// Queues messages that are written alone, in this order.
+    pub(super) fn push_suspects(&mut self, suspects: Vec<Received>) {
+        self.queues.suspects.extend(suspects);
+    }
+
+    /// Sets whether newer messages wait for one that is written alone.
+    pub(super) const fn keep_suspects_in_order(&mut self, keeps: bool) {
+        self.queues.keeps_suspects_in_order = keeps;
     }
 
     // Starting rounds
@@ -190,6 +211,7 @@ impl Output {
             && self.queues.lanes.is_empty()
             && let Some(suspect) = self.queues.suspects.pop_front()
         {
+            self.is_suspect_ahead = self.queues.keeps_suspects_in_order;
             self.start(
                 Ready::out_of_turn(vec![Work::New(suspect)]),
                 Purpose::Store,
@@ -203,7 +225,7 @@ impl Output {
     }
 
     const fn free_rounds(&self, limits: RoundLimits) -> usize {
-        let most = if limits.is_breaker_open {
+        let most = if limits.is_breaker_open || self.is_suspect_ahead {
             1
         } else {
             self.max_in_flight_batches
@@ -291,7 +313,10 @@ impl Output {
                 return Ok(OutputEvent::RoundEnded);
             }
             Finished::Settled => {}
-            Finished::Kept(work) => self.queues.put_back(work),
+            Finished::Kept(work) => {
+                self.giving_back -= 1;
+                self.queues.put_back(work);
+            }
             Finished::HoldProbe(result) => {
                 let change = self.hold.note_probe(result);
                 self.follow_hold(change);
@@ -311,6 +336,7 @@ impl Output {
     fn end_round(&mut self, outcome: RoundOutcome) {
         let now = Instant::now();
         self.running = self.running.saturating_sub(1);
+        self.is_suspect_ahead = false;
         self.retrying -= usize::from(outcome.purpose == Purpose::Retry);
         if outcome.committed {
             self.hold.note_commit();
@@ -468,10 +494,12 @@ impl Output {
         self.give_back(work);
     }
 
-    fn give_back(&mut self, work: Vec<Work>) {
+    /// Gives these messages back. Those that the stream perhaps no longer has are queued.
+    pub(super) fn give_back(&mut self, work: Vec<Work>) {
         if work.is_empty() {
             return;
         }
+        self.giving_back += 1;
         let settler = Arc::clone(&self.rounds.settler);
         self.tasks
             .spawn(async move { Finished::Kept(settler.give_back(work, Redelivery::Now).await) });
@@ -482,6 +510,11 @@ impl Output {
     /// Whether a round is running.
     pub(super) const fn is_writing(&self) -> bool {
         self.running > 0
+    }
+
+    /// Whether messages are in memory that are about to be given back.
+    pub(super) const fn is_giving_back(&self) -> bool {
+        self.giving_back > 0
     }
 
     /// Whether a batch is in a round or in a lane.

@@ -22,6 +22,8 @@ pub(super) struct Queues {
     pub(super) suspects: VecDeque<Received>,
     /// `delivery.strict`: failed records keep their position in their lane.
     strict: bool,
+    /// No message overtakes a suspect. Those behind it are written alone too.
+    pub(super) keeps_suspects_in_order: bool,
 }
 
 impl Queues {
@@ -31,16 +33,23 @@ impl Queues {
             retries: Vec::new(),
             suspects: VecDeque::new(),
             strict: settings.strict,
+            keeps_suspects_in_order: false,
         }
     }
 
     /// Appends a new delivery.
     pub(super) fn push(&mut self, received: Received, now: Instant) {
-        if is_suspect(received.envelope().delivery_count) {
+        if self.is_written_alone(&received) {
             self.suspects.push_back(received);
         } else {
             self.lanes.push(received, now);
         }
+    }
+
+    fn is_written_alone(&self, received: &Received) -> bool {
+        let is_older = |suspect: &Received| suspect.identity() < received.identity();
+        is_suspect(received.envelope().delivery_count)
+            || (self.keeps_suspects_in_order && self.suspects.front().is_some_and(is_older))
     }
 
     /// Takes messages back that must be tried again, or that could not be given back.
@@ -48,7 +57,7 @@ impl Queues {
         let mut first = Vec::new();
         for message in work {
             match message {
-                Work::New(received) if is_suspect(received.envelope().delivery_count) => {
+                Work::New(received) if self.is_written_alone(&received) => {
                     self.suspects.push_back(received);
                 }
                 Work::Again(tried) if !self.strict && tried.history.failures > 0 => {

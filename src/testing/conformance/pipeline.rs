@@ -75,6 +75,8 @@ impl Pipeline {
             durable: Durable {
                 incarnation: INCARNATION,
                 ack_wait: Duration::from_secs(600),
+                longest_ack_wait: Duration::from_secs(600),
+                is_pinned: false,
                 max_ack_pending: None,
                 max_deliver: None,
                 stream_makes_markers: false,

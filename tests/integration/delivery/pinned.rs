@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, Tmpfs, Trace, eventually, on_both,
-    sequences, small,
+    Daemon, RawClient, Record, Rig, RigPlan, SOON, ServerKind, Settings, Tmpfs, Trace, eventually,
+    on_both, records, sequences, small,
 };
 
 /// `priority_timeout` of the durable: how long the pinned daemon may be silent.
@@ -416,4 +416,78 @@ async fn a_durable_is_created_with_its_group_where_the_server_knows_groups() {
         daemon.stop().await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_standby_waits_for_the_messages_of_a_dead_daemon_and_stores_them_first() {
+    let rig = plan().durable("ack_wait", 12_000_000_000_u64).start().await;
+    rig.client.publish_many("src.a", small(20)).await;
+    let mut active = daemon(&rig, "a").await;
+    rig.drained(SOON).await;
+    let mut standby = daemon(&rig, "b").await;
+    // A frozen daemon still gets deliveries, as long as one of its pulls is open.
+    let mut expected = Vec::new();
+    while rig.client.consumer_info("SRC", "w").await["num_ack_pending"] == 0 {
+        active.signal(Signal::CONT);
+        flow_into(&rig, &folder(&rig, "a"), &mut Vec::new()).await;
+        rig.drained(SOON).await;
+        active.signal(Signal::STOP);
+        expected = rig.client.publish_many("src.a", small(50)).await;
+    }
+    active.kill();
+    expected.extend(rig.client.publish_many("src.a", small(50)).await);
+
+    standby.not_ready_because("catching_up", SOON).await;
+    standby.logs("caught up").await;
+    rig.drained(SOON).await;
+    standby.ready().await;
+    standby.stop().await;
+    let stored = records(&folder(&rig, "b"));
+    let stored: Vec<_> = stored.iter().map(Record::sequence).collect();
+    assert!(stored.is_sorted(), "{stored:?}");
+    assert_eq!(stored.last(), expected.last());
+    all_once(&rig, &Vec::from_iter(1..=stored[stored.len() - 1])).await;
+}
+
+#[tokio::test]
+async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
+    let rig = plan()
+        .durable("priority_timeout", 3_600_000_000_000_u64)
+        .start()
+        .await;
+    let pin = async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        info["priority_groups"][0]["pinned_client_id"].clone()
+    };
+    let mut expected = Vec::new();
+    let first = daemon(&rig, "a").await;
+    flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
+    let mut second = daemon(&rig, "b").await;
+    first.stop().await;
+    flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
+    rig.drained(SOON).await;
+
+    // The second daemon does not notice that its pin moves, and is stopped before it pulls again.
+    second.signal(Signal::STOP);
+    eventually(SOON, "its pulls have expired", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        (info["num_waiting"] == 0)
+            .then_some(())
+            .ok_or(info.to_string())
+    })
+    .await;
+    let group = json!({ "group": "jetsink" });
+    rig.client.api("CONSUMER.UNPIN.SRC.w", &group).await;
+    let third = daemon(&rig, "a").await;
+    flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
+    let of_third = pin().await;
+    assert!(of_third.is_string());
+    second.signal(Signal::TERM);
+    second.signal(Signal::CONT);
+    assert_eq!(second.exit_code(SOON).await, Some(0));
+    assert_eq!(pin().await, of_third);
+
+    third.stop().await;
+    assert_eq!(pin().await, Value::Null);
+    assert_eq!(all_once(&rig, &expected).await, 0);
 }

@@ -1,6 +1,7 @@
 //! Named scenarios: one kind of trouble each, with the exact right outcome.
 
 mod blame;
+mod catch_up;
 mod crashes;
 mod dead_letters_down;
 mod long_outages;

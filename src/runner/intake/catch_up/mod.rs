@@ -1,0 +1,364 @@
+//! Keeps the order when deliveries have gone elsewhere (docs/internals/guarantees.md#catching-up,
+//! adr/0032).
+//!
+//! The server numbers the deliveries of a durable. A crash, a takeover, a lost connection and a
+//! leader change all show as a gap in these numbers, if they have cost a delivery. From the gap on,
+//! arrivals are collected instead of written. When the server counts no unsettled message that is
+//! not in memory, they go to the sink, sorted.
+//!
+//! This file has the states and the requests. `wait.rs` decides what to pull and when to give up.
+
+mod wait;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+use self::wait::{Census, GiveUp, Progress, Rules, Wait};
+use crate::delivery::{ConsumerFacts, Received};
+use crate::disposition::{Death, LeftBehind};
+use crate::message::envelope::{Identity, Incarnation};
+use crate::runner::binding::{CurrentBinding, Durable};
+use crate::runner::in_hand::InHand;
+use crate::runner::outcome::RunError;
+use crate::runner::output::Output;
+use crate::runner::settings::{DeliverySettings, Order};
+use crate::runner::work::Work;
+use crate::telemetry::Metrics;
+
+/// The part of the intake that holds messages back while older ones may be missing.
+pub(in crate::runner) struct CatchUp {
+    order: Order,
+    strict: bool,
+    /// The durable that is bound, or was last. `None`: its order is not kept across deliveries.
+    durable: Option<(Incarnation, Rules)>,
+    state: State,
+    /// The consumer sequence of the last delivery. `None`: the next one counts as a gap.
+    last_delivery: Option<u64>,
+    /// Messages that are held back, in the order of their arrival.
+    collected: Vec<Received>,
+    /// At most one request for the state of the durable.
+    requests: JoinSet<Option<Response>>,
+    binding: Arc<CurrentBinding>,
+    in_hand: Arc<InHand>,
+    metrics: Arc<Metrics>,
+}
+
+enum State {
+    /// Nothing is known to be missing.
+    Flowing,
+    Waiting(Box<Wait>),
+    /// A wait was given up. Its cause counts as lasting until the deliveries have had no gap for a
+    /// while. Otherwise two daemons on one durable would wait for each other at every message.
+    Suspended {
+        until: Instant,
+    },
+}
+
+/// The state of the durable, and the unsettled messages in memory before it was requested.
+#[derive(Debug)]
+pub(in crate::runner) struct Response {
+    facts: ConsumerFacts,
+    in_memory_before: BTreeSet<Identity>,
+}
+
+/// What the rest of the loop does at the time of a response.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runner) struct Situation {
+    /// Nothing but the catch-up limits the pulls.
+    pub(in crate::runner) may_pull: bool,
+    /// Unsettled messages that a backfill keeps outside the memory.
+    pub(in crate::runner) set_aside: usize,
+}
+
+impl CatchUp {
+    pub(in crate::runner) fn new(
+        settings: &DeliverySettings,
+        binding: &Arc<CurrentBinding>,
+        in_hand: &Arc<InHand>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            order: settings.order,
+            strict: settings.strict,
+            durable: None,
+            state: State::Flowing,
+            last_delivery: Some(0),
+            collected: Vec::new(),
+            requests: JoinSet::new(),
+            binding: Arc::clone(binding),
+            in_hand: Arc::clone(in_hand),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Continues with a new binding. A wait goes on if the durable is the same.
+    pub(super) fn bind(&mut self, durable: &Durable, crash_limit: u64, output: &mut Output) {
+        // A durable with the ack policy `all` is reset after a gap, which restores the order.
+        let keeps_order = (self.strict || durable.is_pinned)
+            && self.order != Order::Any
+            && !durable.settles_together;
+        let next = keeps_order.then(|| (durable.incarnation, Rules::new(durable, crash_limit)));
+        let incarnation = |(incarnation, _): (Incarnation, Rules)| incarnation;
+        if next.map(incarnation) != self.durable.map(incarnation) {
+            self.forget_durable(output);
+        }
+        self.durable = next;
+        output.keep_suspects_in_order(keeps_order);
+        self.note_interruption();
+    }
+
+    /// The durable is gone, so nothing that is missing will come.
+    pub(in crate::runner) fn forget_durable(&mut self, output: &mut Output) {
+        output.put_back(self.end_wait());
+        self.last_delivery = Some(0);
+    }
+
+    pub(super) const fn keeps_order(&self) -> bool {
+        self.durable.is_some()
+    }
+
+    /// Checks the numbers of deliveries. Call it before any of them is [held](Self::hold).
+    pub(in crate::runner) fn observe(&mut self, deliveries: &[Received], now: Instant) {
+        let Some((_, rules)) = self.durable else {
+            return;
+        };
+        // Messages without a consumer sequence were read from the stream, not delivered.
+        let envelopes = deliveries.iter().map(Received::envelope);
+        for envelope in envelopes.filter(|envelope| envelope.consumer_sequence > 0) {
+            let last = self.last_delivery.replace(envelope.consumer_sequence);
+            let is_gap = last != Some(envelope.consumer_sequence - 1);
+            let is_redelivery = envelope.delivery_count > 1;
+            if is_gap || is_redelivery {
+                self.doubt(rules, now);
+            }
+            if let State::Waiting(wait) = &mut self.state {
+                if is_gap {
+                    // The response would not cover what this gap has lost.
+                    self.requests = JoinSet::new();
+                    wait.note_gap();
+                }
+                wait.note_delivery(is_redelivery, now);
+            }
+        }
+    }
+
+    /// Older messages than the next ones may be unsettled.
+    fn doubt(&mut self, rules: Rules, now: Instant) {
+        match &mut self.state {
+            State::Waiting(_) => {}
+            State::Suspended { until } if now < *until => *until = now + rules.longest_wait,
+            State::Flowing | State::Suspended { .. } => {
+                self.state = State::Waiting(Box::new(Wait::new(rules, now)));
+            }
+        }
+    }
+
+    /// Keeps a message back during a wait. Otherwise returns it.
+    pub(super) fn hold(&mut self, received: Received, now: Instant) -> Option<Received> {
+        let State::Waiting(wait) = &mut self.state else {
+            return Some(received);
+        };
+        wait.note_collected(received.envelope().delivery_count, now);
+        self.collected.push(received);
+        None
+    }
+
+    /// A pull has failed, which may have lost redeliveries.
+    pub(super) fn note_interruption(&mut self) {
+        if let State::Waiting(wait) = &mut self.state {
+            wait.note_interruption();
+        }
+    }
+
+    /// Messages were given back. That leaves no gap, although they are missing now.
+    pub(in crate::runner) fn note_given_back(&mut self) {
+        self.last_delivery = None;
+        self.requests = JoinSet::new();
+    }
+
+    /// How many messages the open pulls can ask for together. `None`: nothing is missing.
+    pub(in crate::runner) fn wanted(&self, now: Instant) -> Option<usize> {
+        self.wait()
+            .map(|wait| wait.wanted(self.in_hand.room_with_reserve(), now))
+    }
+
+    /// Asks for the state of the durable, if that is due.
+    pub(in crate::runner) fn request_if_due(&mut self, output: &Output, now: Instant) {
+        let is_due = self.wait().is_some_and(|wait| wait.next_request() <= now);
+        // Messages that are being given back would count as being here.
+        if !is_due || !self.requests.is_empty() || output.is_giving_back() {
+            return;
+        }
+        let Some(bound) = self.binding.get() else {
+            return;
+        };
+        let in_memory = self.in_hand.unsettled(bound.durable.incarnation);
+        let in_memory_before = in_memory
+            .into_iter()
+            .map(|(identity, _)| identity)
+            .collect();
+        self.requests.spawn(async move {
+            // The monitor makes the same request, and reports its failures.
+            let facts = bound.watch.facts().await.ok()?;
+            (facts.incarnation == bound.durable.incarnation).then_some(Response {
+                facts,
+                in_memory_before,
+            })
+        });
+    }
+
+    /// Waits for a response. `None`: the request has failed. Cancel-safe.
+    pub(super) async fn next_response(&mut self) -> Result<Option<Response>, RunError> {
+        let Some(response) = self.requests.join_next().await else {
+            return std::future::pending().await;
+        };
+        let response = response.map_err(|error| RunError::task_failed(&error))?;
+        if let (None, State::Waiting(wait)) = (&response, &mut self.state) {
+            wait.note_failed_request(Instant::now());
+        }
+        Ok(response)
+    }
+
+    /// Ends the wait if the response allows it. Returns the reason for a probation, if there is one.
+    pub(super) fn accept(
+        &mut self,
+        response: &Response,
+        situation: Situation,
+        is_standing_by: bool,
+        output: &mut Output,
+    ) -> Option<LeftBehind> {
+        let now = Instant::now();
+        let census = self.census(response, situation, is_standing_by);
+        let State::Waiting(wait) = &mut self.state else {
+            return None;
+        };
+        let (rules, waited, redeliveries) = (wait.rules(), wait.age(now), wait.redeliveries());
+        match wait.assess(census, now) {
+            Progress::Waiting => {}
+            Progress::Complete => {
+                if redeliveries > 0 {
+                    info!(
+                        redeliveries,
+                        ?waited,
+                        "caught up: jetsink has all unsettled messages, and writes them in order"
+                    );
+                } else {
+                    debug!(?waited, "no unsettled message is missing");
+                }
+                output.put_back(self.end_wait());
+            }
+            Progress::PinLost => {
+                info!(
+                    messages = self.collected.len(),
+                    "the pin was lost while catching up: jetsink gives the collected messages back"
+                );
+                self.give_back(output);
+            }
+            Progress::GivenUp(why) => {
+                self.give_up(why, census.missing, rules, output);
+                return (why == GiveUp::NearCrashLimit).then_some(LeftBehind {
+                    delivered: response.facts.delivered,
+                    death: Death::OfProcess {
+                        redelivered: response.facts.redelivered,
+                    },
+                    longest_ack_wait: rules.longest_wait,
+                });
+            }
+        }
+        None
+    }
+
+    /// Compares the server's count with the memory. In doubt a message counts as missing, which
+    /// only costs another request.
+    fn census(&self, response: &Response, situation: Situation, is_standing_by: bool) -> Census {
+        let facts = &response.facts;
+        // Only a message that was unsettled here before and after the request is surely counted.
+        let mut here = self.in_hand.unsettled(facts.incarnation);
+        here.retain(|(identity, _)| {
+            identity.sequence > facts.ack_floor && response.in_memory_before.contains(identity)
+        });
+        let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
+        let only_collected = self.in_hand.usage().batches.messages <= self.collected.len();
+        Census {
+            missing: facts
+                .ack_pending
+                .saturating_sub(here.len() + situation.set_aside),
+            were_redelivered: facts.redelivered > redelivered_here.count(),
+            collected: self.collected.len(),
+            is_memory_full: only_collected && self.in_hand.room_with_reserve() == 0,
+            could_arrive: situation.may_pull && !facts.paused,
+            is_standing_by,
+        }
+    }
+
+    fn give_up(&mut self, why: GiveUp, missing: usize, rules: Rules, output: &mut Output) {
+        self.metrics.catch_ups_abandoned.increment();
+        warn!(
+            missing,
+            "jetsink stops catching up, so messages may be stored out of order: {why}"
+        );
+        if why == GiveUp::NearCrashLimit {
+            // Another message could crash the process while these are in memory, so they go first.
+            let mut messages = std::mem::take(&mut self.collected);
+            messages.sort_by_key(|received| {
+                let may_wait = rules.may_collect(received.envelope().delivery_count);
+                (may_wait, received.identity())
+            });
+            output.push_suspects(messages);
+        }
+        output.put_back(self.end_wait());
+        self.state = State::Suspended {
+            until: Instant::now() + rules.longest_wait,
+        };
+    }
+
+    /// Ends a wait by giving the collected messages back, so that the next daemon can sort them.
+    pub(in crate::runner) fn give_back(&mut self, output: &mut Output) {
+        if self.is_waiting() {
+            output.give_back(self.end_wait());
+            self.note_given_back();
+        }
+    }
+
+    /// Returns the collected messages in the order of the stream.
+    fn end_wait(&mut self) -> Vec<Work> {
+        self.state = State::Flowing;
+        self.requests = JoinSet::new();
+        let mut messages = std::mem::take(&mut self.collected);
+        messages.sort_by_key(|received| received.identity().sequence);
+        messages.into_iter().map(Work::New).collect()
+    }
+
+    pub(in crate::runner) const fn collected(&self) -> usize {
+        self.collected.len()
+    }
+
+    /// When the loop must wake for a pull or a request.
+    pub(in crate::runner) fn next_wake(&self, now: Instant) -> Option<Instant> {
+        self.wait()?
+            .wakes()
+            .into_iter()
+            .filter(|at| *at > now)
+            .min()
+    }
+
+    /// The text for readiness.
+    pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
+        self.wait()?.detail()
+    }
+
+    pub(in crate::runner) fn is_waiting(&self) -> bool {
+        self.wait().is_some()
+    }
+
+    fn wait(&self) -> Option<&Wait> {
+        match &self.state {
+            State::Waiting(wait) => Some(wait),
+            State::Flowing | State::Suspended { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! One wait for missing messages: what to pull, and when to give up. Pure.
+//!
+//! A pull cannot ask for redeliveries only. The server sends those that are due first, and then new
+//! messages, which take the memory that the missing ones need. So the pulls grow while
+//! redeliveries come, and pause after each new message.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::runner::binding::Durable;
+use crate::runner::delivery_count::{ARRIVALS_LEFT, may_lapse};
+
+/// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
+const LONGEST_BACKOFF: Duration = Duration::from_secs(300);
+/// After the ack wait, pulls must bring no missing message for this long before jetsink gives up.
+const QUIET: Duration = Duration::from_secs(3);
+/// How many new messages jetsink takes in one ack wait, to see whether redeliveries are due.
+const PROBES: u32 = 8;
+/// How often interruptions can start the ack wait again.
+const MOST_RESTARTS: u32 = 8;
+/// A leader change takes the pin away too. Usually the next pull gets it back within this time.
+const PIN_GRACE: Duration = Duration::from_secs(1);
+/// Readiness does not mention a shorter wait.
+const NOTICE_AFTER: Duration = Duration::from_secs(1);
+/// The time between two requests grows with the age of the wait, within these bounds.
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(10);
+const LONGEST_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What the durable and the settings mean for a wait.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rules {
+    /// After this time the server redelivers every message that nobody works on.
+    pub(super) longest_wait: Duration,
+    probe_interval: Duration,
+    crash_limit: u64,
+    is_pinned: bool,
+}
+
+impl Rules {
+    pub(super) fn new(durable: &Durable, crash_limit: u64) -> Self {
+        Self {
+            longest_wait: durable
+                .longest_ack_wait
+                .min(LONGEST_BACKOFF)
+                .max(durable.ack_wait),
+            probe_interval: durable.ack_wait / PROBES,
+            crash_limit,
+            is_pinned: durable.is_pinned,
+        }
+    }
+
+    /// Whether a message with this delivery count can share the memory with others. If one of them
+    /// crashes the process, all lose a delivery, and good ones must not reach the crash limit.
+    pub(super) const fn may_collect(&self, deliveries: u64) -> bool {
+        deliveries <= 1
+            || (deliveries == 2 && self.crash_limit > ARRIVALS_LEFT)
+            || may_lapse(deliveries, self.crash_limit)
+    }
+}
+
+/// The server's count of unsettled messages, compared with the memory.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
+pub(super) struct Census {
+    /// Unsettled messages that are not in memory.
+    pub(super) missing: usize,
+    /// Some of them were delivered more than once, so their counts can be high.
+    pub(super) were_redelivered: bool,
+    pub(super) collected: usize,
+    /// No message fits, and none will leave the memory.
+    pub(super) is_memory_full: bool,
+    /// jetsink may pull, and the durable is not paused.
+    pub(super) could_arrive: bool,
+    /// The durable is pinned, but not to this daemon.
+    pub(super) is_standing_by: bool,
+}
+
+/// What follows from a census.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Waiting,
+    /// Nothing is missing.
+    Complete,
+    /// The daemon that has the pin now needs the collected messages.
+    PinLost,
+    GivenUp(GiveUp),
+}
+
+/// Why the order cannot be kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum GiveUp {
+    #[error(
+        "unsettled messages did not come back within the ack wait. Another client of the durable \
+         has them, or a step of its backoff is longer than 5 minutes. Run one daemon, or set \
+         consumer.priority_group on a new durable"
+    )]
+    TimedOut,
+    #[error(
+        "the unsettled messages do not fit in memory. Raise delivery.max_in_flight_batches, or \
+         lower max_ack_pending of the durable"
+    )]
+    MemoryFull,
+    #[error(
+        "a message is close to delivery.crash_limit or to max_deliver of the durable, so jetsink \
+         takes one message at a time to find out whether one of them crashes it"
+    )]
+    NearCrashLimit,
+}
+
+/// The state of one wait.
+#[derive(Debug)]
+pub(super) struct Wait {
+    rules: Rules,
+    began: Instant,
+    /// By this time the ack waits of all missing messages have ended.
+    due: Instant,
+    /// Redeliveries may have been lost since the last census, so their ack wait begins again.
+    is_interrupted: bool,
+    restarts: u32,
+    /// According to the last census, less the redeliveries since.
+    missing: usize,
+    pace: Pace,
+    /// Redeliveries that were collected.
+    redeliveries: usize,
+    /// Redeliveries since the last new message.
+    streak: usize,
+    next_pull: Instant,
+    next_request: Instant,
+    /// Since when a missing message could have come, and none has.
+    quiet_since: Instant,
+    standing_by_since: Option<Instant>,
+    detail: Option<Arc<str>>,
+}
+
+/// How many redeliveries a pull may bring, by their delivery counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    /// Each missing message was delivered once.
+    Many,
+    /// The next one can be close to the crash limit.
+    One,
+    /// A collected message is close to the crash limit.
+    None,
+}
+
+impl Wait {
+    pub(super) fn new(rules: Rules, now: Instant) -> Self {
+        Self {
+            rules,
+            began: now,
+            due: now + rules.longest_wait,
+            is_interrupted: false,
+            restarts: 0,
+            missing: 0,
+            pace: Pace::One,
+            redeliveries: 0,
+            streak: 0,
+            next_pull: now,
+            next_request: now,
+            quiet_since: now,
+            standing_by_since: None,
+            detail: None,
+        }
+    }
+
+    /// On a shared durable the gaps never end, so there they do not prolong the wait.
+    pub(super) const fn note_gap(&mut self) {
+        self.is_interrupted |= self.rules.is_pinned;
+    }
+
+    pub(super) const fn note_interruption(&mut self) {
+        self.is_interrupted = true;
+        self.streak = 0;
+        self.standing_by_since = None;
+    }
+
+    pub(super) fn note_failed_request(&mut self, now: Instant) {
+        self.note_interruption();
+        self.next_request = now + LONGEST_INTERVAL;
+    }
+
+    pub(super) fn note_delivery(&mut self, is_redelivery: bool, now: Instant) {
+        self.standing_by_since = None;
+        (self.streak, self.next_pull) = if is_redelivery {
+            (self.streak + 1, now)
+        } else {
+            (0, now + self.rules.probe_interval)
+        };
+    }
+
+    /// A message with this delivery count has come that was not in memory.
+    pub(super) fn note_collected(&mut self, deliveries: u64, now: Instant) {
+        if deliveries <= 1 {
+            return;
+        }
+        self.redeliveries += 1;
+        self.quiet_since = now;
+        self.missing = self.missing.saturating_sub(1);
+        if !self.rules.may_collect(deliveries) {
+            self.pace = Pace::None;
+        }
+        if self.missing == 0 || self.pace == Pace::None {
+            self.next_request = now;
+        }
+    }
+
+    /// How many messages the open pulls can ask for together, if `room` more fit in memory.
+    pub(super) fn wanted(&self, room: usize, now: Instant) -> usize {
+        if now < self.next_pull {
+            return 0;
+        }
+        let by_counts = match self.pace {
+            Pace::Many => self.streak + 1,
+            Pace::One => 1,
+            Pace::None => 0,
+        };
+        let by_memory = if now >= self.due && !self.is_interrupted {
+            room
+        } else {
+            // If all that come are new, the missing ones must still fit.
+            room.saturating_sub(self.missing).div_ceil(2)
+        };
+        self.missing.min(by_counts).min(by_memory)
+    }
+
+    pub(super) fn assess(&mut self, census: Census, now: Instant) -> Progress {
+        if self.pace == Pace::None && (census.missing > 0 || census.collected > 1) {
+            return Progress::GivenUp(GiveUp::NearCrashLimit);
+        }
+        if census.missing == 0 {
+            return Progress::Complete;
+        }
+        self.update(census, now);
+        if self
+            .standing_by_since
+            .is_some_and(|since| now >= since + PIN_GRACE)
+        {
+            Progress::PinLost
+        } else if now >= self.due && census.is_memory_full {
+            Progress::GivenUp(GiveUp::MemoryFull)
+        } else if now >= self.due.max(self.quiet_since) + QUIET {
+            Progress::GivenUp(GiveUp::TimedOut)
+        } else {
+            Progress::Waiting
+        }
+    }
+
+    fn update(&mut self, census: Census, now: Instant) {
+        self.missing = census.missing;
+        if self.pace != Pace::None {
+            let is_risky = census.were_redelivered || !self.rules.may_collect(2);
+            self.pace = if is_risky { Pace::One } else { Pace::Many };
+        }
+        if std::mem::take(&mut self.is_interrupted) && self.restarts < MOST_RESTARTS {
+            self.restarts += 1;
+            self.due = now + self.rules.longest_wait;
+        }
+        if !census.could_arrive {
+            self.quiet_since = now;
+        }
+        if census.is_standing_by {
+            self.standing_by_since.get_or_insert(now);
+            self.next_pull = now;
+        }
+        let age = self.age(now);
+        self.next_request = now + (age / 2).clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL);
+        if age >= NOTICE_AFTER {
+            let text = format!(
+                "to keep the order, jetsink first waits for unsettled messages that went to another \
+                 process or were lost on the way: {} missing, due within {} s (the ack wait)",
+                census.missing,
+                self.due.duration_since(now).as_secs() + 1
+            );
+            self.detail = Some(text.into());
+        }
+    }
+
+    /// When a pull or a request can become due.
+    pub(super) const fn wakes(&self) -> [Instant; 3] {
+        [self.next_pull, self.next_request, self.due]
+    }
+
+    pub(super) const fn next_request(&self) -> Instant {
+        self.next_request
+    }
+
+    pub(super) const fn rules(&self) -> Rules {
+        self.rules
+    }
+
+    pub(super) const fn redeliveries(&self) -> usize {
+        self.redeliveries
+    }
+
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        now.duration_since(self.began)
+    }
+
+    pub(super) fn detail(&self) -> Option<Arc<str>> {
+        self.detail.clone()
+    }
+}
