@@ -5,14 +5,15 @@ use super::preflight::{check_before_binding, wanted_ack_pending};
 use crate::config::Settings;
 use crate::nats::{BindPlan, Connection, NatsError, bind};
 
-/// Creates the durable if a pipeline with these settings would do so at its start.
+/// Creates the durable if a pipeline with these settings would do so at its start. Returns false
+/// if somebody else was faster.
 ///
 /// # Errors
 /// Why that pipeline would not start.
 pub(crate) async fn create_durable(
     connection: &Connection,
     settings: &Settings,
-) -> Result<(), NatsError> {
+) -> Result<bool, NatsError> {
     let past = check_destination(settings).await.past;
     Box::pin(check_before_binding(connection, settings, &past)).await?;
     let plan = BindPlan {
@@ -20,6 +21,6 @@ pub(crate) async fn create_durable(
         wanted_ack_pending: wanted_ack_pending(&settings.delivery),
         ..BindPlan::default()
     };
-    Box::pin(bind(connection, &settings.consumer, plan)).await?;
-    Ok(())
+    let bound = Box::pin(bind(connection, &settings.consumer, plan)).await?;
+    Ok(bound.created_now)
 }

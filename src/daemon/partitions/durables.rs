@@ -66,11 +66,11 @@ async fn try_once(reader: &OccupancyReader, pipelines: &[Settings]) -> Result<()
         .filter(|settings| is_first_run || settings.consumer.mode != BindMode::CreateForFirstRun)
         .map(|settings| Box::pin(create_durable(&connection, settings)))
         .collect();
-    let count = due.len();
     let created = stream::iter(due).buffer_unordered(CONCURRENCY);
-    created.try_collect::<()>().await?;
+    let created: Vec<bool> = created.try_collect().await?;
+    let count = created.into_iter().filter(|is_new| *is_new).count();
     if count > 0 {
-        info!(count, "the missing durables of the partitions are created");
+        info!(count, "jetsink has created durables of partitions");
     }
     Ok(())
 }

@@ -40,9 +40,17 @@ pub(super) async fn supervise(partition: &Partition<'_>) -> Exit {
 async fn watch(partition: &Partition<'_>) {
     let (health, metrics) = (&partition.telemetry.health, &partition.telemetry.metrics);
     let received_before = metrics.messages_received.value();
+    // What was stored when a write last failed. Giving the messages back ends `sink_down`, but
+    // only a stored one shows that the sink works.
+    let mut stored_at_failure = None;
     let mut was_displaced = false;
     loop {
         sleep(POLL_INTERVAL).await;
+        let stored = metrics.messages_committed.value();
+        let has_received = metrics.messages_received.value() > received_before;
+        if has_received && health.has_reason(NotReady::SinkDown) {
+            stored_at_failure = Some(stored);
+        }
         if partition.is_pinned() && health.is_ready() {
             partition.show(Role::Home, Holder::ThisDaemon);
             was_displaced = false;
@@ -64,9 +72,7 @@ async fn watch(partition: &Partition<'_>) {
         if holder == Holder::AnotherDaemon && health.has_reason(NotReady::SinkLocked) {
             announce_while_locked(partition).await;
         }
-        let has_failed = health.has_reason(NotReady::SinkDown)
-            && metrics.messages_received.value() > received_before;
-        let is_displaced = has_failed && is_pinned_elsewhere;
+        let is_displaced = is_pinned_elsewhere && stored_at_failure == Some(stored);
         // One read can show a pin that is on its way to this daemon.
         if std::mem::replace(&mut was_displaced, is_displaced) && is_displaced {
             return;

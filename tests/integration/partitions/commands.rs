@@ -131,7 +131,7 @@ async fn the_tools_see_subjects_as_they_were_published() {
     settings
         .set("consumer.filter_subjects", vec!["src.*"])
         .set("dead_letter.include_payload", false)
-        .set("size_policy.max_payload_bytes", 4);
+        .set("size_policy.max_payload_bytes", "4 B");
     says(
         &jetsink(&rig, &settings, "consumer plan").await,
         2,

@@ -61,7 +61,7 @@ async fn guests_run_the_partitions_of_a_missing_home_and_give_them_back() {
     assert!(metrics.sum("jetsink_messages_committed_total", &["partition=\"3\""]) > 0.0);
 
     // A partition that starts later has the rules of the last reload.
-    settings.set("size_policy.max_payload_bytes", 4);
+    settings.set("size_policy.max_payload_bytes", "4 B");
     second.configure(&settings);
     second.signal(Signal::HUP);
     second.logs("the new configuration is valid").await;
@@ -115,9 +115,9 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
     let mut expected = publish(&rig, "{}").await;
     settled(&rig, 2).await;
 
-    // The probes still succeed.
+    // The probes still succeed. The home stops pulling when its memory is full.
     endpoints[1].answer(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
-    for _ in 0..3 {
+    for _ in 0..10 {
         expected.extend(publish(&rig, "{}").await);
     }
     failing.logs("tries again after a rest").await;
