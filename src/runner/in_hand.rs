@@ -441,6 +441,12 @@ impl InHand {
             .saturating_sub(usage.batches.messages + usage.parked.messages)
     }
 
+    /// How many messages fit in memory, with the parked ones.
+    pub(super) fn capacity(&self) -> usize {
+        let bounds = self.lock().bounds;
+        bounds.batches.messages + bounds.parked.messages
+    }
+
     /// How much is in memory.
     pub(super) fn usage(&self) -> Load {
         self.lock().usage

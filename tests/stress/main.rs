@@ -23,6 +23,8 @@ mod outage;
 #[cfg(test)]
 mod outcome;
 #[cfg(test)]
+mod partitions;
+#[cfg(test)]
 mod recovery;
 #[cfg(test)]
 mod soak;

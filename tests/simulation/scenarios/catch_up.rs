@@ -74,6 +74,16 @@ async fn after_a_crash_the_daemon_says_that_it_waits_and_goes_on_after_one_ack_w
 }
 
 #[tokio::test(start_paused = true)]
+async fn redeliveries_that_are_due_and_fill_the_memory_exactly_cost_no_second_ack_wait() {
+    let mut world = after_a_crash(setup()).await;
+    world.setup.durable.max_ack_pending = 200;
+    world.restart_at[0] = Some(Instant::now() + 2 * ACK_WAIT);
+    let took = settle(&mut world).await;
+    assert!(took < 2 * ACK_WAIT + Duration::from_secs(2), "{took:?}");
+    assert_in_order(&world, 1_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_graceful_stop_nothing_waits() {
     let mut world = World::new(setup());
     for _ in 0..2 {

@@ -101,7 +101,8 @@ impl CatchUp {
         let keeps_order = (self.strict || durable.is_pinned)
             && self.order != Order::Any
             && !durable.settles_together;
-        let next = keeps_order.then(|| (durable.incarnation, Rules::new(durable, crash_limit)));
+        let rules = Rules::new(durable, crash_limit, self.in_hand.capacity());
+        let next = keeps_order.then_some((durable.incarnation, rules));
         let incarnation = |(incarnation, _): (Incarnation, Rules)| incarnation;
         if next.map(incarnation) != self.durable.map(incarnation) {
             self.forget_durable(output);

@@ -35,11 +35,14 @@ pub(super) struct Rules {
     pub(super) longest_wait: Duration,
     probe_interval: Duration,
     crash_limit: u64,
+    /// The durable allows no more unsettled messages than fit in memory.
+    all_fit: bool,
     is_pinned: bool,
 }
 
 impl Rules {
-    pub(super) fn new(durable: &Durable, crash_limit: u64) -> Self {
+    /// `capacity`: how many messages fit in memory, with the parked ones.
+    pub(super) fn new(durable: &Durable, crash_limit: u64, capacity: usize) -> Self {
         Self {
             longest_wait: durable
                 .longest_ack_wait
@@ -47,6 +50,7 @@ impl Rules {
                 .max(durable.ack_wait),
             probe_interval: durable.ack_wait / PROBES,
             crash_limit,
+            all_fit: durable.max_ack_pending.is_some_and(|most| most <= capacity),
             is_pinned: durable.is_pinned,
         }
     }
@@ -216,7 +220,7 @@ impl Wait {
             Pace::One => 1,
             Pace::None => 0,
         };
-        let by_memory = if now >= self.due && !self.is_interrupted {
+        let by_memory = if self.rules.all_fit || (now >= self.due && !self.is_interrupted) {
             room
         } else {
             // If all that come are new, the missing ones must still fit.
