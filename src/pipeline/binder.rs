@@ -14,6 +14,7 @@ use crate::config::Settings;
 use crate::delivery::{DeadLetterPublisher, Sink};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
+use crate::jetstream::preflight::Past;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
     LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, OwnPulls, PullSettings,
@@ -22,7 +23,7 @@ use crate::nats::{
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
-use crate::telemetry::{Health, Metrics};
+use crate::telemetry::{Health, Metrics, Role};
 
 /// How long the connection, and then the sink, can take to close. With the default of 25 s for
 /// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.
@@ -176,11 +177,18 @@ impl<'a> Binder<'a> {
     /// Binds the durable, and checks that nothing keeps the pipeline from running.
     async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
         let is_start = !self.was_bound();
-        let destination = if is_start {
+        let mut destination = if is_start {
             open_sink::check_destination(self.settings).await
         } else {
             DestinationCheck::default()
         };
+        // A guest finds its directory empty although the durable has settled messages.
+        let assignment = self.health.assignment();
+        if let Past::New { empty_directory } = &mut destination.past
+            && assignment.is_some_and(|assignment| assignment.role == Role::Guest)
+        {
+            *empty_directory = None;
+        }
         if is_start {
             Box::pin(preflight::check_before_binding(
                 connection,

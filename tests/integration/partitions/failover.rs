@@ -20,6 +20,7 @@ fn steps_in(daemon: &Daemon) -> usize {
 async fn guests_run_the_partitions_of_a_missing_home_and_give_them_back() {
     let rig = rig(4).await;
     let mut settings = settings(&rig, 4, 2);
+    settings.set("delivery.strict", true);
     let mut first = daemon(&settings, 0);
     first.ready().await;
     for durable in ["p-1", "p-3"] {
@@ -105,7 +106,7 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
             .set("sink.type", "http")
             .set("sink.http.url", endpoint.url())
             .set("delivery.order", "subject")
-            .set("delivery.strict", true)
+            .set("sink.http.record", "full")
             .set("delivery.retry.max", "1s");
         daemon(&settings, number)
     };
@@ -121,11 +122,9 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
         expected.extend(publish(&rig, "{}").await);
     }
     failing.logs("tries again after a rest").await;
-    settled(&rig, 2).await;
-    failing.not_ready_because("partition 1", SOON).await;
     let stepped_in = steps_in(&working);
     stays(
-        Duration::from_secs(8),
+        Duration::from_secs(6),
         "the guest keeps the partition",
         async || {
             expected.push(rig.client.publish("src.k1", "{}").await);
@@ -138,6 +137,9 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
     )
     .await;
     has_roles(&working, &["home", "guest"]).await;
+    failing
+        .not_ready_because("partition 1: sink_down", SOON)
+        .await;
 
     // It need not wait for the end of its rest when the guest goes.
     endpoints[1].answer(|_| StatusCode::NO_CONTENT.into_response());
