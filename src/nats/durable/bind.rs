@@ -53,6 +53,11 @@ impl BoundConsumer {
         &self.connection
     }
 
+    /// Whether it is the durable of one partition (`consumer.partitions`).
+    pub(in crate::nats) const fn is_partition(&self) -> bool {
+        self.partition.is_some()
+    }
+
     /// The subject of one of its messages as it was published: without the token of a partition.
     pub(in crate::nats) fn as_published(&self, stored: String) -> String {
         without_partition(stored, self.partition)

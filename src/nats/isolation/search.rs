@@ -13,6 +13,7 @@ use super::quarantine::Quarantine;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::Headers;
+use crate::nats::client::api::in_memory;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, IN_PROGRESS};
@@ -74,8 +75,8 @@ impl Search {
             .into_iter()
             .flat_map(|range| self.not_received(range))
             .collect();
-        let read =
-            stream::iter(ranges).flat_map(move |range| search.read(range, Arc::clone(&known)));
+        let read = stream::iter(ranges)
+            .flat_map(move |range| search.check(search.in_any_order(range), Arc::clone(&known)));
         let bound = self.bound.clone();
         let leased = read
             .try_filter_map(|malformed| async move { Ok(malformed) })
@@ -110,7 +111,7 @@ impl Search {
         };
         let next = before.delivered.stream_seq.saturating_add(1);
         let read = self
-            .read(next..=u64::MAX, Arc::default())
+            .check(self.reader.range(next..=u64::MAX, AT_ONCE), Arc::default())
             .take_until(sleep(COUNTING));
         let is_malformed = |read: &Result<_, _>| ready(matches!(read, Ok(Some(_))));
         let count = read.take_while(is_malformed).take(most).count().await;
@@ -124,13 +125,32 @@ impl Search {
         if is_next && spares_others { count } else { 0 }
     }
 
-    /// Reads the messages of a range that the durable delivers, except those in `known`. Returns what is wrong with each malformed
-    /// one, and `None` for each message that the client can read.
-    fn read(
+    /// The messages of a range. For a partition the server leaves out those of the other partitions,
+    /// since a fail-over waits for the search.
+    fn in_any_order(
         &self,
         range: RangeInclusive<u64>,
+    ) -> BoxStream<'static, Result<StreamMessage, ApiError>> {
+        if !self.bound.is_partition() {
+            return self.reader.range(range, AT_ONCE).boxed();
+        }
+        let (first, last) = range.into_inner();
+        let length = (in_memory(last.saturating_sub(first)) / AT_ONCE + 1).max(AT_ONCE);
+        let pieces = (first..=last).step_by(length).map(|from| {
+            let to = last.min(from.saturating_add(length as u64 - 1));
+            let filters = self.bound.info.config.filters();
+            self.reader.matching(filters, from..=to).boxed()
+        });
+        stream::select_all(pieces).boxed()
+    }
+
+    /// Checks those of the messages that the durable delivers, except those in `known`. Returns what is wrong with each malformed
+    /// one, and `None` for each message that the client can read.
+    fn check<Messages: Stream<Item = Result<StreamMessage, ApiError>> + Send>(
+        &self,
+        messages: Messages,
         known: Arc<Quarantine>,
-    ) -> impl Stream<Item = Result<Option<Malformed>, ApiError>> + Send + use<> {
+    ) -> impl Stream<Item = Result<Option<Malformed>, ApiError>> + Send + use<Messages> {
         let info = Arc::clone(&self.bound.info);
         // For these durables the server adds `Nats-Msg-Size` or `Nats-Pin-Id` to each delivery.
         let server_adds_header =
@@ -139,16 +159,13 @@ impl Search {
             ready(info.config.delivers(&message.subject) && !known.knows(message.sequence))
         };
         let reader = self.reader.clone();
-        self.reader
-            .range(range, AT_ONCE)
-            .try_filter(is_wanted)
-            .and_then(move |message| {
-                let reader = reader.clone();
-                async move {
-                    let cause = cause(&reader, &message, server_adds_header).await?;
-                    Ok(cause.map(|detail| (message, undeliverable(detail))))
-                }
-            })
+        messages.try_filter(is_wanted).and_then(move |message| {
+            let reader = reader.clone();
+            async move {
+                let cause = cause(&reader, &message, server_adds_header).await?;
+                Ok(cause.map(|detail| (message, undeliverable(detail))))
+            }
+        })
     }
 }
 

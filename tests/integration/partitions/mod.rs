@@ -2,6 +2,7 @@
 
 mod commands;
 mod failover;
+mod malformed;
 
 use std::process::Stdio;
 

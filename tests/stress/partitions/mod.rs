@@ -17,11 +17,12 @@ use crate::harness::{Client, Daemon, Endpoint, SOON, Settings, eventually};
 use crate::nodes::Cluster;
 
 const DAEMONS: usize = 3;
-const PRIORITY_TIMEOUT: Duration = Duration::from_secs(5);
-const ACK_WAIT: Duration = Duration::from_secs(5);
+const PRIORITY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Longer than the timeout of the pin, so that its next owner must wait for unsettled messages.
+const ACK_WAIT: Duration = Duration::from_secs(10);
 const MARGIN: Duration = Duration::from_secs(5);
 /// About how long a kill and the return from it take. It spreads the messages over the kills.
-const ROUND: Duration = Duration::from_secs(15);
+const ROUND: Duration = Duration::from_secs(18);
 const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
