@@ -30,13 +30,15 @@ fullnameOverride: ""
 commonLabels: {}
 
 # null = as it is, 1 at first. Leave it null for an autoscaler.
+# With consumer.partitions, null = its daemons, and the only other choice is 0.
 replicaCount: null
 # The same; replicaCount takes precedence.
 replicas: null
 # The strategy of the Deployment or the updateStrategy of the StatefulSet. With delivery.strict a Deployment needs { type: Recreate }.
 updateStrategy: {}
 
-# A volume for each pod at /var/lib/jetsink. Sinks that write no files do not need it: then the pods belong to a Deployment.
+# A volume for each pod at /var/lib/jetsink. Sinks that write no files do not need it: then the pods belong to a Deployment,
+# unless the configuration has consumer.partitions.
 # Kubernetes does not let an upgrade change size or class; see README.md.
 persistence:
   enabled: true

@@ -28,6 +28,9 @@ FOLDER: Object = {
     "pipelines": {"archive": "  # indented\n", "large-orders": "# large\n"},
     "common": "[nats]\n",
 }
+PARTITIONS = "[consumer]\npartitions = { count = 12, daemons = 3 }\n"
+PARTITIONED: Object = MINIMAL | {"config": CONFIG + PARTITIONS}
+DAEMONS_VARIABLE = "JETSINK_CONSUMER__PARTITIONS__DAEMONS"
 
 # Between them, these use every value of the previous chart.
 PREVIOUS_VALUES: list[Object] = [
@@ -87,6 +90,10 @@ def container_of(objects: dict[str, Object]) -> Object:
 
 def names(entries: list[Object]) -> list[str]:
     return [entry["name"] for entry in entries]
+
+
+def autoscaler(kind: str, target: str) -> Object:
+    return {"extraObjects": [{"kind": kind, "spec": {"scaleTargetRef": {"name": target}}}]}
 
 
 class ChartTest(unittest.TestCase):
@@ -247,6 +254,54 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(names(pod["volumes"]), ["config", "secret", "more"])
         self.assertEqual(names(container_of(objects)["volumeMounts"]), ["config", "data", "more"])
 
+    def test_partitions_get_a_numbered_pod_for_each_daemon(self) -> None:
+        pod_name = {"fieldRef": {"fieldPath": "metadata.name"}}
+        for has_volume in True, False:
+            objects = render(PARTITIONED | {"persistence": {"enabled": has_volume}})
+            self.validate(objects)
+            self.assertNotIn("Deployment", objects)
+            workload, container = objects["StatefulSet"]["spec"], container_of(objects)
+            self.assertEqual(workload["replicas"], 3)
+            self.assertEqual(workload["podManagementPolicy"], "Parallel")
+            self.assertEqual("volumeClaimTemplates" in workload, has_volume)
+            self.assertEqual("data" in names(container["volumeMounts"]), has_volume)
+            self.assertEqual(
+                container["env"], [{"name": "JETSINK_INSTANCE", "valueFrom": pod_name}]
+            )
+
+        # An upgrade to partitions changes none of the immutable fields.
+        before, after = (render(values)["StatefulSet"]["spec"] for values in (MINIMAL, PARTITIONED))
+        changed = {field for field in after if after[field] != before.get(field)}
+        self.assertEqual(changed, {"replicas", "template"})
+
+    def test_the_number_of_pods_follows_the_configuration(self) -> None:
+        header = "[consumer.partitions] # [sic]\r\n# daemons = 9\r\ncount = 24\r\ndaemons=12\r\n"
+        for values, replicas in (
+            (MINIMAL | {"config": header}, 12),
+            (MINIMAL | {"config": "consumer.partitions.daemons = 4"}, 4),
+            (MINIMAL | {"config": "consumer = { partitions = { daemons = 2, count = 8 } }"}, 2),
+            (MINIMAL | {"config": '[consumer]\n"partitions" = { "daemons" = "5" }'}, 5),
+            (FOLDER | {"common": PARTITIONS}, 3),
+            (FOLDER | {"pipelines": {"a": PARTITIONS, "b": "#", "c": PARTITIONS}}, 3),
+            (PARTITIONED | {"extraEnv": [{"name": DAEMONS_VARIABLE, "value": "6"}]}, 6),
+            (PARTITIONED | {"replicaCount": 3}, 3),
+            (PARTITIONED | {"replicaCount": 0}, 0),
+            (PARTITIONED | autoscaler("ScaledObject", "another"), 3),
+        ):
+            with self.subTest(values=values):
+                self.assertEqual(render(values)["StatefulSet"]["spec"]["replicas"], replicas)
+
+    def test_other_uses_of_the_word_partitions_change_nothing(self) -> None:
+        for config in (
+            "# partitions = { count = 12, daemons = 3 }",
+            '[sink.postgres.columns]\npartitions = { from = "payload.p" }\ndaemons = 3',
+            '[sink.postgres.columns.partitions]\nfrom = "payload.p"\n[other]\ndaemons = 3',
+        ):
+            values = MINIMAL | {"config": config, "persistence": {"enabled": False}}
+            objects = render(values | autoscaler("ScaledObject", "shop"))
+            self.assertNotIn("replicas", objects["Deployment"]["spec"])
+            self.assertEqual(names(container_of(objects)["env"]), ["JETSINK_ADMIN__LISTEN"])
+
     def test_wrong_values_are_refused_by_name(self) -> None:
         for values, expected in (
             ({"config": CONFIG}, "image.repository is not set"),
@@ -256,6 +311,23 @@ class ChartTest(unittest.TestCase):
             (MINIMAL | {"pod": {"containers": [{"name": "m", "image": "m"}]}}, "extraContainers"),
             (MINIMAL | {"image": {"repository": "j", "tag": 1.1}}, "/image/tag"),
             (MINIMAL | {"resource": {}}, "resource"),
+            (PARTITIONED | {"replicas": 2}, "is 2, but consumer.partitions.daemons is 3"),
+            (PARTITIONED | autoscaler("ScaledObject", "shop"), "cannot be autoscaled"),
+            (PARTITIONED | autoscaler("HorizontalPodAutoscaler", "shop"), "cannot be autoscaled"),
+            (PARTITIONED | {"updateStrategy": {"type": "Recreate"}}, "remove updateStrategy"),
+            (
+                PARTITIONED
+                | {"container": {"env": [{"name": "JETSINK_INSTANCE", "value": "a-0"}]}},
+                "JETSINK_INSTANCE is the same in all pods",
+            ),
+            (
+                PARTITIONED | {"extraEnv": [{"name": DAEMONS_VARIABLE, "valueFrom": {}}]},
+                "not valueFrom",
+            ),
+            (
+                FOLDER | {"pipelines": {"a": PARTITIONS, "b": PARTITIONS.replace("3", "4")}},
+                "is 3 and 4 in different files",
+            ),
         ):
             result = helm_template(values, CHART, "shop")
             self.assertNotEqual(result.returncode, 0, expected)
@@ -276,6 +348,7 @@ class ChartTest(unittest.TestCase):
             (deployment, 1),
             (deployment | {"updateStrategy": {"type": "Recreate"}}, 0),
             (deployment | {"config": "#strict = true"}, 0),
+            (deployment | {"config": strict["config"] + PARTITIONS}, 0),
         ):
             notes = render(values, chart)["Notes"]["text"]
             self.assertEqual(notes.count("WARNING"), warnings, notes)

@@ -22,6 +22,12 @@ variable: the file with [admin] could be wrong, and failing probes would stop th
 {{- end }}
 {{- end }}
 
+{{- /* The host name would do, except with hostNetwork or setHostnameAsFQDN. */}}
+{{- if include "jetsink.partitionDaemons" . }}
+{{- $instance := dict "name" "JETSINK_INSTANCE" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name")) }}
+{{- include "jetsink.keepEntries" (list $container (dict "env" (list $instance)) "env") }}
+{{- end }}
+
 {{- /* /readyz of a folder fails if any pipeline is down, and a pod that is not ready stops a rollout. */}}
 {{- with ($container.readinessProbe).httpGet }}
 {{- $_ := set . "path" (.path | default (empty $.Values.pipelines | ternary "/readyz" "/livez")) }}

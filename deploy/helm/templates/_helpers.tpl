@@ -58,7 +58,14 @@ labels: {{- include "jetsink.labels" . | nindent 2 }}
 {{- int .Values.replicaCount }}
 {{- else if ne .Values.replicas nil }}
 {{- int .Values.replicas }}
+{{- else }}
+{{- include "jetsink.partitionDaemons" . }}
 {{- end }}
+{{- end }}
+
+{{- /* Volumes and partitions both need pods with stable names. */}}
+{{- define "jetsink.workloadKind" -}}
+{{- if or .Values.persistence.enabled (include "jetsink.partitionDaemons" .) }}StatefulSet{{ else }}Deployment{{ end }}
 {{- end }}
 
 {{- /* Empty for the namespace's default account. */}}

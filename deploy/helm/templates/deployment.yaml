@@ -1,5 +1,5 @@
 {{- include "jetsink.completeReusedValues" . }}
-{{- if not .Values.persistence.enabled }}
+{{- if eq (include "jetsink.workloadKind" .) "Deployment" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "jetsink.metadata" . | nindent 2 }}

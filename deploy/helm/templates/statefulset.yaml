@@ -1,5 +1,8 @@
 {{- include "jetsink.completeReusedValues" . }}
-{{- if .Values.persistence.enabled }}
+{{- if include "jetsink.partitionDaemons" . }}
+{{- include "jetsink.checkPartitions" . }}
+{{- end }}
+{{- if eq (include "jetsink.workloadKind" .) "StatefulSet" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "jetsink.metadata" . | nindent 2 }}
@@ -15,6 +18,7 @@ spec:
   selector:
     matchLabels: {{- include "jetsink.selectorLabels" . | nindent 6 }}
   template: {{- include "jetsink.podTemplate" . | nindent 4 }}
+  {{- if .Values.persistence.enabled }}
   {{- /* Immutable, so it has no labels: those of a new version would break the upgrade. */}}
   volumeClaimTemplates:
     - metadata:
@@ -27,4 +31,5 @@ spec:
         resources:
           requests:
             storage: {{ quote .Values.persistence.size }}
+  {{- end }}
 {{- end }}
