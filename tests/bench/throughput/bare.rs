@@ -25,7 +25,7 @@ pub(crate) enum Loop {
 
 /// The first argument of the child process. It tells the bench to run a loop.
 pub(crate) const ROLE: &str = "--bare";
-const BATCH: usize = 500;
+pub(crate) const BATCH: usize = 500;
 
 /// The command that runs a loop as a child process.
 pub(crate) fn command(kind: Loop, url: &str, stream: &str, durable: &str, file: &Path) -> Command {

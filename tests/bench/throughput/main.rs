@@ -33,6 +33,7 @@ mod bare;
     reason = "the harness serves the tests as well"
 )]
 mod harness;
+mod nats_bench;
 mod report;
 mod run;
 #[path = "../shared/mod.rs"]
@@ -116,7 +117,11 @@ async fn compare_contestants(options: &Options) -> Report {
     let is_asked = |one: &&Contestant| {
         options.only.is_empty() || options.only.iter().any(|only| only == one.name())
     };
-    let contestants: Vec<_> = Contestant::ALL.iter().filter(is_asked).collect();
+    let contestants: Vec<_> = Contestant::ALL
+        .iter()
+        .filter(is_asked)
+        .filter(|one| **one != Contestant::NatsBench || nats_bench::is_installed())
+        .collect();
     if contestants.iter().any(|one| one.stream() == "SIGNED") {
         track.publish_signed(options.messages).await;
     }
@@ -130,7 +135,11 @@ async fn compare_contestants(options: &Options) -> Report {
             report.add(contestant.name(), figures);
         }
     }
-    for contestant in contestants {
+    // The allocations of a Go program do not pass through malloc.
+    for contestant in contestants
+        .into_iter()
+        .filter(|one| **one != Contestant::NatsBench)
+    {
         report.add_allocations(
             contestant.name(),
             track.count_allocations(*contestant).await,

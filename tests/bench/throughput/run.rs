@@ -17,6 +17,7 @@ use crate::allocations;
 use crate::bare::{self, Loop};
 use crate::harness::daemon::processor_time;
 use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
+use crate::nats_bench;
 use crate::shared::{
     Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers,
 };
@@ -34,6 +35,8 @@ MCowBQYDK2VuAyEAzh1URQvPtZkLZML33q0m1ezZZhYj1lwswtTiL2ZTBwA=
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contestant {
     Bare(Loop),
+    /// `nats bench js consume`.
+    NatsBench,
     /// jetsink writes the body alone.
     Payload,
     /// The whole record, which is the default.
@@ -66,6 +69,7 @@ impl Contestant {
         Self::Bare(Loop::InTurn),
         Self::Bare(Loop::Cumulative),
         Self::Bare(Loop::Signed),
+        Self::NatsBench,
         Self::Payload,
         Self::Full,
         Self::SmallBatches,
@@ -86,6 +90,7 @@ impl Contestant {
             Self::Bare(Loop::InTurn) => "bare-in-turn",
             Self::Bare(Loop::Cumulative) => "bare-cumulative",
             Self::Bare(Loop::Signed) => "bare-signed",
+            Self::NatsBench => "nats-bench",
             Self::Payload => "payload",
             Self::Full => "full",
             Self::SmallBatches => "small-batches",
@@ -98,6 +103,14 @@ impl Contestant {
             Self::Encrypted => "encrypted",
             Self::ProtobufRaw => "protobuf-raw",
             Self::Protobuf => "protobuf",
+        }
+    }
+
+    const fn durable(self) -> &'static str {
+        if matches!(self, Self::NatsBench) {
+            nats_bench::DURABLE
+        } else {
+            self.name()
         }
     }
 
@@ -152,6 +165,7 @@ pub(crate) struct Track {
     server: Server,
     client: Client,
     key: SigningKey,
+    messages: u64,
 }
 
 impl Track {
@@ -185,6 +199,7 @@ impl Track {
             server,
             client,
             key: SigningKey::generate(Algorithm::HmacSha256).unwrap(),
+            messages,
         }
     }
 
@@ -273,7 +288,7 @@ impl Track {
 
     /// Creates the durable of a run, and the folder for its files.
     async fn begin_run(&self, contestant: Contestant, first: u64) -> TempDir {
-        let (stream, durable) = (contestant.stream(), contestant.name());
+        let (stream, durable) = (contestant.stream(), contestant.durable());
         let is_cumulative = matches!(
             contestant,
             Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative
@@ -290,7 +305,7 @@ impl Track {
     }
 
     async fn end_run(&self, contestant: Contestant) {
-        let (stream, durable) = (contestant.stream(), contestant.name());
+        let (stream, durable) = (contestant.stream(), contestant.durable());
         self.client
             .api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null)
             .await;
@@ -298,6 +313,13 @@ impl Track {
 
     /// `None` if the contestant is the daemon.
     fn bare_command(&self, contestant: Contestant, folder: &Path) -> Option<Command> {
+        if contestant == Contestant::NatsBench {
+            return Some(nats_bench::command(
+                &self.server.url(),
+                contestant.stream(),
+                self.messages,
+            ));
+        }
         let Contestant::Bare(kind) = contestant else {
             return None;
         };
@@ -368,6 +390,7 @@ impl Track {
                 transforms::decode_rule(&file("order.proto", transforms::PROTO))
             }
             Contestant::Bare(_)
+            | Contestant::NatsBench
             | Contestant::ProtobufRaw
             | Contestant::Payload
             | Contestant::Full
@@ -381,7 +404,7 @@ impl Track {
 
     /// Measures from the first delivery of the durable until everything is settled.
     async fn watch(&self, contestant: Contestant, process: u32) -> Figures {
-        let durables = [contestant.name().to_owned()];
+        let durables = [contestant.durable().to_owned()];
         let mut watch = Watch::of(&self.client, contestant.stream(), &durables);
         let server = processor_time(self.server.id());
         let began = watch.until(|look| look.delivered > 0).await;
