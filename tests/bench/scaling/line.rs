@@ -1,5 +1,6 @@
-//! A proxy that delays every byte by the same time, and does not limit the bandwidth.
+//! A proxy that delays every byte by the same time, and can limit the bandwidth.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -21,12 +22,24 @@ pub(crate) struct Line {
 
 impl Line {
     /// Starts a proxy for the server on this loopback port. Each direction delays by half of the round trip.
-    pub(crate) async fn start(target: u16, round_trip: Duration) -> Self {
+    /// All connections share the bandwidth, which each direction has in full.
+    pub(crate) async fn start(
+        target: u16,
+        round_trip: Duration,
+        bits_per_second: Option<u32>,
+    ) -> Self {
+        let directions = [(); 2].map(|()| {
+            Arc::new(Direction {
+                delay: round_trip / 2,
+                bits_per_second,
+                busy_until: Mutex::new(Instant::now()),
+            })
+        });
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         Self {
             port,
-            accepting: tokio::spawn(accept(listener, target, round_trip / 2)),
+            accepting: tokio::spawn(accept(listener, target, directions)),
         }
     }
 
@@ -42,7 +55,29 @@ impl Drop for Line {
     }
 }
 
-async fn accept(listener: TcpListener, target: u16, one_way: Duration) {
+/// One direction of all connections.
+#[derive(Debug)]
+struct Direction {
+    delay: Duration,
+    bits_per_second: Option<u32>,
+    /// When it has sent all that it has accepted so far.
+    busy_until: Mutex<Instant>,
+}
+
+impl Direction {
+    /// Queues this many bytes behind the earlier ones, and returns when they arrive.
+    fn send(&self, bytes: usize) -> Instant {
+        let bits = u64::try_from(bytes).unwrap() * 8;
+        let sending = self
+            .bits_per_second
+            .map_or(Duration::ZERO, |rate| Duration::from_secs(bits) / rate);
+        let mut busy_until = self.busy_until.lock().unwrap();
+        *busy_until = Instant::now().max(*busy_until) + sending;
+        *busy_until + self.delay
+    }
+}
+
+async fn accept(listener: TcpListener, target: u16, [up, down]: [Arc<Direction>; 2]) {
     loop {
         let (near, _) = listener.accept().await.unwrap();
         let far = TcpStream::connect(("127.0.0.1", target)).await.unwrap();
@@ -51,13 +86,13 @@ async fn accept(listener: TcpListener, target: u16, one_way: Duration) {
         }
         let ((near_read, near_write), (far_read, far_write)) =
             (near.into_split(), far.into_split());
-        carry(near_read, far_write, one_way);
-        carry(far_read, near_write, one_way);
+        carry(near_read, far_write, Arc::clone(&up));
+        carry(far_read, near_write, Arc::clone(&down));
     }
 }
 
 /// Carries one direction of one connection until either side closes it.
-fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: Duration) {
+fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, direction: Arc<Direction>) {
     let (sender, mut under_way) = mpsc::channel::<(Instant, Vec<u8>)>(UNDER_WAY);
     tokio::spawn(async move {
         loop {
@@ -67,7 +102,7 @@ fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: Duration) {
             };
             bytes.shrink_to_fit();
             if sender
-                .send((Instant::now() + one_way, bytes))
+                .send((direction.send(bytes.len()), bytes))
                 .await
                 .is_err()
             {

@@ -10,12 +10,13 @@
 //!   hand, so that each daemon mostly waits and no processor is short.
 //! - `limit-P-R`: three daemons on one durable with `max_ack_pending` P over a line with a round trip of R, which is nearly
 //!   all of the time from delivery to acknowledgement. The report compares the rate with `max_ack_pending ÷ hold time`.
+//! - `cluster-…`: three servers, with a shared durable and with `consumer.partitions`; see [`cluster`].
 //!
 //! Server, daemons, line and the bench share the processors of one machine. So the first group shows what one set-up costs
 //! compared with another, and not the rate on several machines: see `processors busy`. Each round runs every case, so that a
 //! slow minute of the machine slows them all.
 //!
-//! Options: `--messages N` [200000] of the first group, `--rounds N` [3], `--only PREFIX` of the names.
+//! Options: `--messages N` of each stream [200000; 120000 on the cluster], `--rounds N` [3], `--only PREFIX` of the names.
 
 #![expect(
     clippy::unwrap_used,
@@ -34,6 +35,7 @@
 )]
 
 mod cases;
+mod cluster;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -54,7 +56,7 @@ use track::Track;
 /// The options of the command line.
 #[derive(Debug)]
 struct Options {
-    messages: u64,
+    messages: Option<u64>,
     rounds: usize,
     only: String,
 }
@@ -62,7 +64,7 @@ struct Options {
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Self {
         let mut options = Self {
-            messages: 200_000,
+            messages: None,
             rounds: 3,
             only: String::new(),
         };
@@ -73,7 +75,9 @@ impl Options {
                     .unwrap_or_else(|| panic!("{word} needs a value"))
             };
             match &*word {
-                "--messages" => options.messages = value().parse().expect("a number of messages"),
+                "--messages" => {
+                    options.messages = Some(value().parse().expect("a number of messages"))
+                }
                 "--rounds" => options.rounds = value().parse().expect("a number of rounds"),
                 "--only" => options.only = value(),
                 // Cargo adds this one.
@@ -88,22 +92,28 @@ impl Options {
 fn main() {
     let options = Options::read(std::env::args().skip(1));
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let report = runtime.block_on(measure(&options));
-    println!("{}", report.table());
+    let single_server = runtime.block_on(measure(&options));
+    let cluster = runtime.block_on(cluster::measure(&options));
+    let tables: Vec<_> = [single_server, cluster].into_iter().flatten().collect();
+    assert!(!tables.is_empty(), "no case begins with {:?}", options.only);
+    println!("{}", tables.join("\n"));
 }
 
-async fn measure(options: &Options) -> Report {
-    let track = Track::prepare(options.messages).await;
+/// Runs the selected cases of a single server, and returns their tables. `None` if there are none.
+async fn measure(options: &Options) -> Option<String> {
+    let mut cases = cases::all();
+    cases.retain(|case| case.name.starts_with(&options.only));
+    if cases.is_empty() {
+        return None;
+    }
+    let track = Track::prepare(options.messages.unwrap_or(200_000)).await;
     let mut report = Report::default();
     for round in 1..=options.rounds {
-        for case in cases::all()
-            .into_iter()
-            .filter(|case| case.name.starts_with(&options.only))
-        {
-            let figures = track.carry(&case).await;
+        for case in &cases {
+            let figures = track.carry(case).await;
             eprintln!("round {round}, {}: {figures}", case.name);
-            report.add(case, figures);
+            report.add(*case, figures);
         }
     }
-    report
+    Some(report.table())
 }

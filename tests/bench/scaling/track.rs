@@ -126,7 +126,7 @@ impl Track {
                 .await;
         }
         let line = match case.round_trip {
-            Some(round_trip) => Some(Line::start(self.server.port(), round_trip).await),
+            Some(round_trip) => Some(Line::start(self.server.port(), round_trip, None).await),
             None => None,
         };
         let url = line.as_ref().map_or_else(|| self.server.url(), Line::url);
