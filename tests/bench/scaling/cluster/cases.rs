@@ -7,9 +7,9 @@ pub(super) const PARTITIONS: u32 = 12;
 /// The round trip of a daemon's link.
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(10);
 /// The bandwidth of a link in each direction. Four full links leave two cores partly idle.
-pub(super) const BITS_PER_SECOND: u32 = 20_000_000;
+pub(super) const BITS_PER_SECOND: u32 = 10_000_000;
 /// The messages for each daemon behind a link, which carries them in two to three seconds.
-const MESSAGES_PER_LINK: u64 = 10_000;
+const MESSAGES_PER_LINK: u64 = 5_000;
 
 /// How the daemons divide the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

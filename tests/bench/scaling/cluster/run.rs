@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jetsink::base::clock::{Clock as _, SystemClock};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -13,12 +14,14 @@ use super::cases::{Access, BITS_PER_SECOND, Case, PARTITIONS, ROUND_TRIP, Split}
 use super::streams::{ServerCost, Stream, Streams, microseconds_each};
 use crate::harness::{Daemon, SOON, Settings, eventually};
 use crate::line::Line;
-use crate::shared::{Watch, peak_rss_kib, per_second};
+use crate::shared::{DEADLINE, peak_rss_kib, per_second};
 
 const DURABLE: &str = "bench";
 const PRIORITY_GROUP: &str = "jetsink";
 /// More than the daemons of one durable have in memory, so that it limits no case.
 const MAX_ACK_PENDING: u64 = 10_000;
+/// Time for the cluster to agree on the new end of a pause.
+const RESUME_AFTER: Duration = Duration::from_millis(250);
 
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
@@ -186,13 +189,10 @@ impl Run<'_> {
     async fn measure(&self, durables: &[String], daemons: &[Daemon]) -> Figures {
         let daemons_time = || daemons.iter().map(Daemon::processor_time).sum::<Duration>();
         let (servers_before, daemons_before) = (self.streams.cpu_times(), daemons_time());
-        let began = Instant::now();
-        // A pause without an end time resumes the durable.
-        self.request_for_each("PAUSE", durables, &json!({})).await;
+        let began = self.resume(durables).await;
         // One durable at a time, so that polling costs the servers the same in every case.
-        for durable in durables.chunks(1) {
-            let mut watch = Watch::of(&self.streams.client, &self.stream.name, durable);
-            watch.until(|state| state.left == 0).await;
+        for durable in durables {
+            self.wait_until_drained(durable).await;
         }
         let messages = self.case.messages;
         let peaks = daemons.iter().map(Daemon::id).map(peak_rss_kib);
@@ -204,6 +204,32 @@ impl Run<'_> {
             daemons: microseconds_each(daemons_time() - daemons_before, messages),
             peak_rss_kib: peaks.max().unwrap(),
         }
+    }
+
+    /// Lets the pause of all durables end at one moment, and returns it. If a pause is removed
+    /// instead, the server leaves the waiting pulls unserved for up to some seconds.
+    async fn resume(&self, durables: &[String]) -> Instant {
+        let resumes = Instant::now() + RESUME_AFTER;
+        let until = SystemClock.now().plus(RESUME_AFTER).rfc3339();
+        self.request_for_each("PAUSE", durables, &json!({ "pause_until": until }))
+            .await;
+        resumes
+    }
+
+    async fn wait_until_drained(&self, durable: &str) {
+        eventually(DEADLINE, "every message is acknowledged", async || {
+            let info = self
+                .streams
+                .client
+                .consumer_info(&self.stream.name, durable)
+                .await;
+            if info["num_pending"] == 0 && info["num_ack_pending"] == 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        })
+        .await;
     }
 
     /// A run with redeliveries to another daemon, or with dead letters, measures something else.
