@@ -281,8 +281,8 @@ class ChartTest(unittest.TestCase):
             (MINIMAL | {"config": "consumer.partitions.daemons = 4"}, 4),
             (MINIMAL | {"config": "consumer = { partitions = { daemons = 2, count = 8 } }"}, 2),
             (MINIMAL | {"config": '[consumer]\n"partitions" = { "daemons" = "5" }'}, 5),
-            (FOLDER | {"common": PARTITIONS}, 3),
-            (FOLDER | {"pipelines": {"a": PARTITIONS, "b": "#", "c": PARTITIONS}}, 3),
+            (MINIMAL | {"common": PARTITIONS}, 3),
+            (PARTITIONED | {"common": header}, 3),
             (PARTITIONED | {"extraEnv": [{"name": DAEMONS_VARIABLE, "value": "6"}]}, 6),
             (PARTITIONED | {"replicaCount": 3}, 3),
             (PARTITIONED | {"replicaCount": 0}, 0),
@@ -324,10 +324,7 @@ class ChartTest(unittest.TestCase):
                 PARTITIONED | {"extraEnv": [{"name": DAEMONS_VARIABLE, "valueFrom": {}}]},
                 "not valueFrom",
             ),
-            (
-                FOLDER | {"pipelines": {"a": PARTITIONS, "b": PARTITIONS.replace("3", "4")}},
-                "is 3 and 4 in different files",
-            ),
+            (FOLDER | {"common": PARTITIONS}, "pipelines cannot have consumer.partitions"),
         ):
             result = helm_template(values, CHART, "shop")
             self.assertNotEqual(result.returncode, 0, expected)

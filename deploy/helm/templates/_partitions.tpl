@@ -1,24 +1,19 @@
 {{- /*
-consumer.partitions.daemons of the configuration; empty without partitions. The configuration is the
-only source of this number, so `jetsink check` sees the same one. Older versions of Helm cannot parse
-TOML, so the pattern covers the three ways to write the key: inline, dotted, and under a header.
+consumer.partitions.daemons of the configuration; empty without partitions. It is no chart value,
+which could contradict the file. Older versions of Helm cannot parse TOML, so the pattern covers the
+three ways to write the key: inline, dotted, and under a header.
 */}}
 {{- define "jetsink.partitionDaemons" -}}
 {{- $text := regexReplaceAll `(?m)#.*$` (include "jetsink.configText" .) "" }}
 {{- $pattern := `\bpartitions["']?\s*(=\s*\{[^{}]*?|\.\s*["']?|\][^\[]*?)\bdaemons["']?\s*=\s*["']?[0-9]+` }}
-{{- $numbers := list }}
-{{- range regexFindAll $pattern $text -1 }}
-{{- $numbers = append $numbers (regexFind `[0-9]+$` .) | uniq }}
-{{- end }}
+{{- /* The text of config comes first, and takes precedence over that of common. */}}
+{{- $daemons := regexFind $pattern $text | regexFind `[0-9]+$` }}
 {{- range include "jetsink.userEnv" . | fromYamlArray }}
 {{- if eq (toString .name) "JETSINK_CONSUMER__PARTITIONS__DAEMONS" }}
-{{- $numbers = list (required "JETSINK_CONSUMER__PARTITIONS__DAEMONS decides the number of pods, so the chart must be able to read it: give it a value, not valueFrom" .value) }}
+{{- $daemons = required "JETSINK_CONSUMER__PARTITIONS__DAEMONS decides the number of pods, so the chart must be able to read it: give it a value, not valueFrom" .value }}
 {{- end }}
 {{- end }}
-{{- if gt (len $numbers) 1 }}
-{{- fail (printf "consumer.partitions.daemons is %s in different files, but all pipelines run in the same pods: use one number" (join " and " $numbers)) }}
-{{- end }}
-{{- join "" $numbers }}
+{{- $daemons }}
 {{- end }}
 
 {{- /* The variables that the values add to the jetsink container. The later of two takes precedence. */}}
@@ -26,10 +21,13 @@ TOML, so the pattern covers the three ways to write the key: inline, dotted, and
 {{- concat (.Values.extraEnv | default list) ((.Values.container).env | default list) | toYaml }}
 {{- end }}
 
-{{- /* Refuses values with which a partition would lack its home daemon, or have several. */}}
+{{- /* Refuses values with which the partitions would not get one home daemon each. */}}
 {{- define "jetsink.checkPartitions" -}}
 {{- $daemons := include "jetsink.partitionDaemons" . }}
 {{- $replicas := include "jetsink.replicas" . }}
+{{- if .Values.pipelines }}
+{{- fail "pipelines cannot have consumer.partitions: install that file as a release of its own, with --set-file config=FILE" }}
+{{- end }}
 {{- if not (has $replicas (list "0" $daemons)) }}
 {{- fail (printf "replicaCount is %s, but consumer.partitions.daemons is %s: set replicaCount and replicas to null, and change daemons to scale" $replicas $daemons) }}
 {{- end }}
