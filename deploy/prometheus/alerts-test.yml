@@ -208,3 +208,87 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot reach jetsink."
               remedy: "Look at the service and its log."
+
+  - name: a partition that nobody runs pages, although another fleet runs a partition of that number
+    interval: 1m
+    input_series:
+      # archive-1 dies, and archive-0 does not step in.
+      - { series: 'jetsink_partition_role{instance="archive-0",partition="0",role="home"}', values: '1x40' }
+      - { series: 'jetsink_partition_role{instance="archive-0",partition="0",role="guest"}', values: '0x40' }
+      - { series: 'jetsink_pipeline_info{instance="archive-0",partition="0",stream="ORDERS",durable="archive-0"}', values: '1x40' }
+      - { series: 'jetsink_partition_role{instance="archive-0",partition="1",role="home"}', values: '0x40' }
+      - { series: 'jetsink_partition_role{instance="archive-0",partition="1",role="guest"}', values: '0x40' }
+      - { series: 'jetsink_partition_role{instance="archive-1",partition="0",role="home"}', values: '0x10 stale' }
+      - { series: 'jetsink_partition_role{instance="archive-1",partition="0",role="guest"}', values: '0x10 stale' }
+      - { series: 'jetsink_partition_role{instance="archive-1",partition="1",role="home"}', values: '1x10 stale' }
+      - { series: 'jetsink_partition_role{instance="archive-1",partition="1",role="guest"}', values: '0x10 stale' }
+      - { series: 'jetsink_pipeline_info{instance="archive-1",partition="1",stream="ORDERS",durable="archive-1"}', values: '1x10 stale' }
+      # billing-0 is the only daemon of its two, and a guest on partition 1.
+      - { series: 'jetsink_partition_role{instance="billing-0",partition="0",role="home"}', values: '1x40' }
+      - { series: 'jetsink_partition_role{instance="billing-0",partition="0",role="guest"}', values: '0x40' }
+      - { series: 'jetsink_pipeline_info{instance="billing-0",partition="0",stream="ORDERS",durable="billing-0"}', values: '1x40' }
+      - { series: 'jetsink_partition_role{instance="billing-0",partition="1",role="home"}', values: '0x40' }
+      - { series: 'jetsink_partition_role{instance="billing-0",partition="1",role="guest"}', values: '1x40' }
+      - { series: 'jetsink_pipeline_info{instance="billing-0",partition="1",stream="ORDERS",durable="billing-1"}', values: '1x40' }
+    alert_rule_test:
+      - eval_time: 13m
+        alertname: JetsinkPartitionVacant
+      - eval_time: 15m
+        alertname: JetsinkPartitionVacant
+        exp_alerts:
+          - exp_labels: { stream: ORDERS, durable: archive, partition: "1", severity: page }
+            exp_annotations:
+              summary: "No daemon that Prometheus can reach runs partition 1 of archive on stream ORDERS."
+              remedy: "Start its home daemon. jetsink status on the others shows why they do not step in."
+
+  - name: a partition that stays with guests is a ticket, and one that returns home is not
+    interval: 1m
+    input_series:
+      # One guest replaces another on partition 2.
+      - { series: 'jetsink_partition_role{instance="a",partition="2",role="guest"}', values: '1x9 0x30' }
+      - { series: 'jetsink_pipeline_info{instance="a",partition="2",stream="ORDERS",durable="archive-2"}', values: '1x9 stale' }
+      - { series: 'jetsink_partition_role{instance="b",partition="2",role="guest"}', values: '0x9 1x30' }
+      - { series: 'jetsink_pipeline_info{instance="b",partition="2",stream="ORDERS",durable="archive-2"}', values: '_x10 1x30' }
+      # Partition 1 is back home after five minutes.
+      - { series: 'jetsink_partition_role{instance="a",partition="1",role="guest"}', values: '1x5 0x34' }
+      - { series: 'jetsink_pipeline_info{instance="a",partition="1",stream="ORDERS",durable="archive-1"}', values: '1x5 stale' }
+      - { series: 'jetsink_partition_role{instance="b",partition="1",role="home"}', values: '_x6 1x34' }
+      - { series: 'jetsink_partition_role{instance="b",partition="1",role="guest"}', values: '_x6 0x34' }
+      - { series: 'jetsink_pipeline_info{instance="b",partition="1",stream="ORDERS",durable="archive-1"}', values: '_x6 1x34' }
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: JetsinkPartitionAway
+        exp_alerts:
+          - exp_labels: { stream: ORDERS, durable: archive-2, partition: "2", severity: ticket }
+            exp_annotations:
+              summary: "A guest has run durable archive-2 of stream ORDERS for 15 minutes."
+              remedy: "jetsink status on the guest names the home daemon. Start it, or repair its sink."
+      - eval_time: 16m
+        alertname: JetsinkPartitionVacant
+      - eval_time: 16m
+        alertname: JetsinkVanished
+
+  - name: a stuck partition is named, and neither its busy neighbour nor a standby hides it
+    interval: 1m
+    input_series:
+      - { series: 'jetsink_pipeline_info{instance="a",partition="0",stream="ORDERS",durable="archive-0"}', values: '1x40' }
+      - { series: 'jetsink_messages_committed_total{instance="a",partition="0"}', values: '7x40' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",partition="0"}', values: '9x40' }
+      - { series: 'jetsink_consumer_paused{instance="a",partition="0"}', values: '0x40' }
+      - { series: 'jetsink_ready{instance="a",partition="0"}', values: '1x40' }
+      - { series: 'jetsink_pipeline_info{instance="a",partition="2",stream="ORDERS",durable="archive-2"}', values: '1x40' }
+      - { series: 'jetsink_messages_committed_total{instance="a",partition="2"}', values: '0+600x40' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",partition="2"}', values: '9x40' }
+      - { series: 'jetsink_consumer_paused{instance="a",partition="2"}', values: '0x40' }
+      - { series: 'jetsink_ready{instance="a",partition="2"}', values: '1x40' }
+      # A standby that was once a guest keeps its counters.
+      - { series: 'jetsink_messages_committed_total{instance="b",partition="0"}', values: '50x40' }
+      - { series: 'jetsink_ready{instance="b",partition="0"}', values: '1x40' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: JetsinkStoresNothing
+        exp_alerts:
+          - exp_labels: { instance: a, partition: "0", severity: page }
+            exp_annotations:
+              summary: "partition 0: Messages wait, and jetsink stores none."
+              remedy: "Another client may have them: nats consumer report STREAM."

@@ -2,6 +2,7 @@
 # jetsink itself decides what is wrong. `jetsink status` shows the same reason or warning in its first line, with the remedy.
 #
 # An alert keeps the labels of its series, so in a folder of pipelines each has its own alerts, with the label "pipeline".
+# So has each partition, with the label "partition".
 # Daemons with the same namespace, stream and durable are taken to be replicas.
 groups:
   - name: jetsink
@@ -32,13 +33,13 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}jetsink is not ready: {{ $labels.reason }}."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}jetsink is not ready: {{ $labels.reason }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.reason }}."
       - alert: JetsinkLosesMessages
         expr: 'jetsink_warning{warning=~"publishes_vanish|messages_lost|removed_unread"} == 1'
         labels: { severity: page }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}."
       # The last clause exempts a standby: another replica of its durable makes progress.
       - alert: JetsinkStoresNothing
@@ -58,32 +59,58 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}Messages wait, and jetsink stores none."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages wait, and jetsink stores none."
           remedy: "Another client may have them: nats consumer report STREAM."
       - alert: JetsinkWarns
         expr: 'jetsink_warning{warning!~"publishes_vanish|messages_lost|removed_unread|falls_behind"} == 1'
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}jetsink warns: {{ $labels.warning }}."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}jetsink warns: {{ $labels.warning }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.warning }}."
       - alert: JetsinkFallsBehind
         expr: deriv(jetsink_consumer_pending_messages[30m]) > 0 and jetsink_consumer_pending_messages > 10000
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}More messages arrive than jetsink stores."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}More messages arrive than jetsink stores."
           remedy: "Find out what is slow: docs/guides/troubleshooting.md, It is too slow."
       - alert: JetsinkMessagesWait
         expr: jetsink_waiting_age_seconds > 600
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}A message has failed for ten minutes, and is neither stored nor a dead letter."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}A message has failed for ten minutes, and is neither stored nor a dead letter."
           remedy: "jetsink status names it. See docs/guides/troubleshooting.md, A message waits."
       - alert: JetsinkThrottled
         expr: rate(jetsink_throttled_total[10m]) > 0 and jetsink_consumer_pending_messages > 1000
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}The destination throttles jetsink, and messages pile up."
+          summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}The destination throttles jetsink, and messages pile up."
           remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts."
+      # A standby does not export the stream or the durable, so the second operand takes them from the daemon's other partitions.
+      - alert: JetsinkPartitionVacant
+        expr: |
+          max by (namespace, stream, durable, partition) (
+            jetsink_partition_role{role!="standby"}
+            * on (namespace, job, instance) group_left (stream, durable)
+            group by (namespace, job, instance, stream, durable) (
+              label_replace(jetsink_pipeline_info{partition!="", durable!=""}, "durable", "$1", "durable", "(.+)-[0-9]+")
+            )
+          ) == 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "No daemon that Prometheus can reach runs partition {{ $labels.partition }} of {{ $labels.durable }} on stream {{ $labels.stream }}."
+          remedy: "Start its home daemon. jetsink status on the others shows why they do not step in."
+      # This follows the durable, so another guest does not restart the time.
+      - alert: JetsinkPartitionAway
+        expr: |
+          group by (namespace, stream, durable, partition) (
+            jetsink_pipeline_info and ignoring (stream, durable, role) jetsink_partition_role{role="guest"} == 1
+          )
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A guest has run durable {{ $labels.durable }} of stream {{ $labels.stream }} for 15 minutes."
+          remedy: "jetsink status on the guest names the home daemon. Start it, or repair its sink."

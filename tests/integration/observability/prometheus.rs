@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, SOON, eventually, oversized, small};
+use crate::harness::{Daemon, Rig, RigPlan, SOON, eventually, oversized, small};
 
 fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
@@ -134,6 +134,33 @@ fn dashboard_and_autoscaler_are_right_for_several_pipelines_and_replicas() {
     );
 }
 
+/// The metrics of the home of partition 0 of two. They have the labels that the alerts join.
+async fn metrics_with_partitions() -> String {
+    let transform = json!({ "src": "src.*", "dest": "{{partition(2,1)}}.src.{{wildcard(1)}}" });
+    let plan = RigPlan::default()
+        .source("subjects", json!(["src.*"]))
+        .source("subject_transform", transform);
+    let rig = plan.start().await;
+    let directory = rig.sink().join("{partition}");
+    let mut settings = rig.settings_with_usual_limits();
+    settings
+        .set("consumer.durable", "p")
+        .set("consumer.partitions.count", 2)
+        .set("consumer.partitions.daemons", 2)
+        .set("sink.file.directory", directory.to_str().unwrap());
+    let mut daemon = Daemon::start(&settings, &[("JETSINK_INSTANCE", "test-0")]);
+    daemon.ready().await;
+    let metrics = daemon.metrics().await.unwrap();
+    for (name, label) in [
+        ("jetsink_pipeline_info", r#"durable="p-0""#),
+        ("jetsink_partition_role", r#"role="home""#),
+    ] {
+        let value = metrics.sum(name, &[r#"partition="0""#, label]);
+        assert_eq!(value, 1.0, "{name} with {label}");
+    }
+    daemon.metrics_text().await.unwrap()
+}
+
 #[tokio::test]
 async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need() {
     let rig = Rig::start().await;
@@ -142,6 +169,8 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
     let metrics = daemon.metrics_text().await.unwrap();
     daemon.stop().await;
     promtool(&["check", "metrics"], &metrics);
+    let partitioned = metrics_with_partitions().await;
+    promtool(&["check", "metrics"], &partitioned);
     let info = r#"jetsink_pipeline_info{durable="w",stream="SRC"} 1"#;
     let infos: Vec<_> = metrics
         .lines()
@@ -161,8 +190,13 @@ async fn prometheus_reads_the_metrics_and_has_all_that_alerts_and_dashboard_need
     let names = used.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
     for name in names.filter(|name| name.starts_with("jetsink_") || name.starts_with("process_")) {
         let name = name.trim_end_matches("_bucket");
+        let exported = if name.starts_with("jetsink_partition_") {
+            &partitioned
+        } else {
+            &metrics
+        };
         assert!(
-            metrics.contains(&format!("# TYPE {name} ")),
+            exported.contains(&format!("# TYPE {name} ")),
             "{name} does not exist"
         );
     }

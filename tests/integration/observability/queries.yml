@@ -149,6 +149,48 @@ tests:
         exp_samples:
           - { labels: '{stream="ORDERS"}', value: 1 }
 
+  - name: partitions add up to their durable, and a durable whose name only ends with a number stays apart
+    interval: 1m
+    input_series:
+      # Daemon a is the home of partition 0, and a guest on partition 1.
+      - { series: 'jetsink_pipeline_info{instance="a",partition="0",stream="ORDERS",durable="archive-0"}', values: '1x60' }
+      - { series: 'jetsink_partition_role{instance="a",partition="0",role="home"}', values: '1x60' }
+      - { series: 'jetsink_partition_role{instance="a",partition="0",role="guest"}', values: '0x60' }
+      - { series: 'jetsink_messages_committed_total{instance="a",partition="0"}', values: '0+600x60' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",partition="0"}', values: '10x60' }
+      - { series: 'jetsink_consumer_ack_pending_messages{instance="a",partition="0"}', values: '1x60' }
+      - { series: 'jetsink_pipeline_info{instance="a",partition="1",stream="ORDERS",durable="archive-1"}', values: '1x60' }
+      - { series: 'jetsink_partition_role{instance="a",partition="1",role="home"}', values: '0x60' }
+      - { series: 'jetsink_partition_role{instance="a",partition="1",role="guest"}', values: '1x60' }
+      - { series: 'jetsink_messages_committed_total{instance="a",partition="1"}', values: '0+1200x60' }
+      - { series: 'jetsink_consumer_pending_messages{instance="a",partition="1"}', values: '200x60' }
+      - { series: 'jetsink_consumer_ack_pending_messages{instance="a",partition="1"}', values: '20x60' }
+      # Daemon b stands by for partition 0, and is the home of partition 1, whose sink fails there.
+      - { series: 'jetsink_partition_role{instance="b",partition="0",role="home"}', values: '0x60' }
+      - { series: 'jetsink_partition_role{instance="b",partition="0",role="guest"}', values: '0x60' }
+      - { series: 'jetsink_pipeline_info{instance="b",partition="1",stream="ORDERS",durable="archive-1"}', values: '1x60' }
+      - { series: 'jetsink_partition_role{instance="b",partition="1",role="home"}', values: '1x60' }
+      - { series: 'jetsink_partition_role{instance="b",partition="1",role="guest"}', values: '0x60' }
+      - { series: 'jetsink_consumer_pending_messages{instance="b",partition="1"}', values: '200x60' }
+      - { series: 'jetsink_consumer_ack_pending_messages{instance="b",partition="1"}', values: '20x60' }
+      - { series: 'jetsink_pipeline_info{instance="c",stream="ORDERS",durable="archive-2026"}', values: '1x60' }
+      - { series: 'jetsink_messages_committed_total{instance="c"}', values: '0+60x60' }
+    promql_expr_test:
+      - expr: round(<Published and stored/B>)
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{stream="ORDERS",durable="archive"}', value: 30 }
+          - { labels: '{stream="ORDERS",durable="archive-2026"}', value: 1 }
+      - expr: <Total backlog/A>
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{}', value: 231 }
+      - expr: <Homes and guests/A>
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{stream="ORDERS",durable="archive-0"}', value: 1 }
+          - { labels: '{stream="ORDERS",durable="archive-1"}', value: 2 }
+
   - name: the autoscaler counts its own Deployment, once
     interval: 1m
     input_series:

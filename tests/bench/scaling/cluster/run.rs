@@ -17,7 +17,6 @@ use crate::line::Line;
 use crate::shared::{DEADLINE, peak_rss_kib, per_second};
 
 const DURABLE: &str = "bench";
-const PRIORITY_GROUP: &str = "jetsink";
 /// More than the daemons of one durable have in memory, so that it limits no case.
 const MAX_ACK_PENDING: u64 = 10_000;
 /// Time for the cluster to agree on the new end of a pause.
@@ -115,7 +114,9 @@ impl Run<'_> {
         });
         if let Some(partition) = partition {
             config["filter_subject"] = json!(format!("{partition}.>"));
-            config["priority_groups"] = json!([PRIORITY_GROUP]);
+            // The defaults of `consumer.partitions`.
+            config["priority_timeout"] = json!(Duration::from_secs(15).as_nanos());
+            config["priority_groups"] = json!(["jetsink"]);
             config["priority_policy"] = json!("pinned_client");
         }
         let client = &self.streams.client;
@@ -171,7 +172,6 @@ impl Run<'_> {
             Split::Shared => directory.to_owned(),
             Split::Partitions => {
                 settings
-                    .set("consumer.priority_group", PRIORITY_GROUP)
                     .set("consumer.partitions.count", PARTITIONS)
                     .set("consumer.partitions.daemons", self.case.daemons);
                 directory.join("{partition}")
