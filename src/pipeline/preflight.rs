@@ -77,6 +77,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         verifies_subjects: verifies_subjects(&settings.gate.authenticity),
         may_create: consumer.may_create(),
         resets: consumer.ack_policy == AckPolicy::All,
+        unpins: consumer.priority_group.is_some(),
         first_run_only: consumer.mode == BindMode::CreateForFirstRun
             && consumer.deliver_policy.is_none(),
         defaulted: settings.defaulted,
