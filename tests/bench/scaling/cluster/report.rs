@@ -45,7 +45,12 @@ impl Report {
             .rows
             .iter()
             .partition(|row| row.case.access == Access::Links);
-        format!("{}\n{}", rates_table(&linked), costs_table(&costs, streams))
+        let costs = costs_table(&costs, streams);
+        if linked.is_empty() {
+            costs
+        } else {
+            format!("{}\n{costs}", rates_table(&linked))
+        }
     }
 }
 
