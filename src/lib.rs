@@ -37,6 +37,7 @@
 //! | [`telemetry`] | Logs, metrics, traces and health. |
 //! | [`admin`] | Serves metrics, health and status over HTTP. |
 //! | [`base`] | Small building blocks: time, JSON, secrets, subjects, reason codes. |
+//! | `conformance` | The cases that the tests of the sinks share with `jetsink plugin test`. |
 //! | `testing` | JetStream in memory, scripted sinks and builders; only with the feature `testing`. |
 //!
 //! # Example
@@ -83,6 +84,7 @@ pub mod app;
 pub mod base;
 pub mod cli;
 pub mod config;
+mod conformance;
 mod daemon;
 pub mod dead_letter;
 pub mod delivery;

@@ -143,6 +143,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink config", IMPORT),
     ("jetsink config import", IMPORT),
+    ("jetsink plugin", PLUGIN),
+    ("jetsink plugin test", PLUGIN),
     ("jetsink completions", &[
         ("Bash", "jetsink completions bash > ~/.local/share/bash-completion/completions/jetsink"),
         ("Fish", "jetsink completions fish > ~/.config/fish/completions/jetsink.fish"),
@@ -153,6 +155,12 @@ const IMPORT: &[Example] = &[(
     "Translate a file of nats-sinks",
     "jetsink config import config.json > jetsink.toml",
 )];
+
+#[rustfmt::skip]
+const PLUGIN: &[Example] = &[
+    ("With a scratch database", "jetsink plugin test python3 dbapi.py scratch.db"),
+    ("With your own bodies, and a variable", "jetsink plugin test --payload good.json --refused bad.json --env DB_PASSWORD ./plugin"),
+];
 
 /// Adds the examples to the top-level command and to its subcommands.
 pub(super) fn add_to(command: Command) -> Command {

@@ -21,6 +21,7 @@ mod keygen;
 mod message;
 mod output;
 mod permissions;
+mod plugin;
 pub(crate) mod progress;
 mod run;
 mod show_config;
@@ -105,6 +106,9 @@ enum Command {
     /// Translate the configuration of another program
     #[command(subcommand)]
     Config(config_import::Command),
+    /// Test a plug-in for the exec sink
+    #[command(subcommand)]
+    Plugin(plugin::Command),
     /// Print shell completions
     Completions(completions::Arguments),
 }
@@ -169,6 +173,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Dlq(command) => dlq::run(command),
         Command::Consumer(command) => consumer::run(command),
         Command::Config(command) => config_import::run(command),
+        Command::Plugin(command) => plugin::run(command),
         Command::Completions(arguments) => completions::print(arguments),
     }
 }

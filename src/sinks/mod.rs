@@ -9,6 +9,7 @@ pub mod clickhouse;
 #[cfg(test)]
 #[path = "../../tests/example_sink.rs"]
 pub mod example_sink;
+pub mod exec;
 pub mod file;
 pub mod files;
 #[cfg(test)]
@@ -33,6 +34,7 @@ pub mod sqlite;
 pub mod stdout;
 mod version_0_1;
 
+pub(crate) use exec::tester as plugin_tester;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
@@ -51,6 +53,7 @@ registry::sinks! {
     file: file::FileSettings,
     #[cfg(feature = "clickhouse")]
     clickhouse: clickhouse::ClickhouseSettings,
+    exec: exec::ExecSettings,
     files: files::FilesSettings,
     #[cfg(feature = "http")]
     http: http::HttpSettings,

@@ -36,6 +36,7 @@ pub struct Address<'a> {
 pub struct Destination {
     identity: String,
     keys: Vec<(&'static str, String)>,
+    lists: Vec<(&'static str, Vec<String>)>,
     secret: Option<UrlSecret>,
 }
 
@@ -60,6 +61,7 @@ impl Destination {
         Self {
             identity,
             keys: Vec::new(),
+            lists: Vec::new(),
             secret: None,
         }
     }
@@ -69,6 +71,17 @@ impl Destination {
     pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.keys.push((key, value.into()));
         self
+    }
+
+    /// Sets a key that takes a list.
+    #[must_use]
+    pub(crate) fn with_list(mut self, key: &'static str, items: Vec<String>) -> Self {
+        self.lists.push((key, items));
+        self
+    }
+
+    pub(crate) fn lists(&self) -> &[(&'static str, Vec<String>)] {
+        &self.lists
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.

@@ -15,6 +15,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         ground if GROUND.contains(&ground) => &[],
         "disposition" | "telemetry" | "jetstream" | "jetstream::preflight" => &[],
         "jetstream::watch" => &["jetstream::preflight", "telemetry"],
+        "conformance" => &[],
         "admin" => &["telemetry"],
         "message" => &["message::record"],
         "message::record" => &["disposition"],
@@ -29,6 +30,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         ],
         // A sink reports problems of its destination as findings. The nats sink publishes.
         "sinks" => &[
+            "conformance",
             "delivery",
             "disposition",
             "jetstream::preflight",
@@ -57,7 +59,13 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "telemetry",
         ],
         // The conformance suite runs the loop in front of a sink.
-        "testing" => &["delivery", "disposition", "runner", "telemetry"],
+        "testing" => &[
+            "conformance",
+            "delivery",
+            "disposition",
+            "runner",
+            "telemetry",
+        ],
         // A pipeline is not the process, so it knows neither `daemon` nor `cli`.
         "pipeline" => &[
             "admin",

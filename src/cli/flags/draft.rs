@@ -145,12 +145,16 @@ impl Draft {
             Secrets::Inline => self.destination.keys(),
             Secrets::InVariables => self.destination.keys_without_secrets(),
         };
-        if !keys.is_empty() {
+        let lists = self.destination.lists();
+        if !keys.is_empty() || !lists.is_empty() {
             text.section(&format!("sink.{}", self.sink));
         }
         for (key, value) in keys {
             let flag = if key == "table" { "--table" } else { "--to" };
             text.set(flag, key, value);
+        }
+        for (key, items) in lists {
+            text.set("--to", key, items.clone());
         }
     }
 

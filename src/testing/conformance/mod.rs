@@ -20,15 +20,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::builders::OpenGate;
-use crate::base::clock::Timestamp;
+pub use crate::conformance::{EPOCH, large_message, message, messages};
+use crate::conformance::{REDELIVERIES, Redelivery};
 use crate::delivery::{
     Admitted, BatchOrder, Guarantee, Received, Sink, Turn, TurnQueue, WriteOutcome, write,
 };
 use crate::disposition::Fault;
-use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SharedMetadata, SourceNames};
+use crate::message::envelope::{Envelope, Incarnation};
 
-/// When the message of sequence 0 was stored. Each next message is 50 µs later.
-pub const EPOCH: i64 = 1_796_078_187_322_511_484;
 /// The deadline of a write, however slow the machine is.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -52,39 +51,6 @@ impl std::fmt::Debug for Rig {
             .debug_struct("Rig")
             .field("sink", &self.sink)
             .finish_non_exhaustive()
-    }
-}
-
-/// A message of stream `ORDERS` with a JSON payload that contains its sequence: `{"n":7}`.
-#[must_use]
-pub fn message(sequence: u64) -> Envelope {
-    Envelope {
-        subject: format!("orders.{}", sequence % 3),
-        headers: Headers::new(),
-        payload: Bytes::from(format!("{{\"n\":{sequence}}}")),
-        body: Body::Present,
-        source: SourceNames::shared("ORDERS", "sink"),
-        stream_sequence: sequence,
-        consumer_sequence: sequence,
-        delivery_count: 1,
-        stored_at: Timestamp(EPOCH + i64::try_from(sequence).unwrap() * 50_000),
-        pending: 0,
-        metadata: SharedMetadata::NONE,
-    }
-}
-
-/// Messages of stream `ORDERS` with these sequences.
-pub fn messages(sequences: impl IntoIterator<Item = u64>) -> Vec<Envelope> {
-    sequences.into_iter().map(message).collect()
-}
-
-/// A message with a JSON payload of a little more than this size.
-#[must_use]
-pub fn large_message(sequence: u64, bytes: usize) -> Envelope {
-    let payload = format!("{{\"n\":{sequence},\"text\":\"{}\"}}", "x".repeat(bytes));
-    Envelope {
-        payload: payload.into(),
-        ..message(sequence)
     }
 }
 
@@ -123,9 +89,7 @@ pub async fn run(rig: impl AsyncFn() -> Rig) {
         let mut rig = rig().await;
         match part {
             0 => one_refused_record(&rig).await,
-            1 => messages_that_come_again(&rig).await,
-            2 => a_replay_in_other_batches(&rig).await,
-            3 => a_recreated_stream(&rig).await,
+            1..=3 => redelivery(&rig, &REDELIVERIES[part - 1]).await,
             4 => the_largest_message(&rig).await,
             5 => a_write_that_is_given_up(&rig).await,
             6 => turns(&rig).await,
@@ -204,37 +168,12 @@ async fn one_refused_record(rig: &Rig) {
     assert_stored(rig, [1, 2, 4, 5].map(|sequence| (sequence, 1)));
 }
 
-async fn messages_that_come_again(rig: &Rig) {
-    for batch in [messages([1, 2]), messages([2, 3, 3]), messages([1, 2, 3])] {
-        assert_eq!(write_now(&*rig.sink, batch).await, []);
+async fn redelivery(rig: &Rig, case: &Redelivery) {
+    for batch in (case.batches)() {
+        assert_eq!(write_now(&*rig.sink, batch).await, [], "{}", case.name);
     }
-    assert_stored(rig, (1..=3).map(|sequence| (sequence, 1)));
-}
-
-/// After a crash the server delivers the same messages again, in batches with other limits, among new messages.
-async fn a_replay_in_other_batches(rig: &Rig) {
-    for (end, size) in [(30, 7), (40, 11), (50, 4)] {
-        for start in (1..=end).step_by(size) {
-            let last = end.min(start + u64::try_from(size).unwrap() - 1);
-            assert_eq!(write_now(&*rig.sink, messages(start..=last)).await, []);
-        }
-    }
-    assert_stored(rig, (1..=50).map(|sequence| (sequence, 1)));
-}
-
-/// A stream that was deleted and created again counts from 1. Its messages are new ones.
-async fn a_recreated_stream(rig: &Rig) {
-    let recreated = || {
-        let mut batch = messages(1..=10);
-        batch.iter_mut().for_each(|envelope| {
-            envelope.stored_at = envelope.stored_at.plus(Duration::from_secs(60));
-        });
-        batch
-    };
-    for batch in [messages(1..=10), recreated(), messages(1..=10), recreated()] {
-        assert_eq!(write_now(&*rig.sink, batch).await, []);
-    }
-    assert_stored(rig, (1..=10).map(|sequence| (sequence, 2)));
+    let expected = case.sequences.clone();
+    assert_stored(rig, expected.map(|sequence| (sequence, case.records_each)));
 }
 
 async fn the_largest_message(rig: &Rig) {

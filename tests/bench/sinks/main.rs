@@ -19,6 +19,7 @@
     reason = "answers of the server are read by field name"
 )]
 
+mod exec;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -84,6 +85,9 @@ fn main() {
         let is_wanted = |name: &str| options.only.as_deref().is_none_or(|only| only == name);
         if is_wanted("nats") {
             nats::compare(&options).await;
+        }
+        if is_wanted("exec") {
+            exec::compare(&options).await;
         }
         if is_wanted("mqtt") {
             mqtt::compare(&options).await;

@@ -137,6 +137,17 @@ async fn files_sqlite_and_standard_output_have_only_envelopes() {
 }
 
 #[tokio::test]
+async fn a_plug_in_gets_only_envelopes() {
+    let (bench, plugin) = (Bench::start().await, crate::sinks::exec::Plugin::new());
+    let command = plugin.example();
+    let sink = format!("sink = {{ type = 'exec', exec = {{ command = {command:?} }} }}");
+    bench.run("exec", &sink).await;
+    bench
+        .assert_opens("exec", plugin.records().join("\n"))
+        .await;
+}
+
+#[tokio::test]
 async fn http_nats_and_mqtt_get_only_envelopes() {
     let bench = Bench::start().await;
     let endpoint = Endpoint::start();

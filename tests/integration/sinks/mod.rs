@@ -2,6 +2,7 @@
 
 pub(crate) mod clickhouse;
 mod databases;
+pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
 pub(crate) mod mqtt;

@@ -1,0 +1,110 @@
+//! What can go wrong with a plug-in. No text quotes its standard output, which can hold a payload.
+
+use std::io;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use crate::base::error::chain;
+use crate::base::secret::SecretError;
+use crate::base::value::duration;
+use crate::disposition::Fault;
+
+/// The plug-in is not ready for a request. No record can be the cause.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error("cannot start the plug-in: {0} is in no folder of PATH; write its whole path")]
+    NotInPath(String),
+    #[error(
+        "cannot start the plug-in: no program has the name of the command's first item, which \
+         contains a space; no shell splits it, so write each argument as an item of its own"
+    )]
+    Unsplit,
+    #[error("cannot start the plug-in {program}: {cause}{}", spawn_remedy(cause))]
+    Spawn { program: String, cause: io::Error },
+    #[error(
+        "cannot start the plug-in without its variable {variable}: {}",
+        chain(cause)
+    )]
+    Secret {
+        variable: String,
+        cause: SecretError,
+    },
+    #[error(
+        "the plug-in printed no greeting within {}; it must flush standard output after each \
+         line, and a slow one needs a longer start_timeout{stderr}",
+        duration::format(*timeout)
+    )]
+    Silent { timeout: Duration, stderr: String },
+    #[error("instead of its greeting, {cause}{stderr}")]
+    NoGreeting { cause: PluginError, stderr: String },
+    #[error("the previous process of the plug-in is killed, but has not ended yet")]
+    StillRunning,
+}
+
+fn spawn_remedy(error: &io::Error) -> &'static str {
+    let kind = error.kind();
+    if kind == io::ErrorKind::NotFound {
+        "; check its path, and the interpreter in its #! line"
+    } else if kind == io::ErrorKind::PermissionDenied {
+        "; make it executable for jetsink's user, or name its interpreter first"
+    } else if error.raw_os_error() == Some(rustix::io::Errno::NOEXEC.raw_os_error()) {
+        "; a script needs a #! line, or its interpreter before it in the command"
+    } else {
+        ""
+    }
+}
+
+/// A running plug-in has ended or broken the protocol. What it has stored is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PluginError {
+    #[error("the plug-in ended ({0})")]
+    Ended(ExitStatus),
+    #[error("the plug-in closed its standard input or output")]
+    Closed,
+    #[error("the plug-in printed a line of more than {0} bytes")]
+    LineTooLong(usize),
+    #[error(
+        "the plug-in printed a stray line of {bytes} bytes on standard output ({cause}); \
+         everything but the protocol belongs on standard error"
+    )]
+    StrayLine { bytes: usize, cause: String },
+    #[error(
+        "the plug-in printed a stray line on standard output between two requests; everything \
+         but the protocol belongs on standard error"
+    )]
+    Unrequested,
+    #[error("the plug-in asks for a version of the protocol other than 1")]
+    UnknownProtocol,
+    #[error("the plug-in named a guarantee other than effectively_once and at_least_once")]
+    UnknownGuarantee,
+    #[error("the plug-in responded to batch {0} with another batch number")]
+    WrongBatch(u64),
+    #[error(
+        "the plug-in responded with the wrong number of results: {results} for a batch of {records}"
+    )]
+    WrongCount { records: usize, results: usize },
+    #[error(
+        "the plug-in's response must have exactly one of results, refused, retry, throttled and down"
+    )]
+    UnclearResponse,
+    #[error(
+        "item {0} of the plug-in's results is neither \"stored\" nor an object with one text \
+         named refused, retry, throttled or down"
+    )]
+    UnclearVerdict(usize),
+    #[error("the plug-in did not exit within {} of the end of its input", duration::format(*.0))]
+    DoesNotExit(Duration),
+}
+
+impl From<StartError> for Fault {
+    fn from(error: StartError) -> Self {
+        Self::sink_down(error.to_string())
+    }
+}
+
+/// A record can be the cause, so the rule of blame decides.
+impl From<PluginError> for Fault {
+    fn from(error: PluginError) -> Self {
+        Self::transient(error.to_string())
+    }
+}

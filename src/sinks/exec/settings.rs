@@ -1,0 +1,192 @@
+//! Settings of the exec sink.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::ExecSink;
+use super::supervisor::Supervisor;
+use crate::base::value::secret::secret_setting;
+use crate::base::value::{Checks, Form, Span, duration};
+use crate::delivery::{BoxFuture, Sink};
+use crate::disposition::{Fault, Refusal};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
+use crate::sinks::{DestinationCheck, OpenError, Shorthand, SinkSettings};
+
+/// How long the plug-in gets to exit after a check.
+const CHECK_GRACE: Duration = Duration::from_secs(2);
+const LONGEST_START: Duration = Duration::from_secs(3600);
+
+/// Hands batches to a plug-in: a program in any language. See docs/guides/exec-sink.md.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ExecSettings {
+    /// The program and its arguments. No shell reads them. A program without a slash is searched
+    /// in `PATH`. Required. Example: `["python3", "/etc/jetsink/dbapi.py", "orders.db"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) command: Vec<String>,
+    /// Environment variables of the plug-in. It gets no others than these, `pass_environment` and
+    /// `secret_environment`. Example: `{ DB_USER = "jetsink" }`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) environment: BTreeMap<String, String>,
+    /// Variables of jetsink's own environment that the plug-in gets too, if they are set.
+    /// Example: `["PATH", "HOME"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) pass_environment: Vec<String>,
+    /// Environment variables whose values are secrets. They are read at each start of the plug-in.
+    /// Example: `{ DB_PASSWORD = { value_file = "/run/secrets/db-password" } }`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) secret_environment: BTreeMap<String, SecretValue>,
+    /// How a record holds the payload. See docs/reference/records.md#payloads.
+    pub(super) payload_mode: PayloadMode,
+    /// How long the plug-in may take to print its greeting.
+    #[serde(with = "Span")]
+    pub(super) start_timeout: Duration,
+    /// Whether the plug-in's standard error always goes to the `log`, or only
+    /// `until_first_record`, for a plug-in that may print payloads there.
+    pub(super) stderr: Stderr,
+}
+
+secret_setting! {
+    pub(super) SecretValue, "the value": "value_file", "value_env", "value_credential"
+}
+
+/// Which lines of the plug-in's standard error are logged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Stderr {
+    /// All, up to a rate limit.
+    #[default]
+    Log,
+    /// Those that a process prints before it gets a record.
+    UntilFirstRecord,
+}
+
+impl Default for ExecSettings {
+    fn default() -> Self {
+        Self {
+            command: Vec::new(),
+            environment: BTreeMap::new(),
+            pass_environment: Vec::new(),
+            secret_environment: BTreeMap::new(),
+            payload_mode: PayloadMode::default(),
+            start_timeout: Duration::from_secs(10),
+            stderr: Stderr::default(),
+        }
+    }
+}
+
+impl ExecSettings {
+    pub(super) fn program(&self) -> &str {
+        self.command.first().map_or("", String::as_str)
+    }
+
+    fn check_variables(&self, checks: &mut Checks<'_>) {
+        let written = self.environment.keys().map(|name| ("environment", name));
+        let passed = self.pass_environment.iter();
+        let passed = passed.map(|name| ("pass_environment", name));
+        let secret = self.secret_environment.keys();
+        let secret = secret.map(|name| ("secret_environment", name));
+        let mut names = BTreeSet::new();
+        for (key, name) in written.chain(passed).chain(secret) {
+            if Form::VariableName.check(name).is_err() {
+                checks.refuse(
+                    key,
+                    "has a name that no environment variable can have",
+                    "write letters, digits and _, without a value or a wildcard",
+                );
+            } else if !names.insert(name) {
+                checks.refuse(key, format!("names {name} a second time"), "keep one");
+            }
+        }
+    }
+
+    /// Starts a process of its own, probes it and stops it.
+    async fn try_plugin(&self) -> Result<(), Fault> {
+        let supervisor = Supervisor::new(self.clone());
+        drop(supervisor.ready().await?);
+        let probed = timeout(self.start_timeout, supervisor.probe()).await;
+        supervisor.stop(CHECK_GRACE).await;
+        probed.unwrap_or_else(|_elapsed| {
+            Err(Fault::sink_down(format!(
+                "the plug-in did not respond to a probe within {}; it must flush standard output after each line",
+                duration::format(self.start_timeout)
+            )))
+        })
+    }
+}
+
+impl SinkSettings for ExecSettings {
+    fn check_values(&mut self, checks: &mut Checks<'_>) {
+        if self.command.is_empty() {
+            checks.missing(
+                "command",
+                "write the program and its arguments, like [\"python3\", \"plugin.py\"]",
+            );
+        }
+        if self.program().contains(' ') {
+            checks.warn(
+                "sink.exec.command: the program's name has a space, and no shell splits it; write each argument as an item of the list",
+            );
+        }
+        self.check_variables(checks);
+        checks.at_least("start_timeout", self.start_timeout, Duration::from_secs(1));
+        checks.require(
+            self.start_timeout <= LONGEST_START,
+            &["start_timeout"],
+            "is too long",
+            "write \"1h\" or less",
+        );
+    }
+
+    /// Without the arguments, where somebody may have put a password.
+    fn destination(&self) -> String {
+        let program = self.program().split(' ').next().unwrap_or_default();
+        format!("to a plug-in run by {program}")
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
+    }
+
+    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+        RecordEncoder::new(RecordContent::Full, self.payload_mode)
+            .write_line(envelope, &mut Vec::new())
+            .err()
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(async move {
+            match self.try_plugin().await {
+                Ok(()) => DestinationCheck::default(),
+                Err(fault) => DestinationCheck::down(fault.detail()),
+            }
+        })
+    }
+
+    fn open<'a>(
+        &'a self,
+        _source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move { Ok(Arc::new(ExecSink::new(self)) as _) })
+    }
+}
+
+impl fmt::Debug for ExecSettings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("ExecSettings")
+            .field("destination", &self.destination())
+            .finish_non_exhaustive()
+    }
+}

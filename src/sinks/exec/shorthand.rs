@@ -1,0 +1,31 @@
+//! `--to 'exec:PROGRAM ARGUMENT…'`.
+
+use crate::base::value::Wrong;
+use crate::sinks::{Address, Destination, Shorthand};
+
+pub(super) const SHORTHAND: Shorthand = Shorthand {
+    form: "exec:COMMAND",
+    schemes: &["exec"],
+    read,
+};
+
+fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+    if address
+        .rest()
+        .contains(['\'', '"', '\\', '|', '<', '>', ';'])
+    {
+        return Err(Wrong::new(
+            "has a character that only a shell understands, and the command is only split at spaces",
+            "write sink.exec.command in a configuration file, or put the command into a script",
+        ));
+    }
+    let words = address.rest().split_whitespace();
+    let command: Vec<_> = words.map(str::to_owned).collect();
+    if command.is_empty() {
+        return Err(Wrong::new(
+            "names no program",
+            "write it like 'exec:python3 plugin.py'",
+        ));
+    }
+    Ok(Destination::new(command.join("\n")).with_list("command", command))
+}
