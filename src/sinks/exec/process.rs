@@ -22,6 +22,8 @@ use crate::delivery::Guarantee;
 const LONGEST_LINE: usize = 16 << 20;
 /// How far apart the end of a process and the end of its output may be.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
+/// A request that is dropped sooner says nothing about the plug-in: the daemon is stopping.
+const SLOW: Duration = Duration::from_millis(500);
 /// A process in a disk wait can survive SIGKILL for a long time.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -102,7 +104,7 @@ impl Process {
         if count > 0 {
             self.stderr.note_records();
         }
-        let mut in_flight = InFlight {
+        let in_flight = InFlight {
             group: &mut self.group,
             count,
             sent_at: Some(Instant::now()),
@@ -206,8 +208,11 @@ impl InFlight<'_> {
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if let Some(sent_at) = self.sent_at {
-            self.group.kill();
+        let Some(sent_at) = self.sent_at else {
+            return;
+        };
+        self.group.kill();
+        if sent_at.elapsed() >= SLOW {
             warn!(
                 records = self.count,
                 "the plug-in has not responded for {:.1?}, and jetsink has killed it: it hangs, is slow, or does not flush standard output",

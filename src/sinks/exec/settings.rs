@@ -55,7 +55,7 @@ pub struct ExecSettings {
 }
 
 secret_setting! {
-    pub(super) SecretValue, "the value": "value_file", "value_env", "value_credential"
+    pub(super) SecretValue, "the variable's value": "value_file", "value_env", "value_credential"
 }
 
 /// Which lines of the plug-in's standard error are logged.
