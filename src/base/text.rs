@@ -10,8 +10,12 @@ pub(crate) fn counted(count: impl Copy + Display, thing: &str) -> String {
 
 /// Whether the text is a UUID in the usual five groups.
 pub(crate) fn is_uuid(text: &str) -> bool {
-    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && text
-            .bytes()
-            .all(|sign| sign == b'-' || sign.is_ascii_hexdigit())
+    text.len() == 36
+        && text.bytes().enumerate().all(|(position, sign)| {
+            if matches!(position, 8 | 13 | 18 | 23) {
+                sign == b'-'
+            } else {
+                sign.is_ascii_hexdigit()
+            }
+        })
 }

@@ -29,14 +29,17 @@ pub(in crate::nats) struct DeliveryFacts {
 /// domain and account hash before the stream and optional tokens after the number of pending messages.
 pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
     // Bytes: for tokens as short as these, `str::split` takes several times as long.
-    let rest = reply.strip_prefix("$JS.ACK.")?.as_bytes();
-    let skipped = match rest.iter().filter(|byte| **byte == b'.').count() {
+    let tokens = reply.strip_prefix("$JS.ACK.")?.as_bytes();
+    let names = match memchr::memchr_iter(b'.', tokens).count() {
         6 => 2,
         8.. => 4,
         _ => return None,
     };
-    let mut tokens = rest.split(|byte| *byte == b'.').skip(skipped);
-    let mut number = || tokens.next().and_then(decimal);
+    let mut rest = tokens;
+    for _ in 0..names {
+        rest = rest.get(rest.iter().position(|byte| *byte == b'.')? + 1..)?;
+    }
+    let mut number = || take_number(&mut rest);
     let (delivered, stream_sequence, consumer_sequence) = (number()?, number()?, number()?);
     let stored_at = Timestamp(i64::try_from(number()?).ok()?);
     let pending = number()?;
@@ -49,17 +52,14 @@ pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
     })
 }
 
-/// Reads a decimal number. `str::parse` would need a check for UTF-8 first.
-fn decimal(digits: &[u8]) -> Option<u64> {
-    let append = |number: u64, digit: &u8| {
-        number
-            .checked_mul(10)?
-            .checked_add(char::from(*digit).to_digit(10)?.into())
-    };
-    digits
-        .iter()
-        .try_fold(0, append)
-        .filter(|_| !digits.is_empty())
+/// Takes a token that is a decimal number, and the dot after it.
+fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    let mut number = u64::from(char::from(*rest.split_off_first()?).to_digit(10)?);
+    while let Some(byte) = rest.split_off_first().filter(|byte| **byte != b'.') {
+        let digit = char::from(*byte).to_digit(10)?;
+        number = number.checked_mul(10)?.checked_add(digit.into())?;
+    }
+    Some(number)
 }
 
 /// The reply subject of a message, from its stream sequence and the consumer sequence of its delivery. Every server knows this form.
@@ -93,11 +93,7 @@ pub(super) fn of_advisory(reply: &Bytes) -> Option<Bytes> {
 }
 
 fn space(reply: &[u8]) -> Option<usize> {
-    // Almost no reply has a space, and `contains` sees this much sooner than `position`.
-    reply
-        .contains(&b' ')
-        .then(|| reply.iter().position(|byte| *byte == b' '))
-        .flatten()
+    memchr::memchr(b' ', reply)
 }
 
 #[cfg(test)]

@@ -6,12 +6,13 @@
 //! two copies could both be written. Each lock is short and never held across an await.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry as MapEntry;
+use std::collections::hash_map::Entry as MapEntry;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 use super::waiting::{Wait, Waiting};
@@ -86,7 +87,8 @@ pub(super) enum Arrival {
 
 #[derive(Debug, Default)]
 struct Contents {
-    entries: BTreeMap<Identity, Entry>,
+    /// The server chooses the keys, so the hash need not resist an attack.
+    entries: FxHashMap<Identity, Entry>,
     usage: Load,
     places: BTreeMap<Arc<str>, Place>,
     bounds: Load,
@@ -262,7 +264,9 @@ impl InHand {
     pub(super) fn not_stored(&self) -> Vec<Identity> {
         let contents = self.lock();
         let open = contents.entries.iter().filter(|(_, entry)| !entry.stored);
-        open.map(|(identity, _)| *identity).collect()
+        let mut identities: Vec<_> = open.map(|(identity, _)| *identity).collect();
+        identities.sort_unstable();
+        identities
     }
 
     /// Whether a message with this stream sequence is in memory, whatever its stored time is. Searches all entries.
@@ -449,10 +453,12 @@ impl InHand {
                     || !may_lapse(entry.deliveries))
             {
                 entry.extended = now;
-                due.push(entry.lease.clone());
+                due.push((*identity, entry.lease.clone()));
             }
         }
-        due
+        // The server delivers again in the order in which the leases end.
+        due.sort_unstable_by_key(|(identity, _)| *identity);
+        due.into_iter().map(|(_, lease)| lease).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {

@@ -201,18 +201,24 @@ fn record_bytes(record: &Envelope, body: &JsonBody<'_>) -> usize {
 }
 
 /// Passes, or rejects with the size and the limit. `{}` in the text stands for the size.
+#[inline]
 fn within(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Result<(), Box<Rejection>> {
     if size <= limit {
         return Ok(());
     }
+    Err(too_large(size, limit, text, reason))
+}
+
+#[cold]
+fn too_large(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Box<Rejection> {
     let (before, after) = text.split_once("{}").unwrap_or((text, ""));
-    Err(Box::new(Rejection {
+    Box::new(Rejection {
         stage: Stage::Size,
         reason,
         error_type: ErrorType::SizePolicyViolation,
         detail: format!("{before}{size}{after}, the limit is {limit}"),
         quote: None,
-    }))
+    })
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use std::fmt;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::members::Members;
+use super::scan::plain_length;
 use super::strict::{Key, USUAL_KEYS};
 
 /// The value of a field, as it is written. `None` if the text is no object or has no such field.
@@ -20,13 +22,15 @@ pub fn field<'json>(json: &'json str, name: &str) -> Option<&'json str> {
 /// One item of an array, counted from 0, as it is written. `None` if the text is no array or has no such item.
 #[must_use]
 pub fn item(json: &str, index: usize) -> Option<&str> {
-    items(json)?.get(index).copied()
+    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    items.get(index).copied().map(RawValue::get)
 }
 
-/// The items of an array, as they are written.
+/// The items of an array, as they are written, for a value that is known to be valid JSON.
 pub(crate) fn items(json: &str) -> Option<Vec<&str>> {
-    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-    Some(items.into_iter().map(RawValue::get).collect())
+    let json = json.trim_ascii();
+    json.starts_with('[')
+        .then(|| Members::of(json).map(|item| item.value).collect())
 }
 
 /// The fields of an object in their order, each value as it is written.
@@ -39,7 +43,7 @@ pub(crate) fn fields(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
 /// The content of a string, for a value that is known to be valid JSON.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let content = json.strip_prefix('"')?.strip_suffix('"')?;
-    if content.contains('\\') {
+    if plain_length(content.as_bytes()) < content.len() {
         serde_json::from_str(json).ok().map(Cow::Owned)
     } else {
         Some(content.into())

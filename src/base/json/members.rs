@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use super::lookup::string;
+use super::scan::plain_length;
 
 /// The fields of an object or the items of an array, in a text that is known to be
 /// [strict](super::strict) JSON. It allocates nothing.
@@ -94,7 +95,7 @@ impl<'json> Member<'json> {
 fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
     let mut position = start + 1;
     loop {
-        position += memchr::memchr2(b'"', b'\\', bytes.get(position..)?)?;
+        position += plain_length(bytes.get(position..)?);
         if *bytes.get(position)? == b'"' {
             return Some(position + 1);
         }

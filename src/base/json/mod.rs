@@ -6,6 +6,7 @@ mod fault;
 mod float;
 mod lookup;
 mod members;
+mod scan;
 mod strict;
 mod write;
 

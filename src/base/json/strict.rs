@@ -10,6 +10,8 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
+use super::scan::is_surely_strict;
+
 /// Deepest nesting of a payload. Common readers allow 127 levels, and a record adds one.
 pub const MAX_DEPTH: usize = 126;
 
@@ -33,7 +35,9 @@ pub fn strict(payload: &[u8]) -> Option<&str> {
     #[cfg(test)]
     VALIDATIONS.set(VALIDATIONS.get() + 1);
     let text = std::str::from_utf8(payload).ok()?;
-    check(text).ok()?;
+    if !is_surely_strict(text) {
+        check(text).ok()?;
+    }
     Some(text.trim_matches([' ', '\t', '\n', '\r']))
 }
 
@@ -142,7 +146,7 @@ impl<'json> Visitor<'json> for Strict<'_, 'json> {
 }
 
 /// Whether a key occurs twice. For a few keys, comparing all pairs is faster than sorting: most pairs differ in length.
-fn has_duplicate(keys: &mut [Cow<'_, str>]) -> bool {
+pub(super) fn has_duplicate<Key: Ord>(keys: &mut [Key]) -> bool {
     if keys.len() <= USUAL_KEYS {
         return keys
             .iter()

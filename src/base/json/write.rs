@@ -28,7 +28,9 @@ pub(crate) fn quoted(text: &str) -> String {
 /// Appends a JSON text as part of one line. Line breaks between its tokens become spaces. U+0085, U+2028 and U+2029, which some
 /// readers take for the end of a line and which can only stand in strings, become escapes. Nothing else changes.
 pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
-    if !has_byte(json, |byte| matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2)) {
+    if !has_byte(json.as_bytes(), |byte| {
+        matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2)
+    }) {
         out.extend_from_slice(json.as_bytes());
         return;
     }
@@ -41,16 +43,25 @@ pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether the text has such a byte. The compiler turns this loop, which never ends early, into vector instructions.
-fn has_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> bool {
-    text.bytes()
-        .fold(false, |found, byte| found | is_wanted(byte))
+/// Whether the text has such a byte. The compiler turns the test of a block, which never ends
+/// early, into vector instructions. The last block overlaps the one before it, since single bytes
+/// at the end would cost more than all blocks of a short text.
+fn has_byte(text: &[u8], is_wanted: impl Fn(u8) -> bool) -> bool {
+    let in_block = |block: &[u8; 16]| {
+        block
+            .iter()
+            .fold(false, |found, byte| found | is_wanted(*byte))
+    };
+    match text.last_chunk() {
+        Some(last) => text.as_chunks().0.iter().any(in_block) || in_block(last),
+        None => text.iter().any(|byte| is_wanted(*byte)),
+    }
 }
 
 /// Appends the text with an escape for each character that begins with a `special` byte, if it has one.
 fn escape(text: &str, special: impl Fn(u8) -> bool, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
-    if !has_byte(text, &special) {
+    if !has_byte(rest, &special) {
         return out.extend_from_slice(rest);
     }
     while let Some(plain) = rest.iter().position(|byte| special(*byte)) {

@@ -12,6 +12,9 @@ use crate::sinks::kit::table::{Converter, Rows, Value};
 /// the next.
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// Room for the text of a short array, so that one allocation is enough.
+const USUAL_LITERAL_BYTES: usize = 128;
+
 /// Converts rows while `COPY` asks for them, and leaves out each message with a row that does not
 /// fit the table.
 pub(super) struct Lines<'a> {
@@ -77,43 +80,56 @@ fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {
             write_escaped(text.as_bytes(), out)
         }
         Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
-        Value::Bytes(_) | Value::Array(_) | Value::Map(_) => write_escaped(&literal(value), out),
+        Value::Bytes(_) | Value::Array(_) | Value::Map(_) => {
+            let mut literal = Vec::with_capacity(USUAL_LITERAL_BYTES);
+            write_literal(value, &mut literal);
+            write_escaped(&literal, out);
+        }
     }
 }
 
-/// The text from which PostgreSQL reads the value.
-fn literal(value: &Value<'_>) -> Vec<u8> {
+/// Appends the text from which PostgreSQL reads the value.
+fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
     match value {
         Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
-            text.as_bytes().to_vec()
+            out.extend_from_slice(text.as_bytes());
         }
         Value::Bytes(bytes) => {
-            let mut hex = b"\\x".to_vec();
-            json::write_hex(bytes, &mut hex);
-            hex
+            out.extend_from_slice(b"\\x");
+            json::write_hex(bytes, out);
         }
         Value::Array(elements) => {
-            let elements: Vec<_> = elements.iter().map(array_element).collect();
-            [b"{", &*elements.join(&b','), b"}"].concat()
+            out.push(b'{');
+            for (index, element) in elements.iter().enumerate() {
+                if index > 0 {
+                    out.push(b',');
+                }
+                write_element(element, out);
+            }
+            out.push(b'}');
         }
-        Value::Null | Value::Boolean(_) | Value::Map(_) => value.to_json(),
+        Value::Null | Value::Boolean(_) | Value::Map(_) => value.write_json(out),
     }
 }
 
 /// Quotes keep commas, braces and the word `null` within their element.
-fn array_element(value: &Value<'_>) -> Vec<u8> {
+fn write_element(value: &Value<'_>, out: &mut Vec<u8>) {
     if matches!(value, Value::Null | Value::Array(_)) {
-        return literal(value);
+        return write_literal(value, out);
     }
-    let mut quoted = vec![b'"'];
-    for byte in literal(value) {
-        if matches!(byte, b'"' | b'\\') {
-            quoted.push(b'\\');
+    out.push(b'"');
+    let start = out.len();
+    write_literal(value, out);
+    let is_special = |byte: &u8| matches!(byte, b'"' | b'\\');
+    if out.iter().skip(start).any(is_special) {
+        for byte in out.split_off(start) {
+            if is_special(&byte) {
+                out.push(b'\\');
+            }
+            out.push(byte);
         }
-        quoted.push(byte);
     }
-    quoted.push(b'"');
-    quoted
+    out.push(b'"');
 }
 
 fn write_escaped(mut value: &[u8], out: &mut Vec<u8>) {

@@ -9,6 +9,9 @@ use crate::sinks::kit::table::IntegerRange;
 /// More digits than any integer, decimal or whole double has. This bounds the cost of `1e999999`.
 const MAX_DIGITS: usize = 400;
 
+/// Room for a time in nanoseconds and for usual decimals, so that one allocation is enough.
+const USUAL_DIGITS: usize = 24;
+
 /// A number as JSON or SQL writes it: `-12.50`, `+.5`, `1e3`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Number<'a> {
@@ -30,13 +33,14 @@ impl<'a> Number<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
         let text = text.trim_ascii();
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
-            Some((mantissa, exponent)) => (mantissa, parse_exponent(exponent)?),
-            None => (unsigned, 0),
+        let (whole, rest) = split_digits(unsigned);
+        let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
+        let exponent = if rest.is_empty() {
+            0
+        } else {
+            parse_exponent(rest.strip_prefix(['e', 'E'])?)?
         };
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let has_digits = !whole.is_empty() || !fraction.is_empty();
-        (has_digits && is_digits(whole) && is_digits(fraction)).then_some(Self {
+        (!whole.is_empty() || !fraction.is_empty()).then_some(Self {
             text,
             is_negative: text.starts_with('-'),
             whole,
@@ -137,8 +141,10 @@ impl<'a> Number<'a> {
 
     /// The number times `10^places`, rounded half away from zero as PostgreSQL does.
     pub(super) fn shifted(&self, places: i64) -> Result<Rounded, Mismatch> {
-        let all = self.whole.bytes().chain(self.fraction.bytes());
-        let mut digits: Vec<u8> = all.skip_while(|digit| *digit == b'0').collect();
+        let mut digits = Vec::with_capacity(USUAL_DIGITS);
+        digits.extend_from_slice(self.whole.as_bytes());
+        digits.extend_from_slice(self.fraction.as_bytes());
+        digits.drain(..digits.iter().take_while(|digit| **digit == b'0').count());
         let shift = self.exponent + places - length(self.fraction.len());
         let mut is_exact = true;
         if !digits.is_empty() {
@@ -163,7 +169,7 @@ impl<'a> Number<'a> {
         } else if self.is_negative {
             digits.insert(0, b'-');
         }
-        let integer = digits.into_iter().map(char::from).collect();
+        let integer = String::from_utf8(digits).map_err(|_| Mismatch::NotNumber)?;
         Ok(Rounded { integer, is_exact })
     }
 
@@ -176,6 +182,11 @@ impl<'a> Number<'a> {
             Err(Mismatch::OutOfRange)
         }
     }
+}
+
+/// The digits at the start of the text, and what follows them.
+fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
 fn is_digits(text: &str) -> bool {
