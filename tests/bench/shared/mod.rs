@@ -2,6 +2,7 @@
 
 mod backlog;
 mod process;
+pub(crate) mod typed;
 mod watch;
 
 use std::time::Duration;

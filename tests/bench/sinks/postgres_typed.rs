@@ -17,31 +17,12 @@ use crate::harness::daemon::processor_time;
 use crate::harness::postgres::connect;
 use crate::postgres::process_of;
 use crate::shared::per_second;
+use crate::shared::typed::{self, ADDRESS, SESSION};
 use crate::{Options, Rates, open, write_messages};
-
-const COLUMNS: &str = r#"
-[sink.postgres.columns]
-id = { from = "payload.id", type = "integer" }
-placed = { from = "payload.placed", type = "timestamp", unit = "ms" }
-due = { from = "payload.due", type = "date" }
-total = { from = "payload.total", type = "decimal(12,2)" }
-weight = { from = "payload.weight", type = "float" }
-paid = { from = "payload.paid", type = "boolean" }
-buyer = { from = "payload.buyer.name", type = "text" }
-session = { from = "payload.session", type = "uuid" }
-tags = { from = "payload.tags", type = "text[]" }
-address = { from = "payload.address", type = "json" }
-"#;
-const SESSION: &str = "0b9e6c1e-52b4-4f6b-9d0a-3f1c2a7d8e90";
-const ADDRESS: &str = r#"{"city":"Lyon","zip":"69001"}"#;
 
 pub(crate) async fn compare(options: &Options) {
     let server = Postgres::start().await;
-    let url = server.url();
-    let (sink, batches) = open(&format!(
-        "[sink]\ntype = \"postgres\"\n[sink.postgres]\nurl = {url:?}\ntable = \"orders\"\n{COLUMNS}"
-    ))
-    .await;
+    let (sink, batches) = open(&typed::sink(&server.url(), "orders")).await;
     let sink_process = process_of(&server).await;
     server
         .sql("CREATE TABLE bare (LIKE orders INCLUDING ALL)")
@@ -90,13 +71,9 @@ pub(crate) async fn compare(options: &Options) {
 
 /// A message of about 256 bytes, and its line for `COPY`.
 fn order(sequence: u64) -> (Envelope, String) {
-    let placed = 1_798_240_615_123 + i64::try_from(sequence).unwrap();
-    let total = format!("{}.90", sequence % 1000);
-    let payload = format!(
-        r#"{{"id":{sequence},"placed":{placed},"due":"2027-01-15","total":{total},"weight":1.375,"paid":true,"buyer":{{"name":"Ada Lovelace"}},"session":"{SESSION}","tags":["gift","express"],"address":{ADDRESS}}}"#
-    );
+    let (placed, total) = (typed::placed(sequence), typed::total(sequence));
     let message = Envelope {
-        payload: payload.into(),
+        payload: typed::order(sequence).into(),
         ..message(sequence)
     };
     let placed = Timestamp(placed * 1_000_000).rfc3339();

@@ -10,28 +10,28 @@ use async_nats::jetstream::{self, Message};
 use futures_util::StreamExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What a loop does besides writing.
+use crate::contestant::Contestant;
+
+/// How a loop differs from the plain one. Each fetches the next batch while it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loop {
-    /// One step after the other.
-    InTurn,
-    /// The next fetch runs meanwhile.
-    Overlapped,
-    /// The same, on messages that are signed: they have headers, which the client reads.
+    Plain,
+    SmallBatches,
+    /// The messages have headers, which the client reads.
     Signed,
-    /// The next fetch runs meanwhile, with one acknowledgement for each batch (ack policy `all`).
+    /// One acknowledgement for each batch (ack policy `all`).
     Cumulative,
+    Protobuf,
 }
 
 /// The first argument of the child process. It tells the bench to run a loop.
 pub(crate) const ROLE: &str = "--bare";
-const BATCH: usize = 500;
 
 /// The command that runs a loop as a child process.
-pub(crate) fn command(kind: Loop, url: &str, stream: &str, durable: &str, file: &Path) -> Command {
+pub(crate) fn command(contestant: Contestant, url: &str, file: &Path) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args([ROLE, &format!("{kind:?}"), url, stream, durable])
+        .args([ROLE, contestant.name(), url])
         .arg(file)
         .stdin(Stdio::null());
     command
@@ -48,22 +48,26 @@ pub(crate) async fn run(words: Vec<String>) {
 
 /// Fetches, writes, syncs and acknowledges messages.
 async fn carry(words: Vec<String>) {
-    let [kind, url, stream, durable, path] = &words[..] else {
-        panic!("{ROLE} LOOP URL STREAM DURABLE FILE")
+    let [name, url, path] = &words[..] else {
+        panic!("{ROLE} LOOP URL FILE")
     };
-    let is = |other: Loop| *kind == format!("{other:?}");
+    let contestant = *Contestant::ALL
+        .iter()
+        .find(|one| one.name() == name)
+        .unwrap();
     let client = async_nats::connect(url).await.unwrap();
-    let stream = jetstream::new(client).get_stream(stream).await.unwrap();
-    let consumer: PullConsumer = stream.get_consumer(durable).await.unwrap();
+    let stream = jetstream::new(client)
+        .get_stream(contestant.stream())
+        .await
+        .unwrap();
+    let consumer: PullConsumer = stream.get_consumer(contestant.durable()).await.unwrap();
     let mut file = std::fs::File::create(path).unwrap();
     let mut lines = Vec::new();
-    let mut next = None;
+    let start_fetch = || tokio::spawn(fetch(consumer.clone(), contestant.batch_size()));
+    let mut next = start_fetch();
     loop {
-        let mut batch = next
-            .unwrap_or_else(|| tokio::spawn(fetch(consumer.clone())))
-            .await
-            .unwrap();
-        next = (!is(Loop::InTurn)).then(|| tokio::spawn(fetch(consumer.clone())));
+        let mut batch = next.await.unwrap();
+        next = start_fetch();
         for message in &batch {
             lines.extend_from_slice(&message.payload);
             lines.push(b'\n');
@@ -76,7 +80,7 @@ async fn carry(words: Vec<String>) {
         })
         .await
         .unwrap();
-        if is(Loop::Cumulative) {
+        if contestant.baseline() == Loop::Cumulative {
             batch.drain(..batch.len().saturating_sub(1));
         }
         for message in batch {
@@ -89,10 +93,10 @@ async fn carry(words: Vec<String>) {
     }
 }
 
-async fn fetch(consumer: PullConsumer) -> Vec<Message> {
+async fn fetch(consumer: PullConsumer, size: usize) -> Vec<Message> {
     let batch = consumer
         .batch()
-        .max_messages(BATCH)
+        .max_messages(size)
         .expires(Duration::from_secs(5))
         .messages()
         .await

@@ -5,8 +5,9 @@
 //! process of its own. The bench measures by the state of the durable: from its first delivery until nothing is pending and
 //! nothing is unacknowledged. One more run of each contestant counts its allocations; counting is too slow for the timed runs.
 //!
-//! Options: `--messages N` [200000], `--rounds N` [3], `--only CONTESTANT` (again for more), `--write` (puts the table into
-//! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of 10000, 200000 and N), `--subjects N` [1].
+//! Options: `--messages N` [200000], `--rounds N` [3], `--only CONTESTANT` (again for more; see contestant.rs), `--write` (puts the table into
+//! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of 10000, 200000 and N), `--subjects N` [1],
+//! `--instructions` (counts instructions with callgrind instead).
 
 #![expect(
     clippy::unwrap_used,
@@ -26,6 +27,7 @@
 
 mod allocations;
 mod bare;
+mod contestant;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -33,6 +35,8 @@ mod bare;
     reason = "the harness serves the tests as well"
 )]
 mod harness;
+mod instructions;
+mod nats_bench;
 mod report;
 mod run;
 #[path = "../shared/mod.rs"]
@@ -40,8 +44,9 @@ mod run;
 mod shared;
 mod transforms;
 
+use contestant::Contestant;
 use report::Report;
-use run::{Contestant, Track};
+use run::Track;
 
 /// The options of the command line.
 #[derive(Debug)]
@@ -50,6 +55,7 @@ struct Options {
     rounds: usize,
     only: Vec<String>,
     write: bool,
+    instructions: bool,
     backlog: Option<u64>,
     /// The number of subjects of the messages.
     subjects: u64,
@@ -62,6 +68,7 @@ impl Options {
             rounds: 3,
             only: Vec::new(),
             write: false,
+            instructions: false,
             backlog: None,
             subjects: 1,
         };
@@ -76,6 +83,7 @@ impl Options {
                 "--rounds" => options.rounds = value().parse().expect("a number of rounds"),
                 "--only" => options.only.push(value()),
                 "--write" => options.write = true,
+                "--instructions" => options.instructions = true,
                 "--backlog" => {
                     options.backlog = Some(value().parse().expect("a number of messages"))
                 }
@@ -97,6 +105,10 @@ fn main() {
         return;
     }
     let options = Options::read(words);
+    if options.instructions {
+        println!("{}", runtime.block_on(instructions::table()));
+        return;
+    }
     let report = runtime.block_on(async {
         match options.backlog {
             Some(backlog) => compare_backlogs(backlog).await,
@@ -116,7 +128,11 @@ async fn compare_contestants(options: &Options) -> Report {
     let is_asked = |one: &&Contestant| {
         options.only.is_empty() || options.only.iter().any(|only| only == one.name())
     };
-    let contestants: Vec<_> = Contestant::ALL.iter().filter(is_asked).collect();
+    let contestants: Vec<_> = Contestant::ALL
+        .iter()
+        .filter(is_asked)
+        .filter(|one| **one != Contestant::NatsBench || nats_bench::is_installed())
+        .collect();
     if contestants.iter().any(|one| one.stream() == "SIGNED") {
         track.publish_signed(options.messages).await;
     }
@@ -127,12 +143,16 @@ async fn compare_contestants(options: &Options) -> Report {
         for contestant in &contestants {
             let figures = track.carry(**contestant, 1).await;
             eprintln!("round {round}, {}: {figures}", contestant.name());
-            report.add(contestant.name(), figures);
+            report.add(contestant.title(), **contestant, figures);
         }
     }
-    for contestant in contestants {
+    // The allocations of a Go program do not pass through malloc.
+    for contestant in contestants
+        .into_iter()
+        .filter(|one| **one != Contestant::NatsBench)
+    {
         report.add_allocations(
-            contestant.name(),
+            contestant.title(),
             track.count_allocations(*contestant).await,
         );
     }
@@ -150,7 +170,7 @@ async fn compare_backlogs(backlog: u64) -> Report {
     ] {
         let figures = track.carry(Contestant::Full, first).await;
         eprintln!("{name}: {figures}");
-        report.add(name, figures);
+        report.add(name, Contestant::Full, figures);
     }
     report
 }

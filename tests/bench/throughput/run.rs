@@ -14,11 +14,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::allocations;
-use crate::bare::{self, Loop};
+use crate::bare;
+use crate::contestant::Contestant;
 use crate::harness::daemon::processor_time;
 use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
+use crate::instructions;
+use crate::nats_bench;
 use crate::shared::{
-    Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers,
+    Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers, typed,
 };
 use crate::transforms::{self, ProtobufOrders};
 
@@ -29,99 +32,6 @@ const MAX_ACK_PENDING: u64 = 10_000;
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----
 MCowBQYDK2VuAyEAzh1URQvPtZkLZML33q0m1ezZZhYj1lwswtTiL2ZTBwA=
 -----END PUBLIC KEY-----";
-
-/// The program that writes the messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contestant {
-    Bare(Loop),
-    /// jetsink writes the body alone.
-    Payload,
-    /// The whole record, which is the default.
-    Full,
-    /// Whole records, in batches of 500, as the bare loops have.
-    SmallBatches,
-    /// Whole records, and each acknowledgement is confirmed.
-    Confirmed,
-    /// Whole records of messages that must fit a JSON Schema.
-    Schema,
-    /// Whole records of messages that are signed.
-    Signed,
-    /// Whole records, and one acknowledgement settles many messages (ack policy `all`).
-    Cumulative,
-    /// Whole records, after a filter on three fields.
-    Filter,
-    /// The same, with one field masked and one added.
-    FilterMaskSet,
-    /// Whole records, with bodies that are encrypted for one public key.
-    Encrypted,
-    /// Whole records of Protobuf messages, stored as they came.
-    ProtobufRaw,
-    /// The same messages, decoded to JSON.
-    Protobuf,
-}
-
-impl Contestant {
-    pub(crate) const ALL: &'static [Self] = &[
-        Self::Bare(Loop::Overlapped),
-        Self::Bare(Loop::InTurn),
-        Self::Bare(Loop::Cumulative),
-        Self::Bare(Loop::Signed),
-        Self::Payload,
-        Self::Full,
-        Self::SmallBatches,
-        Self::Confirmed,
-        Self::Schema,
-        Self::Signed,
-        Self::Cumulative,
-        Self::Filter,
-        Self::FilterMaskSet,
-        Self::Encrypted,
-        Self::ProtobufRaw,
-        Self::Protobuf,
-    ];
-
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Bare(Loop::Overlapped) => "bare",
-            Self::Bare(Loop::InTurn) => "bare-in-turn",
-            Self::Bare(Loop::Cumulative) => "bare-cumulative",
-            Self::Bare(Loop::Signed) => "bare-signed",
-            Self::Payload => "payload",
-            Self::Full => "full",
-            Self::SmallBatches => "small-batches",
-            Self::Confirmed => "confirmed",
-            Self::Schema => "schema",
-            Self::Signed => "signed",
-            Self::Cumulative => "cumulative",
-            Self::Filter => "filter",
-            Self::FilterMaskSet => "filter-mask-set",
-            Self::Encrypted => "encrypted",
-            Self::ProtobufRaw => "protobuf-raw",
-            Self::Protobuf => "protobuf",
-        }
-    }
-
-    /// The same pipeline without its transform or encryption; `None` if it has neither.
-    pub(crate) const fn without_transform(self) -> Option<Self> {
-        if matches!(self, Self::Filter | Self::FilterMaskSet | Self::Encrypted) {
-            Some(Self::Full)
-        } else if matches!(self, Self::Protobuf) {
-            Some(Self::ProtobufRaw)
-        } else {
-            None
-        }
-    }
-
-    pub(crate) const fn stream(self) -> &'static str {
-        if matches!(self, Self::Signed | Self::Bare(Loop::Signed)) {
-            "SIGNED"
-        } else if matches!(self, Self::ProtobufRaw | Self::Protobuf) {
-            "PROTOBUF"
-        } else {
-            "BENCH"
-        }
-    }
-}
 
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
@@ -152,6 +62,7 @@ pub(crate) struct Track {
     server: Server,
     client: Client,
     key: SigningKey,
+    messages: u64,
 }
 
 impl Track {
@@ -166,6 +77,7 @@ impl Track {
             ("BENCH", "bench.>"),
             ("SIGNED", "signed.>"),
             ("PROTOBUF", "protobuf.>"),
+            ("TYPED", "typed.>"),
         ] {
             client
                 .create_stream(
@@ -185,6 +97,7 @@ impl Track {
             server,
             client,
             key: SigningKey::generate(Algorithm::HmacSha256).unwrap(),
+            messages,
         }
     }
 
@@ -216,6 +129,32 @@ impl Track {
             ("protobuf.orders".to_owned(), orders.payload(number))
         })
         .await;
+    }
+
+    pub(crate) async fn publish_typed(&self, messages: u64) {
+        publish(&self.client, "TYPED", messages, |number| {
+            ("typed.orders".to_owned(), typed::order(number).into_bytes())
+        })
+        .await;
+    }
+
+    /// Runs the daemon under callgrind, on the messages from stream sequence `first` on, with
+    /// further settings. Returns the instructions of its process, from start to exit.
+    pub(crate) async fn count_instructions(
+        &self,
+        contestant: Contestant,
+        first: u64,
+        further: &Settings,
+        profile: &Path,
+    ) -> u64 {
+        let folder = self.begin_run(contestant, first).await;
+        let mut settings = self.settings(contestant, folder.path());
+        settings.merge(further);
+        let daemon = Daemon::start_under(&instructions::launcher(profile), &settings, &[]);
+        self.watch(contestant, daemon.id()).await;
+        daemon.stop().await;
+        self.end_run(contestant).await;
+        instructions::read(profile)
     }
 
     /// Runs one contestant on the messages from stream sequence `first` on.
@@ -273,12 +212,8 @@ impl Track {
 
     /// Creates the durable of a run, and the folder for its files.
     async fn begin_run(&self, contestant: Contestant, first: u64) -> TempDir {
-        let (stream, durable) = (contestant.stream(), contestant.name());
-        let is_cumulative = matches!(
-            contestant,
-            Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative
-        );
-        let ack_policy = if is_cumulative { "all" } else { "explicit" };
+        let (stream, durable) = (contestant.stream(), contestant.durable());
+        let ack_policy = contestant.ack_policy();
         self.client
             .create_consumer(
                 stream,
@@ -290,7 +225,7 @@ impl Track {
     }
 
     async fn end_run(&self, contestant: Contestant) {
-        let (stream, durable) = (contestant.stream(), contestant.name());
+        let (stream, durable) = (contestant.stream(), contestant.durable());
         self.client
             .api(&format!("CONSUMER.DELETE.{stream}.{durable}"), &Value::Null)
             .await;
@@ -298,16 +233,16 @@ impl Track {
 
     /// `None` if the contestant is the daemon.
     fn bare_command(&self, contestant: Contestant, folder: &Path) -> Option<Command> {
-        let Contestant::Bare(kind) = contestant else {
-            return None;
-        };
-        Some(bare::command(
-            kind,
-            &self.server.url(),
-            contestant.stream(),
-            contestant.name(),
-            &folder.join("lines"),
-        ))
+        if contestant == Contestant::NatsBench {
+            return Some(nats_bench::command(
+                &self.server.url(),
+                contestant.stream(),
+                contestant.batch_size(),
+                self.messages,
+            ));
+        }
+        matches!(contestant, Contestant::Bare(_))
+            .then(|| bare::command(contestant, &self.server.url(), &folder.join("lines")))
     }
 
     fn settings(&self, contestant: Contestant, folder: &Path) -> Settings {
@@ -318,14 +253,7 @@ impl Track {
             .set("consumer.durable", contestant.name())
             // A stop waits for the open pulls.
             .set("consumer.expires", "1s")
-            .set(
-                "consumer.ack_policy",
-                if contestant == Contestant::Cumulative {
-                    "all"
-                } else {
-                    "explicit"
-                },
-            )
+            .set("consumer.ack_policy", contestant.ack_policy())
             .set("sink.type", "file")
             .set("sink.file.directory", folder.join("sink").to_str().unwrap())
             .set(
@@ -346,7 +274,10 @@ impl Track {
             path.to_str().unwrap().to_owned()
         };
         if contestant == Contestant::SmallBatches {
-            settings.set("delivery.batch_size", 500);
+            settings.set(
+                "delivery.batch_size",
+                i64::try_from(contestant.batch_size()).unwrap(),
+            );
         }
         let checks = match contestant {
             Contestant::Schema => format!(
@@ -368,6 +299,8 @@ impl Track {
                 transforms::decode_rule(&file("order.proto", transforms::PROTO))
             }
             Contestant::Bare(_)
+            | Contestant::NatsBench
+            | Contestant::TypedColumns
             | Contestant::ProtobufRaw
             | Contestant::Payload
             | Contestant::Full
@@ -381,7 +314,7 @@ impl Track {
 
     /// Measures from the first delivery of the durable until everything is settled.
     async fn watch(&self, contestant: Contestant, process: u32) -> Figures {
-        let durables = [contestant.name().to_owned()];
+        let durables = [contestant.durable().to_owned()];
         let mut watch = Watch::of(&self.client, contestant.stream(), &durables);
         let server = processor_time(self.server.id());
         let began = watch.until(|look| look.delivered > 0).await;
