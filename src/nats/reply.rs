@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_nats::Subject;
 use bytes::Bytes;
 
 use crate::base::clock::Timestamp;
@@ -13,6 +14,19 @@ pub(super) const IN_PROGRESS: Bytes = Bytes::from_static(b"+WPI");
 /// The body of a nak: the server delivers the message again after the delay.
 pub(super) fn nak(delay: Duration) -> Bytes {
     Bytes::from(format!("-NAK {{\"delay\":{}}}", delay.as_nanos()))
+}
+
+/// A reply subject as bytes, without a copy. They can be cloned without an allocation.
+pub(super) fn into_bytes(reply: Subject) -> Bytes {
+    struct Owner(Subject);
+
+    impl AsRef<[u8]> for Owner {
+        fn as_ref(&self) -> &[u8] {
+            self.0.as_bytes()
+        }
+    }
+
+    Bytes::from_owner(Owner(reply))
 }
 
 /// The facts in a reply subject.
@@ -29,13 +43,12 @@ pub(in crate::nats) struct DeliveryFacts {
 /// domain and account hash before the stream and optional tokens after the number of pending messages.
 pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
     // Bytes: for tokens as short as these, `str::split` takes several times as long.
-    let tokens = reply.strip_prefix("$JS.ACK.")?.as_bytes();
-    let names = match memchr::memchr_iter(b'.', tokens).count() {
+    let mut rest = reply.strip_prefix("$JS.ACK.")?.as_bytes();
+    let names = match memchr::memchr_iter(b'.', rest).count() {
         6 => 2,
         8.. => 4,
         _ => return None,
     };
-    let mut rest = tokens;
     for _ in 0..names {
         rest = rest.get(rest.iter().position(|byte| *byte == b'.')? + 1..)?;
     }
@@ -54,12 +67,21 @@ pub(super) fn parse(reply: &str) -> Option<DeliveryFacts> {
 
 /// Takes a token that is a decimal number, and the dot after it.
 fn take_number(rest: &mut &[u8]) -> Option<u64> {
-    let mut number = u64::from(char::from(*rest.split_off_first()?).to_digit(10)?);
-    while let Some(byte) = rest.split_off_first().filter(|byte| **byte != b'.') {
-        let digit = char::from(*byte).to_digit(10)?;
-        number = number.checked_mul(10)?.checked_add(digit.into())?;
+    let (mut number, mut length) = (0_u64, 0);
+    for digit in rest.iter().take_while(|byte| byte.is_ascii_digit()) {
+        number = number.wrapping_mul(10).wrapping_add((digit - b'0').into());
+        length += 1;
     }
-    Some(number)
+    let (digits, after) = rest.split_at(length);
+    *rest = match after {
+        [b'.', after @ ..] | after @ [] => after,
+        _ => return None,
+    };
+    match length {
+        // So few digits cannot overflow.
+        1..=19 => Some(number),
+        _ => std::str::from_utf8(digits).ok()?.parse().ok(),
+    }
 }
 
 /// The reply subject of a message, from its stream sequence and the consumer sequence of its delivery. Every server knows this form.
@@ -124,6 +146,16 @@ mod tests {
             parse("$JS.ACK.hub.NUmM6cRx.S.C.1.2.3.1796078187322511484.4.token"),
             Some(FACTS)
         );
+    }
+
+    #[test]
+    fn numbers_have_all_64_bits_and_no_more() {
+        let pending =
+            |number| parse(&format!("$JS.ACK.S.C.1.2.3.4.{number}")).map(|facts| facts.pending);
+        assert_eq!(pending("18446744073709551615"), Some(u64::MAX));
+        for wrong in ["18446744073709551616", "", "+1", "1x"] {
+            assert_eq!(pending(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::members::Members;
-use super::scan::plain_length;
 use super::strict::{Key, USUAL_KEYS};
 
 /// The value of a field, as it is written. `None` if the text is no object or has no such field.
@@ -43,7 +42,7 @@ pub(crate) fn fields(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
 /// The content of a string, for a value that is known to be valid JSON.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let content = json.strip_prefix('"')?.strip_suffix('"')?;
-    if plain_length(content.as_bytes()) < content.len() {
+    if memchr::memchr(b'\\', content.as_bytes()).is_some() {
         serde_json::from_str(json).ok().map(Cow::Owned)
     } else {
         Some(content.into())

@@ -1,4 +1,4 @@
-//! Recognises usual strict JSON with a third of the instructions that serde_json needs, since it
+//! Recognises usual strict JSON with less than half the instructions that serde_json needs, since it
 //! converts neither numbers nor strings.
 //!
 //! It only ever accepts. What is rare, such as an escape in a key or a surrogate pair, is left to
@@ -10,6 +10,9 @@ use super::strict::{MAX_DEPTH, USUAL_KEYS, has_duplicate};
 /// With at most so many digits before the point and in the exponent, a number fits a double.
 const MAX_WHOLE_DIGITS: usize = 200;
 const MAX_EXPONENT_DIGITS: usize = 2;
+
+/// Most strings end within so many words of eight bytes.
+const SHORT_WORDS: usize = 5;
 
 /// `true`: the text is strict JSON. `false` says nothing.
 pub(super) fn is_surely_strict(text: &str) -> bool {
@@ -127,8 +130,8 @@ fn skip_space(mut text: &[u8]) -> &[u8] {
 
 /// The number of bytes before the first quote, backslash or control character.
 ///
-/// It tests eight bytes at once, since a search with vector instructions takes longer to start
-/// than most strings take to read.
+/// It begins with eight bytes at once, since a search with vector instructions takes longer to
+/// start than most strings take to read.
 #[inline]
 pub(super) fn plain_length(text: &[u8]) -> usize {
     const fn repeated(byte: u8) -> u64 {
@@ -138,17 +141,27 @@ pub(super) fn plain_length(text: &[u8]) -> usize {
     let below = |word: u64, limit: u8| word.wrapping_sub(repeated(limit)) & !word & repeated(0x80);
     let equal = |word: u64, byte: u8| below(word ^ repeated(byte), 1);
 
-    let mut rest = text;
-    while let Some((bytes, after)) = rest.split_first_chunk() {
+    let mut length = 0;
+    for bytes in text.as_chunks().0.iter().take(SHORT_WORDS) {
         let word = u64::from_le_bytes(*bytes);
         let found = equal(word, b'"') | equal(word, b'\\') | below(word, b' ');
         if found != 0 {
-            return text.len() - rest.len() + (found.trailing_zeros() / 8) as usize;
+            return length + (found.trailing_zeros() / 8) as usize;
         }
-        rest = after;
+        length += 8;
     }
-    let is_plain = |byte: &&u8| !matches!(byte, b'"' | b'\\' | ..b' ');
-    text.len() - rest.len() + rest.iter().take_while(is_plain).count()
+    length + long_plain_length(text.split_at(length).1)
+}
+
+fn long_plain_length(text: &[u8]) -> usize {
+    let end = memchr::memchr2(b'"', b'\\', text).unwrap_or(text.len());
+    let run = text.split_at(end).0.iter().copied();
+    // The compiler turns the minimum into vector instructions.
+    if run.clone().fold(u8::MAX, u8::min) >= b' ' {
+        end
+    } else {
+        run.take_while(|byte| *byte >= b' ').count()
+    }
 }
 
 #[cfg(test)]
@@ -209,7 +222,11 @@ mod tests {
         }
 
         #[test]
-        fn words_find_what_single_bytes_find(text in prop::collection::vec(any::<u8>(), 0..30)) {
+        fn words_find_what_single_bytes_find(
+            plain in "[a-zé]{0,60}",
+            rest in prop::collection::vec(any::<u8>(), 0..30),
+        ) {
+            let text = [plain.as_bytes(), &rest].concat();
             let special = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f));
             prop_assert_eq!(plain_length(&text), special.unwrap_or(text.len()));
         }

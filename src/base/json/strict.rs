@@ -34,7 +34,7 @@ pub(crate) fn validations() -> usize {
 pub fn strict(payload: &[u8]) -> Option<&str> {
     #[cfg(test)]
     VALIDATIONS.set(VALIDATIONS.get() + 1);
-    let text = std::str::from_utf8(payload).ok()?;
+    let text = simdutf8::basic::from_utf8(payload).ok()?;
     if !is_surely_strict(text) {
         check(text).ok()?;
     }

@@ -4,12 +4,17 @@
 /// escaped.
 pub fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
+    write_string_content(text, out);
+    out.push(b'"');
+}
+
+/// As [`write_string`], without the quotes.
+pub(crate) fn write_string_content(text: &str, out: &mut Vec<u8>) {
     escape(
         text,
         |byte| matches!(byte, b'"' | b'\\' | 0..=0x1F | 0xC2 | 0xE2),
         out,
     );
-    out.push(b'"');
 }
 
 /// Appends a JSON string with its quotes in the canonical spelling, which signatures cover. The only escapes are
@@ -28,9 +33,9 @@ pub(crate) fn quoted(text: &str) -> String {
 /// Appends a JSON text as part of one line. Line breaks between its tokens become spaces. U+0085, U+2028 and U+2029, which some
 /// readers take for the end of a line and which can only stand in strings, become escapes. Nothing else changes.
 pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
-    if !has_byte(json.as_bytes(), |byte| {
-        matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2)
-    }) {
+    if is_printable_ascii(json)
+        || !has_byte(json, |byte| matches!(byte, b'\n' | b'\r' | 0xC2 | 0xE2))
+    {
         out.extend_from_slice(json.as_bytes());
         return;
     }
@@ -43,25 +48,22 @@ pub fn write_on_one_line(json: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether the text has such a byte. The compiler turns the test of a block, which never ends
-/// early, into vector instructions. The last block overlaps the one before it, since single bytes
-/// at the end would cost more than all blocks of a short text.
-fn has_byte(text: &[u8], is_wanted: impl Fn(u8) -> bool) -> bool {
-    let in_block = |block: &[u8; 16]| {
-        block
-            .iter()
-            .fold(false, |found, byte| found | is_wanted(*byte))
-    };
-    match text.last_chunk() {
-        Some(last) => text.as_chunks().0.iter().any(in_block) || in_block(last),
-        None => text.iter().any(|byte| is_wanted(*byte)),
-    }
+/// One minimum, which takes less than half the instructions of [`has_byte`]. Flipping the top bit
+/// puts the bytes of other characters below the control characters.
+fn is_printable_ascii(text: &str) -> bool {
+    text.bytes().map(|byte| byte ^ 0x80).fold(u8::MAX, u8::min) >= b' ' ^ 0x80
+}
+
+/// Whether the text has such a byte. The compiler turns this loop, which never ends early, into vector instructions.
+fn has_byte(text: &str, is_wanted: impl Fn(u8) -> bool) -> bool {
+    text.bytes()
+        .fold(false, |found, byte| found | is_wanted(byte))
 }
 
 /// Appends the text with an escape for each character that begins with a `special` byte, if it has one.
 fn escape(text: &str, special: impl Fn(u8) -> bool, out: &mut Vec<u8>) {
     let mut rest = text.as_bytes();
-    if !has_byte(rest, &special) {
+    if !has_byte(text, &special) {
         return out.extend_from_slice(rest);
     }
     while let Some(plain) = rest.iter().position(|byte| special(*byte)) {

@@ -115,7 +115,7 @@ impl<'a> JsonBody<'a> {
     pub(crate) fn text(&self) -> Option<&'a str> {
         match self.validity() {
             // Safe code cannot remember that bytes are UTF-8. Checking is cheap beside parsing.
-            Some(true) => std::str::from_utf8(self.bytes.trim_ascii()).ok(),
+            Some(true) => simdutf8::basic::from_utf8(self.bytes.trim_ascii()).ok(),
             Some(false) => None,
             None => self.parse(),
         }

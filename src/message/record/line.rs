@@ -142,7 +142,7 @@ impl RecordEncoder {
             None => out.extend_from_slice(b"null"),
         }
         out.extend_from_slice(b",\"idempotency_key\":");
-        self.write_idempotency_key(envelope, out);
+        Self::write_idempotency_key(envelope, out);
         out.extend_from_slice(b",\"headers\":");
         self.write_headers(&envelope.headers, out);
         write_metadata(&envelope.metadata, out);
@@ -162,13 +162,9 @@ impl RecordEncoder {
     }
 
     /// Stream and sequence name the message (docs/reference/records.md#idempotency-key).
-    fn write_idempotency_key(&mut self, envelope: &Envelope, out: &mut Vec<u8>) {
-        self.text.clear();
-        self.text.push_str("stream-sequence:");
-        self.text.push_str(&envelope.source.stream);
-        json::write_string(&self.text, out);
-        // Removes the closing quote, which must come after the sequence.
-        out.pop();
+    fn write_idempotency_key(envelope: &Envelope, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"\"stream-sequence:");
+        json::write_string_content(&envelope.source.stream, out);
         out.push(b':');
         json::write_number(envelope.stream_sequence, out);
         out.push(b'"');

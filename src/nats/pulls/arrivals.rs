@@ -12,6 +12,7 @@ use super::pull::PullSource;
 use crate::delivery::{Received, SourceError};
 use crate::jetstream::preflight::removed_schedule;
 use crate::message::envelope::{Body, Envelope, Headers, SharedMetadata};
+use crate::nats::reply;
 use crate::nats::streams::stored::SCHEDULE;
 use crate::telemetry::PullStatus;
 
@@ -140,10 +141,7 @@ impl PullSource {
             pending: facts.pending,
             metadata: SharedMetadata::NONE,
         };
-        let reply = message
-            .reply
-            .map(|reply| Bytes::from(reply.into_string()))
-            .unwrap_or_default();
+        let reply = message.reply.map(reply::into_bytes).unwrap_or_default();
         let incarnation = self.bound.guard.incarnation();
         Heard::Delivery(
             match was_pulled_alone

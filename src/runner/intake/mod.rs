@@ -163,6 +163,11 @@ impl Intake {
         let mut markers = Vec::new();
         let drops_markers = self.stream_makes_markers && !self.sink_takes_markers;
         for delivery in deliveries {
+            // `into_marker` allocates for each message that is none.
+            if !drops_markers {
+                self.accept_message(delivery, output, now);
+                continue;
+            }
             match delivery.into_marker(drops_markers) {
                 Ok(marker) => markers.push(marker),
                 Err(delivery) => self.accept_message(*delivery, output, now),

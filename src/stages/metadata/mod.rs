@@ -38,11 +38,16 @@ pub(super) struct Reading {
 #[derive(Clone, Debug)]
 pub(super) struct MetadataReader {
     settings: Arc<MetadataSettings>,
+    /// No rule, default or profile gives metadata to a message without headers.
+    needs_headers: bool,
 }
 
 impl MetadataReader {
     pub(super) fn new(settings: MetadataSettings) -> Self {
         Self {
+            needs_headers: settings.rules.is_empty()
+                && settings.defaults == MetadataValues::default()
+                && settings.security_labels.is_none(),
             settings: Arc::new(settings),
         }
     }
@@ -52,6 +57,13 @@ impl MetadataReader {
     }
 
     pub(super) fn read(&self, envelope: &Envelope) -> Reading {
+        if self.needs_headers && envelope.headers.is_empty() {
+            return Reading {
+                metadata: SharedMetadata::NONE,
+                malformed: None,
+                own_labels: false,
+            };
+        }
         let names = &self.settings.headers;
         let mut fields = Fields {
             settings: &self.settings,
