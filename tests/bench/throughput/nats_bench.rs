@@ -4,9 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::bare::BATCH;
-
-/// Not `nats-bench`: the tool creates a durable of that name itself, with its own settings.
+/// Not `nats-bench`: the tool creates a durable of that name itself, with other settings.
 pub(crate) const DURABLE: &str = "nats-cli";
 
 fn program() -> PathBuf {
@@ -27,7 +25,7 @@ pub(crate) fn is_installed() -> bool {
 }
 
 /// The command that consumes a stream of this many messages, and then keeps running.
-pub(crate) fn command(url: &str, stream: &str, messages: u64) -> Command {
+pub(crate) fn command(url: &str, stream: &str, batch: usize, messages: u64) -> Command {
     // It waits for one message more, since a process that has exited has no peak memory to read.
     let expected = (messages + 1).to_string();
     let mut command = Command::new(program());
@@ -36,7 +34,7 @@ pub(crate) fn command(url: &str, stream: &str, messages: u64) -> Command {
         .env_clear()
         .args(["--no-context", "--server", url, "bench", "js", "consume"])
         .args(["--stream", stream, "--consumer", DURABLE])
-        .args(["--batch", &BATCH.to_string(), "--acks", "explicit"])
+        .args(["--batch", &batch.to_string(), "--acks", "explicit"])
         .args(["--msgs", &expected, "--no-progress"])
         .stdin(Stdio::null());
     command

@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::allocations;
-use crate::bare::{self, Loop};
+use crate::bare;
+use crate::contestant::Contestant;
 use crate::harness::daemon::processor_time;
 use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
+use crate::instructions;
 use crate::nats_bench;
 use crate::shared::{
-    Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers,
+    Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers, typed,
 };
 use crate::transforms::{self, ProtobufOrders};
 
@@ -30,111 +32,6 @@ const MAX_ACK_PENDING: u64 = 10_000;
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----
 MCowBQYDK2VuAyEAzh1URQvPtZkLZML33q0m1ezZZhYj1lwswtTiL2ZTBwA=
 -----END PUBLIC KEY-----";
-
-/// The program that writes the messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contestant {
-    Bare(Loop),
-    /// `nats bench js consume`.
-    NatsBench,
-    /// jetsink writes the body alone.
-    Payload,
-    /// The whole record, which is the default.
-    Full,
-    /// Whole records, in batches of 500, as the bare loops have.
-    SmallBatches,
-    /// Whole records, and each acknowledgement is confirmed.
-    Confirmed,
-    /// Whole records of messages that must fit a JSON Schema.
-    Schema,
-    /// Whole records of messages that are signed.
-    Signed,
-    /// Whole records, and one acknowledgement settles many messages (ack policy `all`).
-    Cumulative,
-    /// Whole records, after a filter on three fields.
-    Filter,
-    /// The same, with one field masked and one added.
-    FilterMaskSet,
-    /// Whole records, with bodies that are encrypted for one public key.
-    Encrypted,
-    /// Whole records of Protobuf messages, stored as they came.
-    ProtobufRaw,
-    /// The same messages, decoded to JSON.
-    Protobuf,
-}
-
-impl Contestant {
-    pub(crate) const ALL: &'static [Self] = &[
-        Self::Bare(Loop::Overlapped),
-        Self::Bare(Loop::InTurn),
-        Self::Bare(Loop::Cumulative),
-        Self::Bare(Loop::Signed),
-        Self::NatsBench,
-        Self::Payload,
-        Self::Full,
-        Self::SmallBatches,
-        Self::Confirmed,
-        Self::Schema,
-        Self::Signed,
-        Self::Cumulative,
-        Self::Filter,
-        Self::FilterMaskSet,
-        Self::Encrypted,
-        Self::ProtobufRaw,
-        Self::Protobuf,
-    ];
-
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Bare(Loop::Overlapped) => "bare",
-            Self::Bare(Loop::InTurn) => "bare-in-turn",
-            Self::Bare(Loop::Cumulative) => "bare-cumulative",
-            Self::Bare(Loop::Signed) => "bare-signed",
-            Self::NatsBench => "nats-bench",
-            Self::Payload => "payload",
-            Self::Full => "full",
-            Self::SmallBatches => "small-batches",
-            Self::Confirmed => "confirmed",
-            Self::Schema => "schema",
-            Self::Signed => "signed",
-            Self::Cumulative => "cumulative",
-            Self::Filter => "filter",
-            Self::FilterMaskSet => "filter-mask-set",
-            Self::Encrypted => "encrypted",
-            Self::ProtobufRaw => "protobuf-raw",
-            Self::Protobuf => "protobuf",
-        }
-    }
-
-    const fn durable(self) -> &'static str {
-        if matches!(self, Self::NatsBench) {
-            nats_bench::DURABLE
-        } else {
-            self.name()
-        }
-    }
-
-    /// The same pipeline without its transform or encryption; `None` if it has neither.
-    pub(crate) const fn without_transform(self) -> Option<Self> {
-        if matches!(self, Self::Filter | Self::FilterMaskSet | Self::Encrypted) {
-            Some(Self::Full)
-        } else if matches!(self, Self::Protobuf) {
-            Some(Self::ProtobufRaw)
-        } else {
-            None
-        }
-    }
-
-    pub(crate) const fn stream(self) -> &'static str {
-        if matches!(self, Self::Signed | Self::Bare(Loop::Signed)) {
-            "SIGNED"
-        } else if matches!(self, Self::ProtobufRaw | Self::Protobuf) {
-            "PROTOBUF"
-        } else {
-            "BENCH"
-        }
-    }
-}
 
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
@@ -180,6 +77,7 @@ impl Track {
             ("BENCH", "bench.>"),
             ("SIGNED", "signed.>"),
             ("PROTOBUF", "protobuf.>"),
+            ("TYPED", "typed.>"),
         ] {
             client
                 .create_stream(
@@ -231,6 +129,32 @@ impl Track {
             ("protobuf.orders".to_owned(), orders.payload(number))
         })
         .await;
+    }
+
+    pub(crate) async fn publish_typed(&self, messages: u64) {
+        publish(&self.client, "TYPED", messages, |number| {
+            ("typed.orders".to_owned(), typed::order(number).into_bytes())
+        })
+        .await;
+    }
+
+    /// Runs the daemon under callgrind, on the messages from stream sequence `first` on, with
+    /// further settings. Returns the instructions of its process, from start to exit.
+    pub(crate) async fn count_instructions(
+        &self,
+        contestant: Contestant,
+        first: u64,
+        further: &Settings,
+        profile: &Path,
+    ) -> u64 {
+        let folder = self.begin_run(contestant, first).await;
+        let mut settings = self.settings(contestant, folder.path());
+        settings.merge(further);
+        let daemon = Daemon::start_under(&instructions::launcher(profile), &settings, &[]);
+        self.watch(contestant, daemon.id()).await;
+        daemon.stop().await;
+        self.end_run(contestant).await;
+        instructions::read(profile)
     }
 
     /// Runs one contestant on the messages from stream sequence `first` on.
@@ -289,11 +213,7 @@ impl Track {
     /// Creates the durable of a run, and the folder for its files.
     async fn begin_run(&self, contestant: Contestant, first: u64) -> TempDir {
         let (stream, durable) = (contestant.stream(), contestant.durable());
-        let is_cumulative = matches!(
-            contestant,
-            Contestant::Bare(Loop::Cumulative) | Contestant::Cumulative
-        );
-        let ack_policy = if is_cumulative { "all" } else { "explicit" };
+        let ack_policy = contestant.ack_policy();
         self.client
             .create_consumer(
                 stream,
@@ -317,19 +237,12 @@ impl Track {
             return Some(nats_bench::command(
                 &self.server.url(),
                 contestant.stream(),
+                contestant.batch_size(),
                 self.messages,
             ));
         }
-        let Contestant::Bare(kind) = contestant else {
-            return None;
-        };
-        Some(bare::command(
-            kind,
-            &self.server.url(),
-            contestant.stream(),
-            contestant.name(),
-            &folder.join("lines"),
-        ))
+        matches!(contestant, Contestant::Bare(_))
+            .then(|| bare::command(contestant, &self.server.url(), &folder.join("lines")))
     }
 
     fn settings(&self, contestant: Contestant, folder: &Path) -> Settings {
@@ -340,14 +253,7 @@ impl Track {
             .set("consumer.durable", contestant.name())
             // A stop waits for the open pulls.
             .set("consumer.expires", "1s")
-            .set(
-                "consumer.ack_policy",
-                if contestant == Contestant::Cumulative {
-                    "all"
-                } else {
-                    "explicit"
-                },
-            )
+            .set("consumer.ack_policy", contestant.ack_policy())
             .set("sink.type", "file")
             .set("sink.file.directory", folder.join("sink").to_str().unwrap())
             .set(
@@ -368,7 +274,10 @@ impl Track {
             path.to_str().unwrap().to_owned()
         };
         if contestant == Contestant::SmallBatches {
-            settings.set("delivery.batch_size", 500);
+            settings.set(
+                "delivery.batch_size",
+                i64::try_from(contestant.batch_size()).unwrap(),
+            );
         }
         let checks = match contestant {
             Contestant::Schema => format!(
@@ -391,6 +300,7 @@ impl Track {
             }
             Contestant::Bare(_)
             | Contestant::NatsBench
+            | Contestant::TypedColumns
             | Contestant::ProtobufRaw
             | Contestant::Payload
             | Contestant::Full
