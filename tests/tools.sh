@@ -3,7 +3,7 @@
 #
 #   tests/tools.sh                 everything the tests need
 #   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto nginx postgresql
-#                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+#                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint
 #
@@ -19,6 +19,7 @@
 # pgbouncer         a pooler for PostgreSQL, the same way
 # clickhouse        its engine (530 MB), from the Python package chdb-core, pinned by hash; target/tools/clickhouse runs a
 #                   Python program that uses it
+# opensearch        2.19.6, its jars from Maven Central (45 MB); needs mvn and a JDK 17 or newer
 # versitygw         an S3 server on a folder, built with go
 # moto              another S3 server, from Python packages of fixed versions
 # azurite           Microsoft's server for tests with Azure, from npm; skipped when npm is not installed
@@ -253,6 +254,38 @@ RUN
     chmod 755 "$work/run-clickhouse"
     mv "$work/run-clickhouse" "$tools/clickhouse"
     say "clickhouse: $("$tools/clickhouse" -c 'import chdb; print(chdb.engine_version)')"
+}
+
+# The jars have no program that starts a node, so tests/integration/harness/OpenSearchNode.java is that.
+bring_opensearch() {
+    local files=$work/opensearch-files version=2.19.6
+    { have mvn && have java; } || fail "opensearch needs mvn and a JDK 17 or newer: install them"
+    mkdir "$files"
+    cat >"$files/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>jetsink</groupId><artifactId>opensearch</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>org.opensearch</groupId><artifactId>opensearch</artifactId><version>$version</version></dependency>
+    <dependency><groupId>org.opensearch.plugin</groupId><artifactId>transport-netty4-client</artifactId><version>$version</version></dependency>
+    <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-core</artifactId><version>2.25.4</version></dependency>
+  </dependencies>
+</project>
+POM
+    {
+        mvn --quiet --batch-mode --file "$files/pom.xml" dependency:copy-dependencies -DoutputDirectory=lib &&
+            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/integration/harness/OpenSearchNode.java"
+    } >"$work/opensearch.log" 2>&1 || { cat "$work/opensearch.log" >&2; fail "opensearch could not be fetched"; }
+    rm -rf "$tools/opensearch-files"
+    mv "$files" "$tools/"
+    cat >"$work/run-opensearch" <<'RUN'
+#!/bin/sh
+files=$(dirname "$(readlink -f "$0")")/opensearch-files
+exec java -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp "$files:$files/lib/*" OpenSearchNode "$@"
+RUN
+    chmod 755 "$work/run-opensearch"
+    mv "$work/run-opensearch" "$tools/opensearch"
+    say "opensearch: $version"
 }
 
 bring_versitygw() {
@@ -501,6 +534,7 @@ bring() {
         mosquitto) [ -x "$tools/$1" ] || bring_mosquitto ;;
         nginx) [ -x "$tools/$1" ] || bring_nginx ;;
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
+        opensearch) [ -x "$tools/$1" ] || bring_opensearch ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
         versitygw) [ -x "$tools/$1" ] || bring_versitygw ;;
@@ -528,7 +562,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 for tool in "$@"; do
     bring "$tool"
 done

@@ -5,6 +5,8 @@
 
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
+#[cfg(feature = "elasticsearch")]
+pub mod elasticsearch;
 /// The sink that docs/guides/writing-a-sink.md builds.
 #[cfg(test)]
 #[path = "../../tests/example_sink.rs"]
@@ -51,6 +53,8 @@ registry::sinks! {
     file: file::FileSettings,
     #[cfg(feature = "clickhouse")]
     clickhouse: clickhouse::ClickhouseSettings,
+    #[cfg(feature = "elasticsearch")]
+    elasticsearch: elasticsearch::ElasticsearchSettings,
     files: files::FilesSettings,
     #[cfg(feature = "http")]
     http: http::HttpSettings,

@@ -139,6 +139,8 @@ closed_set! {
         SinkStream = "sink_stream",
         /// The table of a database lacks something, or jetsink may not write into it.
         SinkTable = "sink_table",
+        /// The index of a search cluster is missing, can lose writes, or has a mapping that can fill up.
+        SinkIndex = "sink_index",
         /// Whether the bucket gets each message once, or at least once.
         SinkGuarantee = "sink_guarantee",
         /// A message can come again after the destination has forgotten that it was stored.

@@ -12,7 +12,6 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::response::retry_after;
 use crate::base::error::chain;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};
@@ -177,7 +176,7 @@ impl Tokens {
             .send()
             .await
             .map_err(|error| no_token(web::no_answer(error).detail()))?;
-        let (status, pause) = (response.status(), retry_after(response.headers()));
+        let (status, pause) = (response.status(), web::retry_after(response.headers()));
         let body = web::body(response)
             .await
             .map_err(|fault| no_token(fault.detail()))?;

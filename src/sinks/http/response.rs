@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::header::{HeaderMap, LOCATION, RETRY_AFTER};
+use reqwest::header::LOCATION;
 use reqwest::{Response, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use super::echo::without_secrets_of;
 use super::settings::HttpSettings;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Quote, Refusal};
 use crate::sinks::kit::driver::Call;
@@ -53,7 +52,7 @@ pub(super) struct Classifier<'a> {
 impl Classifier<'_> {
     /// The result of a request. Results of single messages go to the call.
     pub(super) async fn classify(self, response: Response, call: &Call<'_>) -> Result<(), Fault> {
-        let (status, pause) = (response.status(), retry_after(response.headers()));
+        let (status, pause) = (response.status(), web::retry_after(response.headers()));
         let mut detail = format!("the endpoint answers with status {}", status.as_u16());
         if status == StatusCode::MULTI_STATUS {
             return self.report_each(&web::body_up_to(response, LONGEST_VERDICT).await?, call);
@@ -203,24 +202,10 @@ pub(super) fn tls_mistake(body: &[u8]) -> Option<&'static str> {
         .map(|(_, remedy)| remedy)
 }
 
-/// The wait that the endpoint asks for: seconds, or a date.
-pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let then = jiff::fmt::rfc2822::parse(text)
-        .ok()?
-        .timestamp()
-        .as_nanosecond();
-    let Timestamp(now) = SystemClock.now();
-    Some(Duration::from_nanos(
-        u64::try_from(then.saturating_sub(now.into())).unwrap_or(0),
-    ))
-}
-
 #[cfg(test)]
 mod tests {
+    use reqwest::header::{HeaderMap, RETRY_AFTER};
+
     use super::*;
 
     #[test]
@@ -267,7 +252,7 @@ mod tests {
     fn the_endpoint_says_how_long_to_wait() {
         let wait = |text: &str| {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap())]);
-            retry_after(&headers)
+            web::retry_after(&headers)
         };
         assert_eq!(wait("120"), Some(Duration::from_secs(120)));
         assert_eq!(wait("Wed, 21 Oct 2015 07:28:00 GMT"), Some(Duration::ZERO));

@@ -17,6 +17,7 @@ pub(super) mod ndjson;
 pub mod table;
 #[cfg(any(
     feature = "clickhouse",
+    feature = "elasticsearch",
     feature = "http",
     feature = "mqtt",
     feature = "object_store",
@@ -26,6 +27,7 @@ pub mod table;
 pub mod tls;
 #[cfg(any(
     feature = "clickhouse",
+    feature = "elasticsearch",
     feature = "http",
     feature = "mqtt",
     feature = "object_store",
@@ -34,6 +36,7 @@ pub mod tls;
 pub(super) mod url;
 #[cfg(any(
     feature = "clickhouse",
+    feature = "elasticsearch",
     feature = "http",
     feature = "object_store",
     feature = "otlp"

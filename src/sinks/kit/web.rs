@@ -109,6 +109,25 @@ pub(in crate::sinks) fn no_answer(error: reqwest::Error) -> Fault {
     }
 }
 
+/// The wait that a server asks for: seconds, or a date.
+#[cfg(any(feature = "elasticsearch", feature = "http"))]
+pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Option<Duration> {
+    use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+
+    let text = headers.get(reqwest::header::RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let then = jiff::fmt::rfc2822::parse(text)
+        .ok()?
+        .timestamp()
+        .as_nanosecond();
+    let Timestamp(now) = SystemClock.now();
+    Some(Duration::from_nanos(
+        u64::try_from(then.saturating_sub(now.into())).unwrap_or(0),
+    ))
+}
+
 /// The body of an answer, as far as jetsink reads it. The connection can be used again only after that.
 ///
 /// # Errors

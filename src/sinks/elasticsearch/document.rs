@@ -1,0 +1,194 @@
+//! The document of a message, and its `_id`.
+
+use std::borrow::Cow;
+
+use super::{ElasticsearchSettings, mapping};
+use crate::base::clock::Timestamp;
+use crate::base::json;
+use crate::base::reason::ReasonCode;
+use crate::disposition::Refusal;
+use crate::message::envelope::{Body, Identity};
+use crate::message::expression::{Expression, Failure};
+use crate::message::record::time_text::TimeText;
+use crate::message::record::{Record, RecordContent, RecordEncoder};
+
+/// The field that data streams require.
+pub(super) const TIME_FIELD: &str = "@timestamp";
+/// A longer `_id` fails the whole bulk request.
+const MAX_ID_BYTES: usize = 512;
+
+/// Encodes documents, one line each.
+pub(super) struct DocumentEncoder {
+    records: RecordEncoder,
+    time: TimeText,
+}
+
+impl DocumentEncoder {
+    pub(super) fn new(settings: &ElasticsearchSettings) -> Self {
+        Self {
+            records: RecordEncoder::new(settings.record, settings.payload_mode),
+            time: TimeText::default(),
+        }
+    }
+
+    /// Appends one line. After a refusal, a part of it may have been appended.
+    pub(super) fn write(
+        &mut self,
+        settings: &ElasticsearchSettings,
+        record: &Record,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        if is_delete(settings, record)? {
+            self.write_tombstone(settings.record, record, out);
+            return Ok(());
+        }
+        let start = out.len();
+        self.records.write_record(record, out)?;
+        if out.get(start) != Some(&b'{') {
+            return Err(refusal(
+                "with record = \"payload\", the body must be a JSON object".into(),
+            ));
+        }
+        if settings.record == RecordContent::Full {
+            out.truncate(out.len() - "}\n".len());
+            self.write_added_fields(settings, record, out)?;
+            out.extend_from_slice(b"}\n");
+        }
+        match settings.max_fields {
+            Some(limit)
+                if mapping::has_more_fields(out.get(start..).unwrap_or_default(), limit) =>
+            {
+                Err(refusal(format!(
+                    "the document has more than {limit} fields (sink.elasticsearch.max_fields)"
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn write_added_fields(
+        &mut self,
+        settings: &ElasticsearchSettings,
+        record: &Record,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
+        let mut has_time = false;
+        for (name, field) in &settings.fields {
+            let value = match field.from.json(record) {
+                Ok(Some(value)) if value != "null" => value,
+                Ok(_) | Err(Failure::NotJson) => continue,
+                Err(failure) => return Err(refusal(format!("field {name}: {failure}"))),
+            };
+            has_time |= name == TIME_FIELD;
+            write_name(name, out);
+            json::write_on_one_line(&value, out);
+        }
+        if !has_time {
+            self.write_time(TIME_FIELD, record, out);
+        }
+        Ok(())
+    }
+
+    /// A delete is a document without values. The cluster forgets the version of a document that is
+    /// really deleted within a minute, and an old message that is redelivered would bring it back.
+    fn write_tombstone(&mut self, content: RecordContent, record: &Record, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"{\"deleted\":true");
+        if content == RecordContent::Full {
+            write_name("stream", out);
+            json::write_string(&record.source.stream, out);
+            write_name("stream_sequence", out);
+            json::write_number(record.stream_sequence, out);
+            self.write_time("timestamp", record, out);
+            self.write_time(TIME_FIELD, record, out);
+        }
+        out.extend_from_slice(b"}\n");
+    }
+
+    fn write_time(&mut self, name: &str, record: &Record, out: &mut Vec<u8>) {
+        write_name(name, out);
+        out.push(b'"');
+        self.time.write_rfc3339(record.stored_at, out);
+        out.push(b'"');
+    }
+}
+
+fn write_name(name: &str, out: &mut Vec<u8>) {
+    out.push(b',');
+    json::write_string(name, out);
+    out.push(b':');
+}
+
+fn is_delete(settings: &ElasticsearchSettings, record: &Record) -> Result<bool, Refusal> {
+    if settings.has_deletes(&record.source.stream) && record.is_delete() {
+        return Ok(true);
+    }
+    let Some(condition) = &settings.delete_when else {
+        return Ok(false);
+    };
+    match condition.holds(record) {
+        Ok(holds) => Ok(holds),
+        // A tombstone, as Kafka's tools write them.
+        Err(Failure::NotJson) if record.body == Body::Present && record.payload.is_empty() => {
+            Ok(true)
+        }
+        Err(failure) => Err(refusal(format!("delete_when: {failure}"))),
+    }
+}
+
+/// The `_id` of a message that has a document of its own: `ORDERS:42:1796078187322511484`.
+pub(super) fn message_id(stream: &str, identity: Identity) -> String {
+    format!("{stream}:{}:{}", identity.sequence, identity.stored_at.0)
+}
+
+/// Appends [`message_id`] as a JSON string, without allocating.
+pub(super) fn write_message_id(record: &Record, out: &mut Vec<u8>) {
+    json::write_string(&record.source.stream, out);
+    // The closing quote comes after the numbers.
+    out.pop();
+    out.push(b':');
+    json::write_number(record.stream_sequence, out);
+    out.push(b':');
+    if record.stored_at.0 < 0 {
+        out.push(b'-');
+    }
+    json::write_number(record.stored_at.0.unsigned_abs(), out);
+    out.push(b'"');
+}
+
+/// The reverse of [`message_id`]. `None`: the document is not that of a message of this stream.
+pub(super) fn parse_message_id(id: &str, stream: &str) -> Option<Identity> {
+    let numbers = id.strip_prefix(stream)?.strip_prefix(':')?;
+    let (sequence, time) = numbers.split_once(':')?;
+    Some(Identity {
+        sequence: sequence.parse().ok()?,
+        stored_at: Timestamp(time.parse().ok()?),
+    })
+}
+
+/// The `_id` that the setting `id` gives.
+pub(super) fn key_id(id: &Expression, record: &Record) -> Result<String, Refusal> {
+    let value = id
+        .json(record)
+        .map_err(|failure| refusal(format!("id: {failure}")))?;
+    let Some(value) = value.filter(|value| value != "null") else {
+        return Err(refusal(format!("the message has no value for id, {id}")));
+    };
+    if value.starts_with(['{', '[']) {
+        return Err(refusal("id is an object or an array".into()));
+    }
+    let text = json::string(&value).map_or_else(|| value.to_string(), Cow::into_owned);
+    if text.is_empty() || text.len() > MAX_ID_BYTES {
+        return Err(refusal(format!(
+            "id has {} bytes, and must have 1 to {MAX_ID_BYTES}",
+            text.len()
+        )));
+    }
+    Ok(text)
+}
+
+pub(super) const fn refusal(detail: String) -> Refusal {
+    Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail,
+    }
+}

@@ -1,0 +1,142 @@
+//! The elasticsearch sink, also for OpenSearch: indexes each message as a document
+//! (docs/guides/elasticsearch-sink.md).
+//!
+//! The `_id` of a document identifies its message, so the cluster itself rejects a second copy.
+//! That holds only within one index: `lookup.rs` covers rollovers.
+
+mod bulk;
+mod check;
+mod cluster;
+mod document;
+mod error;
+mod index_name;
+mod indices;
+mod lookup;
+mod mapping;
+mod read_back;
+mod response;
+mod settings;
+mod shorthand;
+mod writer;
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use reqwest::Client;
+
+pub use settings::ElasticsearchSettings;
+
+use self::cluster::Cluster;
+use self::indices::Indices;
+use self::response::Diverted;
+use self::writer::BulkWriter;
+use crate::base::clock::Timestamp;
+use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::disposition::Fault;
+use crate::message::envelope::{Identity, SourceNames};
+use crate::sinks::kit::driver;
+
+struct ElasticsearchSink {
+    settings: ElasticsearchSettings,
+    source: Arc<SourceNames>,
+    client: Mutex<Client>,
+    indices: Indices,
+    diverted: Diverted,
+}
+
+impl ElasticsearchSink {
+    /// Connects, and creates the index if all messages have the same.
+    async fn open(
+        settings: &ElasticsearchSettings,
+        source: &Arc<SourceNames>,
+    ) -> Result<Self, Fault> {
+        let sink = Self {
+            settings: settings.clone(),
+            source: Arc::clone(source),
+            client: Mutex::new(cluster::client(settings)?),
+            indices: Indices::default(),
+            diverted: Diverted::default(),
+        };
+        if settings.index.is_fixed() {
+            let name = index_name::pattern(&settings.index);
+            let cluster = sink.cluster()?;
+            let prepared = sink.indices.prepare(&cluster, settings, &name).await;
+            prepared.map_err(|error| error.into_fault(&settings.index, &name))?;
+        } else {
+            sink.probe().await?;
+        }
+        Ok(sink)
+    }
+
+    /// Reads the URL and the credentials again, so that new ones need no restart.
+    fn cluster(&self) -> Result<Cluster, Fault> {
+        let client = self.client.lock().clone();
+        Cluster::new(&self.settings, client)
+    }
+}
+
+impl Sink for ElasticsearchSink {
+    fn name(&self) -> &'static str {
+        "elasticsearch"
+    }
+
+    fn limits(&self) -> SinkLimits {
+        driver::LIMITS
+    }
+
+    fn guarantee(&self) -> Guarantee {
+        Guarantee::EffectivelyOnce
+    }
+
+    fn takes_markers(&self) -> bool {
+        self.settings.has_deletes_by_subject(&self.source.stream)
+    }
+
+    fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
+        Box::pin(async move {
+            match self.cluster() {
+                Ok(cluster) => driver::write(&BulkWriter::new(self, cluster), batch, turn).await,
+                Err(fault) => WriteReport::all(batch, &fault),
+            }
+        })
+    }
+
+    /// Needs no privilege: a 403 shows that the cluster is up and knows the credentials.
+    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            // New certificates need no restart.
+            *self.client.lock() = cluster::client(&self.settings)?;
+            let pattern = index_name::pattern(&self.settings.index);
+            match indices::describe(&self.cluster()?, &pattern).await {
+                Err(error) if !error.is_forbidden() => Err(error.into_cluster_fault()),
+                Ok(_) | Err(_) => Ok(()),
+            }
+        })
+    }
+
+    fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async move {
+            let cluster = self.cluster().ok()?;
+            let found = lookup::has(&cluster, &self.settings, &self.source.stream, identity).await;
+            lookup::unless_unreadable(found).ok()
+        })
+    }
+
+    fn count_remembered(
+        &self,
+        sequences: RangeInclusive<u64>,
+        stored_at: RangeInclusive<Timestamp>,
+    ) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async move {
+            let (cluster, stream) = (self.cluster().ok()?, &self.source.stream);
+            let count = lookup::count(&cluster, &self.settings, stream, sequences, stored_at).await;
+            lookup::unless_unreadable(count).ok()
+        })
+    }
+
+    fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}

@@ -1,0 +1,124 @@
+//! The response to a bulk request. Its status is 200 even if every item has failed.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::document::refusal;
+use super::error::{Blame, RequestError, ServerError};
+use super::{index_name, mapping};
+use crate::disposition::Fault;
+use crate::message::record::Template;
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize)]
+struct Response<'a> {
+    #[serde(borrow)]
+    items: Vec<Action<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Action<'a> {
+    #[serde(borrow, rename = "create", alias = "index")]
+    item: Item<'a>,
+}
+
+/// The result of one document.
+#[derive(Deserialize)]
+pub(super) struct Item<'a> {
+    status: u16,
+    result: Option<&'a str>,
+    failure_store: Option<&'a str>,
+    error: Option<ServerError>,
+}
+
+/// The items, in the order of the request.
+pub(super) fn items(body: &[u8], expected: usize) -> Result<Vec<Item<'_>>, Fault> {
+    match serde_json::from_slice::<Response<'_>>(body) {
+        Ok(Response { items }) if items.len() == expected => {
+            Ok(items.into_iter().map(|action| action.item).collect())
+        }
+        Err(error) if !error.is_eof() => Err(RequestError::OtherServer.into_cluster_fault()),
+        Ok(_) | Err(_) => Err(Fault::transient(
+            "the response lacks the results of some documents",
+        )),
+    }
+}
+
+impl Item<'_> {
+    /// `None`: the index has this document, or a newer one with its `_id`.
+    pub(super) fn fault(self, template: &Template, index: &str, document: &[u8]) -> Option<Fault> {
+        let status = self.status;
+        if self.error.is_none() && (200..300).contains(&status) {
+            return None;
+        }
+        let error = self.error.unwrap_or_default();
+        if error.is("version_conflict_engine_exception") {
+            return None;
+        }
+        let shown = index_name::shown(template, index);
+        let refused = |cause: String| {
+            Fault::Refused(refusal(format!(
+                "index {shown} refuses the document: {cause}"
+            )))
+        };
+        let failed = || format!("index {shown} responds with status {status} ({error})");
+        Some(match error.blame(status) {
+            Blame::Document(cause) => refused(cause),
+            // A dynamic mapping makes two fields of each string.
+            Blame::FieldLimit(limit) if mapping::has_more_fields(document, limit / 2) => refused(
+                format!("it has too many fields for index.mapping.total_fields.limit, {limit}"),
+            ),
+            // Earlier documents have filled the mapping, so this one waits.
+            Blame::FieldLimit(limit) => Fault::sink_down(format!(
+                "index {shown} has reached its limit of {limit} fields; raise \
+                 index.mapping.total_fields.limit, or set \"dynamic\": false in its mapping"
+            )),
+            Blame::Index(cause) => index_name::down(template, index, cause),
+            Blame::Load => Fault::throttled(failed()),
+            Blame::Unclear => Fault::transient(failed()),
+        })
+    }
+}
+
+/// Counts the documents that the cluster confirms without putting them into their index.
+#[derive(Default)]
+pub(super) struct Diverted(Mutex<Totals>);
+
+#[derive(Default)]
+struct Totals {
+    dropped: usize,
+    in_failure_store: usize,
+    warned_at: Option<Instant>,
+}
+
+impl Diverted {
+    pub(super) fn count(&self, items: &[Item<'_>]) {
+        let (mut dropped, mut in_failure_store) = (0, 0);
+        for item in items {
+            dropped += usize::from(item.result == Some("noop"));
+            in_failure_store += usize::from(item.failure_store == Some("used"));
+        }
+        if dropped + in_failure_store == 0 {
+            return;
+        }
+        let mut totals = self.0.lock();
+        totals.dropped += dropped;
+        totals.in_failure_store += in_failure_store;
+        if totals
+            .warned_at
+            .is_none_or(|time| time.elapsed() >= WARNING_INTERVAL)
+        {
+            totals.warned_at = Some(Instant::now());
+            warn!(
+                dropped_by_ingest_pipeline = totals.dropped,
+                in_failure_store = totals.in_failure_store,
+                "since the start, the cluster has confirmed documents that are not in their index; their messages are acknowledged"
+            );
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! `--to elasticsearch://USER@HOST/INDEX`.
+
+use url::Url;
+
+use crate::base::value::Wrong;
+use crate::sinks::{Address, Destination, Shorthand};
+
+const DEFAULT_PORT: u16 = 9200;
+
+pub(super) const SHORTHAND: Shorthand = Shorthand {
+    form: "elasticsearch://USER@HOST/INDEX (elasticsearch+https:// for TLS)",
+    schemes: &[
+        "elasticsearch",
+        "elasticsearch+https",
+        "opensearch",
+        "opensearch+https",
+    ],
+    read,
+};
+
+fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+    let (mut url, index) = url_and_index(address).ok_or_else(|| {
+        Wrong::new(
+            "is not a URL of Elasticsearch or OpenSearch",
+            "write it like elasticsearch://user@host:9200/index, without a query; in a password, \
+             write / as %2F, ? as %3F and # as %23",
+        )
+    })?;
+    let identity = format!(
+        "{}:{}\n{index}",
+        url.host_str().unwrap_or_default(),
+        url.port_or_known_default().unwrap_or_default(),
+    );
+    let destination = Destination::new(identity)
+        .with("url", url.as_str())
+        .with("index", index);
+    if url.password().is_some() && url.set_password(None).is_ok() {
+        return Ok(destination.with_password_in("ELASTICSEARCH_PASSWORD", url.into()));
+    }
+    Ok(destination)
+}
+
+/// The index is taken as it is written, since a template is no valid path of a URL.
+fn url_and_index(address: &Address<'_>) -> Option<(Url, String)> {
+    let rest = address.rest();
+    let (authority, index) = rest.split_once('/').unwrap_or((rest, ""));
+    let index = index.trim_end_matches('/');
+    if index.contains(['/', '@']) || rest.contains(['?', '#']) {
+        return None;
+    }
+    let (scheme, _) = address.text.split_once(':')?;
+    // This scheme has no default port, so that a written 80 or 443 is not lost.
+    let port = Url::parse(&format!("{scheme}://{authority}")).ok()?.port();
+    let scheme = if scheme.ends_with("+https") {
+        "https"
+    } else {
+        "http"
+    };
+    let mut url = Url::parse(&format!("{scheme}://{authority}")).ok()?;
+    url.set_port(port.or(Some(DEFAULT_PORT))).ok()?;
+    let index = match index {
+        "" => address.table.to_lowercase(),
+        index => index.to_owned(),
+    };
+    Some((url, index))
+}
