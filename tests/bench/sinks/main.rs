@@ -19,6 +19,7 @@
     reason = "answers of the server are read by field name"
 )]
 
+mod elasticsearch;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -99,6 +100,9 @@ fn main() {
         }
         if is_wanted("sqlite") {
             sqlite::compare(&options).await;
+        }
+        if is_wanted("elasticsearch") {
+            elasticsearch::compare(&options).await;
         }
         if is_wanted("http") {
             http::compare(&options).await;

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::harness::{Client, Daemon, Ran, Rig, SOON, Settings};
 
 /// Runs a command of jetsink with these settings.
-async fn jetsink(settings: &Settings, words: &[&str]) -> Ran {
+pub(crate) async fn jetsink(settings: &Settings, words: &[&str]) -> Ran {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     fs::write(file.path(), settings.text()).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));
@@ -32,7 +32,7 @@ async fn jetsink(settings: &Settings, words: &[&str]) -> Ran {
 }
 
 /// The JSON report of an audit. Its exit code must agree with it.
-async fn audit(settings: &Settings, flags: &[&str]) -> Value {
+pub(crate) async fn audit(settings: &Settings, flags: &[&str]) -> Value {
     let ran = jetsink(settings, &[&["audit", "--format", "json"], flags].concat()).await;
     let report: Value = serde_json::from_slice(&ran.out).unwrap_or_else(|_| panic!("{}", ran.err));
     let code = i32::from(report["clean"] == false);
@@ -41,13 +41,13 @@ async fn audit(settings: &Settings, flags: &[&str]) -> Value {
 }
 
 /// The counts of a report that are not 0.
-fn counts(report: &Value) -> Value {
+pub(crate) fn counts(report: &Value) -> Value {
     let counts = report["counts"].as_object().unwrap().clone();
     Value::Object(counts.into_iter().filter(|(_, count)| count != 0).collect())
 }
 
 /// Checks that exactly these sequences are missing, repairs them, and audits everything again.
-async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> Value {
+pub(crate) async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> Value {
     let report = audit(settings, &[]).await;
     assert_eq!(report["missing"], json!(missing), "{report}");
     assert_eq!(report["clean"], false);

@@ -4,7 +4,7 @@ mod commands;
 mod dead_letters;
 mod kills;
 mod reload;
-mod sinks;
+pub(crate) mod sinks;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -201,6 +201,17 @@ async fn clickhouse_has_only_envelopes() {
     bench.assert_opens("clickhouse", rows.join("\n")).await;
 }
 
+/// A part of the test that starts OpenSearch.
+pub(crate) async fn elasticsearch_has_only_envelopes(api: &crate::sinks::elasticsearch::api::Api) {
+    let bench = Bench::start().await;
+    let keys = format!("url = {:?}, index = 'encrypted'", api.url);
+    let sink = format!("sink = {{ type = 'elasticsearch', elasticsearch = {{ {keys} }} }}");
+    bench.run("elasticsearch", &sink).await;
+    let documents = api.documents("encrypted").await;
+    let lines: Vec<_> = documents.values().map(ToString::to_string).collect();
+    bench.assert_opens("elasticsearch", lines.join("\n")).await;
+}
+
 #[tokio::test]
 async fn parquet_has_only_envelopes() {
     if !Bucket::is_installed() {

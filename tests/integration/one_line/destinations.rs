@@ -85,6 +85,13 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
             ],
         ),
         (
+            "elasticsearch-a9b231cccfc3",
+            &[
+                "elasticsearch://a:hunter2@db/orders",
+                "opensearch+https://db:9200",
+            ],
+        ),
+        (
             "object_store-48c34696bbb3",
             &["s3://events/orders", "s3://events/orders/"],
         ),

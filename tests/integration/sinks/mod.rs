@@ -2,6 +2,7 @@
 
 pub(crate) mod clickhouse;
 mod databases;
+pub(crate) mod elasticsearch;
 mod file;
 pub(crate) mod http;
 pub(crate) mod mqtt;

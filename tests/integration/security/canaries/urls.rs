@@ -24,6 +24,10 @@ fn urls(address: &str) -> Vec<(&'static str, String)> {
             format!("http://{address}/?user=me@shop&password=x@CANARY"),
         ),
         (
+            "elasticsearch",
+            format!("http://CANARY:CANARY@{address}/CANARY"),
+        ),
+        (
             "postgres",
             format!("postgres://{address}/app?user=me@shop&password=CANARY"),
         ),
@@ -44,6 +48,7 @@ fn settings(rig: &Rig, sink: &str, url: &str) -> Settings {
         .set("logging.filter", "trace");
     let keys = match sink {
         "clickhouse" | "postgres" => vec![("url", url), ("table", "t")],
+        "elasticsearch" => vec![("url", url), ("index", "i")],
         "object_store" => vec![
             ("url", "s3://events"),
             ("endpoint", url),

@@ -1,6 +1,7 @@
 //! What every sink on a network must survive. A test for a new sink implements [`Destination`] and calls [`run`].
 
 mod clickhouse;
+pub(super) mod elasticsearch;
 mod http;
 mod mqtt;
 mod nats;
