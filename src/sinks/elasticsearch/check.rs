@@ -112,9 +112,10 @@ fn unsynced(settings: &ElasticsearchSettings, index: &Member) -> Option<Finding>
 
 fn dynamic(settings: &ElasticsearchSettings, index: &Member, mapping: &Mapping) -> Option<Finding> {
     let name = index_name::shown(&settings.index, &index.name);
-    let is_exposed = mapping.is_dynamic(settings.record)
-        && mapping.additions(settings).is_none()
-        && settings.max_fields.is_none();
+    let is_behind_alias = settings.index.is_fixed() && settings.index.prefix() != index.name;
+    let gets_our_mapping = !is_behind_alias && mapping.additions(settings).is_some();
+    let is_exposed =
+        mapping.is_dynamic(settings.record) && !gets_our_mapping && settings.max_fields.is_none();
     is_exposed.then(|| {
         Finding::warning(
             Code::SinkIndex,

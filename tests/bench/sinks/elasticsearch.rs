@@ -21,12 +21,6 @@ pub(crate) async fn compare(options: &Options) {
     let (sink, batches) = open(&settings("sink")).await;
     // This gives the index of the bare loop the same mapping.
     open(&settings("bare")).await;
-    let post = async |batch: &[Envelope]| {
-        let request = client.post(format!("{url}/bare/_bulk?filter_path=errors"));
-        let request = request.header("Content-Type", "application/x-ndjson");
-        let response = request.body(bulk(batch)).send().await.unwrap();
-        assert_eq!(response.text().await.unwrap(), r#"{"errors":false}"#);
-    };
     let mut rates = Rates::default();
     // The first round warms the JVM up.
     for round in 0..=options.rounds {
@@ -34,7 +28,7 @@ pub(crate) async fn compare(options: &Options) {
         let messages: Vec<_> = sequences.clone().map(message_of).collect();
         let began = Instant::now();
         stream::iter(messages.chunks(batches.size))
-            .for_each_concurrent(IN_FLIGHT, &post)
+            .for_each_concurrent(IN_FLIGHT, |batch| post(&client, &url, batch))
             .await;
         let bare = per_second(options.messages, began.elapsed());
         drop(messages);
@@ -50,6 +44,13 @@ pub(crate) async fn compare(options: &Options) {
         "{:<20} {peak:>10} MiB at the peak, with the messages of a round",
         ""
     );
+}
+
+async fn post(client: &reqwest::Client, url: &str, batch: &[Envelope]) {
+    let request = client.post(format!("{url}/bare/_bulk?filter_path=errors"));
+    let request = request.header("Content-Type", "application/x-ndjson");
+    let response = request.body(bulk(batch)).send().await.unwrap();
+    assert_eq!(response.text().await.unwrap(), r#"{"errors":false}"#);
 }
 
 fn bulk(batch: &[Envelope]) -> String {

@@ -35,10 +35,9 @@ fn redriven(original: &Envelope, sequence: u64) -> Envelope {
         sequence: original.stream_sequence,
         stored_at: original.stored_at,
     };
-    copy.headers
-        .append("Nats-Msg-Id", "jetsink.redrive.1".into());
+    copy.headers.append("Nats-Msg-Id", "jetsink.redrive.1");
     for (name, value) in origin.lines() {
-        copy.headers.append(name, value.into());
+        copy.headers.append(name, value);
     }
     copy
 }
