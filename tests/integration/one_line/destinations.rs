@@ -55,7 +55,7 @@ async fn sqlite_and_a_stream_get_every_message() {
 #[tokio::test]
 async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
     let shell = Shell::new(ServerKind::New).await;
-    let names: [(&str, &[&str]); 11] = [
+    let names: [(&str, &[&str]); 12] = [
         ("stdout-c534b20d69ab", &["-"]),
         (
             "file-ccbf4ec596dc",
