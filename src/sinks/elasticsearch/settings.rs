@@ -138,7 +138,8 @@ impl ElasticsearchSettings {
             return checks.missing("index", "write the name of the index or data stream");
         }
         if let Err(error) = index_name::validate_template(&self.index) {
-            let remedy = "write it like \"orders\" or \"orders-{tokens[1]}-{timestamp:%Y.%m}\"";
+            let example = "write it like \"orders\" or \"orders-{tokens[1]}-{timestamp:%Y.%m}\"";
+            let remedy = self.index.warning().unwrap_or(example);
             checks.refuse("index", error.to_string(), remedy);
         }
         let key = checks.path_of("index");
