@@ -20,6 +20,7 @@
 )]
 
 mod exec;
+mod elasticsearch;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -103,6 +104,9 @@ fn main() {
         }
         if is_wanted("sqlite") {
             sqlite::compare(&options).await;
+        }
+        if is_wanted("elasticsearch") {
+            elasticsearch::compare(&options).await;
         }
         if is_wanted("http") {
             http::compare(&options).await;

@@ -3,6 +3,7 @@
 pub(crate) mod clickhouse;
 mod databases;
 pub(crate) mod exec;
+pub(crate) mod elasticsearch;
 mod file;
 pub(crate) mod http;
 pub(crate) mod mqtt;
