@@ -6,6 +6,7 @@
 #                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint
+#                                  mariadb mysqld
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -17,6 +18,8 @@
 # nginx             Debian's web server, the same way
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
 # pgbouncer         a pooler for PostgreSQL, the same way
+# mariadb           Debian's database server, the same way
+# mysqld            MySQL 9.6.0, from conda-forge; the tests use it instead of MariaDB with JETSINK_MYSQL=mysql
 # clickhouse        its engine (530 MB), from the Python package chdb-core, pinned by hash; target/tools/clickhouse runs a
 #                   Python program that uses it
 # versitygw         an S3 server on a folder, built with go
@@ -236,6 +239,23 @@ export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/us
 exec pgbouncer "$@"
 RUN
     say "pgbouncer: $("$tools/pgbouncer" --version | head -n 1)"
+}
+
+# The script takes the arguments of MySQL's mysqld. `--initialize-insecure` must come first. It
+# creates only the system tables: mariadb-install-db needs more packages, and takes seconds.
+bring_mariadb() {
+    bring_server mariadb mariadb-server-core <<'RUN'
+export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)"
+[ -x "$files/sbin/mariadbd" ] || files=/usr
+[ "$1" = --no-defaults ] && shift
+[ "$1" = --initialize-insecure ] || exec "$files/sbin/mariadbd" --no-defaults --basedir="$files" "$@"
+shift
+{
+    printf '%s;\n' 'CREATE DATABASE mysql' 'USE mysql' 'SET @auth_root_socket = NULL'
+    cat "$files"/share/m*/m*_system_tables.sql "$files"/share/m*/m*_system_tables_data.sql
+} | "$files/sbin/mariadbd" --no-defaults --basedir="$files" --bootstrap "$@"
+RUN
+    say "mariadb: $("$tools/mariadb" --version)"
 }
 
 bring_clickhouse() {
@@ -503,6 +523,8 @@ bring() {
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
+        mariadb) [ -x "$tools/$1" ] || bring_mariadb ;;
+        mysqld) [ -x "$tools/$1" ] || bring_from_conda mysqld mysql-server 9.6.0 ;;
         versitygw) [ -x "$tools/$1" ] || bring_versitygw ;;
         moto) [ -x "$tools/$1" ] || bring_moto ;;
         azurite) [ -x "$tools/$1" ] || bring_azurite ;;
@@ -528,7 +550,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer mariadb clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 for tool in "$@"; do
     bring "$tool"
 done

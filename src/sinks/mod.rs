@@ -19,6 +19,8 @@ pub mod http;
 pub mod kit;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
@@ -56,6 +58,8 @@ registry::sinks! {
     http: http::HttpSettings,
     #[cfg(feature = "mqtt")]
     mqtt: mqtt::MqttSettings,
+    #[cfg(feature = "mysql")]
+    mysql: mysql::MysqlSettings,
     nats: nats::NatsSettings,
     #[cfg(feature = "object_store")]
     object_store: object_store::ObjectStoreSettings,

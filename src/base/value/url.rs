@@ -11,6 +11,8 @@ use crate::base::secret::REDACTED;
 
 /// The schemes whose path is a folder of a bucket.
 const BUCKETS: [&str; 3] = ["s3", "gs", "az"];
+/// The schemes whose path is the name of a database. PostgreSQL's URLs have their own parser.
+const DATABASES: [&str; 2] = ["mysql", "mariadb"];
 
 /// A URL. `Display`, `Debug` and `Serialize` show only its scheme, host and port, and a database or the folder of a bucket.
 /// `[redacted]` stands for each other part.
@@ -64,7 +66,9 @@ impl<'url> Shown<'url> {
         {
             return None;
         }
-        let path = if BUCKETS.contains(&url.scheme()) {
+        let is_in_name = |sign: char| sign.is_ascii_alphanumeric() || "/_-".contains(sign);
+        let is_database = DATABASES.contains(&url.scheme()) && url.path().chars().all(is_in_name);
+        let path = if is_database || BUCKETS.contains(&url.scheme()) {
             // The sink takes the folder as it is written, without percent-decoding.
             text.split(['?', '#'])
                 .next()?
@@ -221,6 +225,8 @@ mod tests {
                 "postgres://db/app&password=hunter2",
                 "postgres://db/[redacted]",
             ),
+            ("mysql://me:hunter2@db/app", "mysql://[redacted]@db/app"),
+            ("mysql://db/app&password=hunter2", "mysql://db/[redacted]"),
             ("s3://events/größe/dt=1", "s3://events/größe/dt=1"),
             ("az://events?sig=hunter2", "az://events?[redacted]"),
         ]);
@@ -248,6 +254,7 @@ mod tests {
                 format!("postgres://me:{secret}@db.example/app"),
                 format!("postgres://me@db.example/app?password={secret}"),
                 format!("postgres://db.example/app?password={secret}"),
+                format!("mysql://me:{secret}@db.example/app"),
                 format!("https://me:{secret}@a.example/"),
                 format!("https://a.example/{secret}"),
                 format!("https://a.example?{secret}"),

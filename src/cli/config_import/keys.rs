@@ -1,7 +1,8 @@
 //! The keys of nats-sinks 0.4.3, and what jetsink has for each.
 
 use super::translate::Here::{
-    self, Always, Is, List, Named, Never, OneOf, Secret, Servers, Tables, Templates, Text, Url,
+    self, Always, Combined, Is, List, Named, Never, OneOf, Secret, Servers, Tables, Templates,
+    Text, Url,
 };
 
 /// Sections that have no effect there until `enabled` is true, with the settings that have no effect here.
@@ -51,6 +52,7 @@ pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
     ("sink.http", "body_format", "envelope"),
     // nats-sinks has no such key: it always sends one message after the other.
     ("sink.http", "order", "stream"),
+    ("sink.mysql", "table", "NATS_SINK_EVENTS"),
     ("sink.s3", "compression", "none"),
     ("sink.s3", "object_format", "envelope"),
 ];
@@ -74,6 +76,7 @@ pub(super) const NO_EFFECT: &str = "
     sink.file.mode sink.file.compression_level sink.file.fsync
     sink.http.allow_http_for_local_testing sink.http.user_agent sink.http.max_response_bytes
     sink.http.include_custody sink.http.idempotency.enabled sink.http.idempotency.required sink.http.retry
+    sink.mysql.connection_timeout sink.mysql.pool_name sink.mysql.pool_size
     sink.s3.allow_http_for_local_testing sink.s3.profile_name sink.s3.durability sink.s3.request_timeout_seconds
     sink.s3.max_retries sink.s3.retry_backoff_ms sink.s3.retry_max_backoff_ms sink.s3.retry_backoff_mode
     sink.s3.retry_backoff_multiplier sink.s3.retry_jitter";
@@ -90,7 +93,8 @@ const NO_WEBSOCKET_HEADERS: &str =
 const NO_PROFILES: &str =
     "jetsink checks no profiles; allowed_mission_metadata_keys of a rule limits the keys";
 const FULL_RECORD: &str = "the endpoint would get what this key withholds, since a full record has it; set sink.http.record = \"payload\"";
-const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, SQLite and ClickHouse";
+const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, MySQL, SQLite and ClickHouse";
+const NEWEST_WINS: &str = "with key, the newest message replaces all columns of its row";
 const OVER_HTTP: &str = "add a [sink]: its http sink can send to a service that passes messages on";
 
 /// In a list of tables, the names of jetsink are those within the table. A key can have two lines.
@@ -333,7 +337,6 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("sinks", Never(ONE_SINK_EACH)),
     ("plugins", Never("see docs/guides/writing-a-sink.md")),
     ("sink.fanout", Never(ONE_SINK_EACH)),
-    ("sink.mysql", Never(DATABASES)),
     ("sink.oracle", Never(DATABASES)),
     ("sink.oracle_nosql", Never(DATABASES)),
     ("sink.coherence", Never(OVER_HTTP)),
@@ -459,6 +462,44 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         "sink.http.idempotency.strategy",
         Always("idempotency_key", "add a header to sink.http.headers"),
     ),
+    ("sink.mysql.type", Named("sink.type", &[])),
+    ("sink.mysql.url", Combined("sink.mysql.url")),
+    ("sink.mysql.columns", Combined("sink.mysql.columns")),
+    ("sink.mysql.key", Combined("sink.mysql.key")),
+    (
+        "sink.mysql.password",
+        Secret("sink.mysql.password_file", "mysql-password"),
+    ),
+    ("sink.mysql.password_env", Is("sink.mysql.password_env")),
+    ("sink.mysql.ssl_ca", Is("sink.mysql.ca_file")),
+    ("sink.mysql.ssl_cert", Is("sink.mysql.certificate_file")),
+    ("sink.mysql.ssl_key", Is("sink.mysql.key_file")),
+    (
+        "sink.mysql.ssl_verify_identity",
+        Always(
+            "true",
+            "jetsink checks the CA and the host name, or with ssl-mode=REQUIRED in the URL neither",
+        ),
+    ),
+    ("sink.mysql.table", Is("sink.mysql.table")),
+    (
+        "sink.mysql.table",
+        Never(
+            "jetsink fills neither METADATA_JSON nor the columns …_EPOCH_NS, and an existing table needs an ALTER TABLE: see docs/guides/from-nats-sinks.md#mysql",
+        ),
+    ),
+    (
+        "sink.mysql.table_routes",
+        Never(
+            "every message would go into one table: set sink.mysql.tables, or run a pipeline for each route; see docs/guides/from-nats-sinks.md#mysql",
+        ),
+    ),
+    ("sink.mysql.mode", Always("upsert", NEWEST_WINS)),
+    (
+        "sink.mysql.upsert_update_columns",
+        Always("null", NEWEST_WINS),
+    ),
+    ("sink.mysql.payload_mode", Is("sink.mysql.payload_mode")),
     (
         "sink.s3.type",
         Named("sink.type", &[("s3", "object_store")]),

@@ -3,6 +3,7 @@
 //! Exit codes: 0 = everything is translated; 1 = something is left out; 65 = the file cannot be read; 78 = the result needs a value
 //! that only the operator knows.
 
+mod database;
 mod encryption;
 mod fanout;
 mod keys;

@@ -332,6 +332,7 @@ fn each_key_leads_to_a_setting() {
     let schema = config::schema();
     for (theirs, here) in KEYS.iter().filter(|(theirs, _)| !theirs.contains("[]")) {
         let (Here::Is(own)
+        | Here::Combined(own)
         | Here::Named(own, _)
         | Here::List(own)
         | Here::Tables(own)

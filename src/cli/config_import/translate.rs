@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::database;
 use super::encryption::Rules;
 use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
 use super::protections::{fill_emptied_rules, settle_required_encryption};
@@ -17,6 +18,8 @@ type Table = Map<String, Value>;
 pub(super) enum Here {
     /// This key.
     Is(&'static str),
+    /// This key, for a value that has jetsink's form already.
+    Combined(&'static str),
     /// This key, with other names for some values.
     Named(&'static str, &'static [(&'static str, &'static str)]),
     /// This key. Null means "none", and not "not set".
@@ -69,6 +72,9 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
     effective.remove("encryption");
     if let Some(Value::Object(sink)) = effective.get_mut("sink") {
         combine_keys(sink);
+        if translator.sink == "mysql" {
+            database::combine_keys(sink);
+        }
     }
     translator.table("", &effective, &mut settings);
     if !encryption.tables.is_empty() {
@@ -256,7 +262,7 @@ impl Translator {
                     url.replace('{', "%7B").replace('}', "%7D").into(),
                 );
             }
-            (Here::Url(own, _), _) => insert(ours, own, value.clone()),
+            (Here::Url(own, _) | Here::Combined(own), _) => insert(ours, own, value.clone()),
             (Here::Servers, _) => self.servers(key, value, ours),
             (Here::Secret(own, file), _) => self.secret(own, file, key, ours),
             (Here::Always(same, _), _) if *value == json(same) => {}

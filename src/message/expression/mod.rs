@@ -6,7 +6,12 @@
 //! [`Failure`] names only the kind of an error. A bare field path never reaches `cel`.
 
 #![cfg_attr(
-    not(any(feature = "clickhouse", feature = "postgres", feature = "sqlite")),
+    not(any(
+        feature = "clickhouse",
+        feature = "mysql",
+        feature = "postgres",
+        feature = "sqlite"
+    )),
     expect(
         dead_code,
         unused_imports,

@@ -8,8 +8,8 @@ use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, ITEM_INDEX, Layout, Missing, Repertoire, Replacement, Table, TableColumn, TextRules,
-    list, literal, qualified, quoted,
+    Dialect, ITEM_INDEX, Layout, Missing, Repertoire, Replacement, Syntax, Table, TableColumn,
+    TextRules, list, literal, qualified, quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
@@ -281,5 +281,6 @@ pub(super) fn dialect<'a>(more_columns: &'a str, ending: &'a str) -> Dialect<'a>
         can_change_types: true,
         is_case_sensitive: true,
         replacement: Replacement::OnMerge,
+        syntax: Syntax::STANDARD,
     }
 }

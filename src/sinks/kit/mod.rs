@@ -13,12 +13,18 @@
 pub(super) mod disk;
 pub(super) mod driver;
 pub(super) mod ndjson;
-#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "sqlite"
+))]
 pub mod table;
 #[cfg(any(
     feature = "clickhouse",
     feature = "http",
     feature = "mqtt",
+    feature = "mysql",
     feature = "object_store",
     feature = "otlp",
     feature = "postgres"
@@ -28,6 +34,7 @@ pub mod tls;
     feature = "clickhouse",
     feature = "http",
     feature = "mqtt",
+    feature = "mysql",
     feature = "object_store",
     feature = "postgres"
 ))]

@@ -5,8 +5,8 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use super::types::{column_type, sql_type};
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, Layout, Missing, Repertoire, Replacement, Table, TableColumn, TextRules, literal,
-    nullable_warning, qualified, quoted,
+    Dialect, Layout, Missing, Repertoire, Replacement, Syntax, Table, TableColumn, TextRules,
+    literal, nullable_warning, qualified, quoted,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -26,6 +26,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: true,
     is_case_sensitive: true,
     replacement: Replacement::Immediate,
+    syntax: Syntax::STANDARD,
 };
 
 /// The table, and what the user may do with it.

@@ -18,7 +18,7 @@ use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::table::{
-    Dialect, Layout, Repertoire, Replacement, Table, TableReader, TableSettings, TableSink,
+    Dialect, Layout, Repertoire, Replacement, Syntax, Table, TableReader, TableSettings, TableSink,
     TextRules, check_tables, nullable_warning, quoted,
 };
 use crate::sinks::{
@@ -49,6 +49,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: false,
     is_case_sensitive: false,
     replacement: Replacement::Immediate,
+    syntax: Syntax::STANDARD,
 };
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.

@@ -161,9 +161,12 @@ impl Dialect<'_> {
             .into_iter()
             .map(|column| format!("{} DESC", quoted(column)));
         let newest_first = newest_first.collect::<Vec<_>>().join(", ");
-        let oldest_kept = format!(
+        let mut oldest_kept = format!(
             "SELECT {version} - {KEPT_SEQUENCES} FROM {name} WHERE {deleted} = '1' ORDER BY {newest_first} LIMIT 1"
         );
+        if self.syntax.deletes_need_derived_table {
+            oldest_kept = format!("SELECT * FROM ({oldest_kept}) AS oldest_kept");
+        }
         [
             advice(
                 format!("a deleted key stays in table {name} as a row with {DELETED} set"),

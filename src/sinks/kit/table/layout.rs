@@ -302,6 +302,11 @@ impl Layout {
         }
     }
 
+    /// How many of the [unique](Self::unique) columns can hold long values.
+    pub(in crate::sinks) fn long_key_columns(&self) -> usize {
+        self.key.len().max(1)
+    }
+
     /// The columns that say which of two messages is newer, for tables with a `key`.
     pub(in crate::sinks) fn version(&self) -> Vec<&str> {
         [Source::StreamCreated, Source::StreamSequence]

@@ -2,7 +2,12 @@
 //! `Database` (docs/guides/tables.md).
 
 #![cfg_attr(
-    not(all(feature = "clickhouse", feature = "postgres", feature = "sqlite")),
+    not(all(
+        feature = "clickhouse",
+        feature = "mysql",
+        feature = "postgres",
+        feature = "sqlite"
+    )),
     allow(dead_code, unused_imports, reason = "each database uses a part")
 )]
 
@@ -39,7 +44,8 @@ pub(in crate::sinks) use routing::check_tables;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use sink::{Database, TableSink};
 pub(in crate::sinks) use sql::{
-    Dialect, Missing, Table, TableColumn, list, literal, nullable_warning, qualified, quoted,
+    Dialect, Missing, Syntax, Table, TableColumn, list, literal, nullable_warning, qualified,
+    quoted,
 };
 
 use crate::base::reason::ReasonCode;

@@ -22,6 +22,9 @@ pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
 
 /// Runs queries without changing the database.
 pub(in crate::sinks) trait Select: Send + Sync {
+    /// The type of `CAST` for an integer of 64 bits.
+    const INTEGER: &'static str = "bigint";
+
     /// As [`Database::microseconds`](super::Database::microseconds).
     fn microseconds(time: &str) -> String;
 
@@ -82,7 +85,7 @@ impl<D: Select> TableReader<D> {
         );
         let rows = format!("FROM {table} WHERE {of_stream}");
         let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
-        let select = format!("SELECT CAST({sequence} AS bigint)");
+        let select = format!("SELECT CAST({sequence} AS {})", D::INTEGER);
         if let Some(created) = self.column(&Source::StreamCreated) {
             let is_current = is_of_present_stream(&D::microseconds(&created), &rows, scope);
             return format!("{select}, NULL, 1, 1 {in_scope} AND {is_current}");

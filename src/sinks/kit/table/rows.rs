@@ -111,7 +111,7 @@ impl Rows {
     }
 
     /// The refusal of a row as that of its message: with `rows` it names the item.
-    pub(super) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
+    pub(in crate::sinks) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
         if self.has_items {
             refusal.detail = format!("item {}: {}", self.item_of(row), refusal.detail);
         }

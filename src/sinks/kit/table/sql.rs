@@ -34,6 +34,30 @@ pub(in crate::sinks) struct Dialect<'a> {
     /// Whether the case of a quoted name matters.
     pub(in crate::sinks) is_case_sensitive: bool,
     pub(in crate::sinks) replacement: Replacement,
+    pub(in crate::sinks) syntax: Syntax,
+}
+
+/// Where a database departs from the SQL that most share.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sinks) struct Syntax {
+    /// The type for a column without a declared one.
+    pub(in crate::sinks) text: &'static str,
+    /// The type for a column of the unique index, from its usual type. The second argument says how
+    /// many columns of the index can be long.
+    pub(in crate::sinks) key_type: fn(String, usize) -> String,
+    /// The database finds a name for a new index, and can refuse a long one.
+    pub(in crate::sinks) names_indexes: bool,
+    /// A `DELETE` can read its table only through a derived table.
+    pub(in crate::sinks) deletes_need_derived_table: bool,
+}
+
+impl Syntax {
+    pub(in crate::sinks) const STANDARD: Self = Self {
+        text: "text",
+        key_type: |usual, _| usual,
+        names_indexes: false,
+        deletes_need_derived_table: false,
+    };
 }
 
 /// A table as it is.
@@ -184,7 +208,7 @@ impl Dialect<'_> {
             .iter()
             .filter(|column| table.type_of(&column.name).is_none());
         let absent: Vec<_> = absent
-            .map(|column| (column.name.as_str(), self.type_for(column, true)))
+            .map(|column| (column.name.as_str(), self.new_type(column, layout, true)))
             .collect();
         if let Some(unfit) = self
             .unfit(name, table, layout)
@@ -201,7 +225,7 @@ impl Dialect<'_> {
             .collect();
         let has_index = table.index_for(layout).is_some();
         if !has_index {
-            match create_index(name, table, layout) {
+            match create_index(name, table, layout, self.syntax) {
                 Ok(statement) => sql.push(statement),
                 Err(impossible) => return Some(impossible),
             }
@@ -319,7 +343,7 @@ impl Dialect<'_> {
                 None => {
                     let is_required =
                         is_needed || (column.options.required && !layout.delete_clears(column));
-                    (self.type_for(column, !is_required), is_required)
+                    (self.new_type(column, layout, !is_required), is_required)
                 }
             };
             let null = if is_required { " NOT NULL" } else { "" };
@@ -335,14 +359,24 @@ impl Dialect<'_> {
         format!("CREATE TABLE {name} ({columns}{more_columns}, PRIMARY KEY ({key})){ending};")
     }
 
-    /// The type of a new column.
+    /// The type of a new column, which suits the unique index if it belongs to it.
+    fn new_type(&self, column: &Column, layout: &Layout, nullable: bool) -> String {
+        let usual = self.type_for(column, nullable);
+        if layout.unique().contains(&column.name.as_str()) {
+            (self.syntax.key_type)(usual, layout.long_key_columns())
+        } else {
+            usual
+        }
+    }
+
+    /// The usual type of a column.
     pub(super) fn type_for(&self, column: &Column, nullable: bool) -> String {
         match (&column.source, column.options.declared_type()) {
             (Source::StreamSequence | Source::ItemIndex, _) => self.number.to_owned(),
             (Source::Deleted, _) => (self.sql_type)(&DataType::Boolean, false),
             (Source::Timestamp | Source::StreamCreated, _) => self.time.to_owned(),
             (Source::Stream, _) | (Source::Other(_) | Source::Computed(_), None) => {
-                "text".to_owned()
+                self.syntax.text.to_owned()
             }
             (Source::Headers | Source::Payload, None) => self.json.to_owned(),
             (_, Some(declared)) => (self.sql_type)(&declared, nullable),
@@ -417,7 +451,12 @@ fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
 }
 
 /// The SQL that creates the unique index, or why the table cannot have it.
-fn create_index(name: &str, table: &Table, layout: &Layout) -> Result<String, Missing> {
+fn create_index(
+    name: &str,
+    table: &Table,
+    layout: &Layout,
+    syntax: Syntax,
+) -> Result<String, Missing> {
     let mut columns = layout.unique();
     for column in &table.partitioned_by {
         if columns.contains(&column.as_str()) {
@@ -444,6 +483,12 @@ fn create_index(name: &str, table: &Table, layout: &Layout) -> Result<String, Mi
             });
         }
         columns.push(column);
+    }
+    if syntax.names_indexes {
+        return Ok(format!(
+            "ALTER TABLE {name} ADD UNIQUE ({});",
+            list(columns)
+        ));
     }
     let unqualified = name.rsplit('.').next().unwrap_or(name).trim_matches('"');
     let index = quoted(&format!("{unqualified}_{}", layout.unique().join("_")));

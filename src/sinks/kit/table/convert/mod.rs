@@ -132,6 +132,25 @@ impl Converter {
         }
         Ok(())
     }
+
+    /// The type of the values in each column, in the order of the layout.
+    pub(in crate::sinks) fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
+        self.columns.iter().map(|column| &column.target)
+    }
+}
+
+impl Field<'_> {
+    /// Whether this is a number that a decimal with this scale holds only rounded.
+    pub(in crate::sinks) fn exceeds_scale(self, scale: u8) -> bool {
+        let text = match self {
+            Self::Missing => "",
+            Self::Text(text) | Self::String(text) | Self::Json(text) => text,
+            Self::Body { bytes, .. } => std::str::from_utf8(bytes).unwrap_or_default(),
+        };
+        let number = Number::parse(text.trim_ascii().trim_matches('"'));
+        let rounded = number.and_then(|number| number.shifted(scale.into()).ok());
+        rounded.is_some_and(|rounded| !rounded.is_exact)
+    }
 }
 
 /// The type of the values in a column: that of the database, unless the configuration declares a

@@ -23,7 +23,7 @@ pub(super) struct Number<'a> {
 pub(super) struct Rounded {
     /// The digits, with a minus sign if it is below zero.
     pub(super) integer: String,
-    is_exact: bool,
+    pub(super) is_exact: bool,
 }
 
 impl<'a> Number<'a> {

@@ -1,0 +1,161 @@
+//! Opens a connection that behaves the same whatever the defaults of the server are.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use mysql_async::prelude::Queryable as _;
+use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
+use tokio::time::timeout;
+
+use super::dialect::Flavor;
+use super::faults::{UNSUPPORTED_AUTHENTICATION, why_unusable};
+use super::server::Server;
+use super::{MysqlSettings, tls};
+use crate::base::error::chain;
+use crate::disposition::Fault;
+use crate::sinks::kit::url::UrlSettings as _;
+
+/// For everything from the name of the host to the settings of the session.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection that has been silent for so long is tested.
+const KEEPALIVE: Duration = Duration::from_secs(15);
+/// The first MySQL with row aliases in `INSERT`.
+const OLDEST_MYSQL: [u32; 3] = [8, 0, 19];
+
+/// `ANSI_QUOTES` lets the server read the SQL that all databases share. The other modes make it refuse
+/// values that it would change. Waits for locks are short, since all other messages wait meanwhile.
+const SET_UP: &str = "SET NAMES utf8mb4; SET SESSION \
+    sql_mode = 'ANSI_QUOTES,STRICT_ALL_TABLES,NO_ZERO_DATE,NO_ZERO_IN_DATE,ERROR_FOR_DIVISION_BY_ZERO,\
+    NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', \
+    time_zone = '+00:00', lc_messages = 'en_US', autocommit = 1, unique_checks = 1, \
+    sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
+    lock_wait_timeout = 2, innodb_lock_wait_timeout = 2; \
+    SELECT VERSION(), CURRENT_USER(), @@max_allowed_packet, @@innodb_flush_log_at_trx_commit";
+
+/// A row as text. `None` is NULL.
+pub(super) type TextRow = Vec<Option<String>>;
+
+/// A connection, and what the server has said about itself.
+pub(super) struct Connection {
+    pub(super) client: Conn,
+    pub(super) flavor: Flavor,
+    /// `user@host`, as `GRANT` needs it.
+    pub(super) account: String,
+    /// `max_allowed_packet`. Far above it the server closes the connection without an error.
+    pub(super) max_packet: usize,
+    /// A commit waits for the disk.
+    pub(super) is_durable: bool,
+}
+
+impl Connection {
+    /// Connects, without reading the table.
+    pub(super) async fn open(settings: &MysqlSettings) -> Result<Self, Fault> {
+        let url = settings.current_url().map_err(Fault::sink_down)?;
+        let down = |cause: String| Fault::sink_down(format!("cannot use {url}: {cause}"));
+        let server =
+            Server::parse(url.expose(), &settings.tls).map_err(|wrong| down(wrong.what))?;
+        let options = options(settings, server).map_err(down)?;
+        let connect = async {
+            let mut client = Conn::new(options).await?;
+            let facts = query(&mut client, SET_UP).await?.pop();
+            Ok((client, facts.unwrap_or_default()))
+        };
+        // The library panics if the server asks for MariaDB's ed25519 or PARSEC.
+        let (client, facts) = timeout(CONNECT_TIMEOUT, AssertUnwindSafe(connect).catch_unwind())
+            .await
+            .map_err(|_| down(format!("no response within {CONNECT_TIMEOUT:?}")))?
+            .map_err(|_| down(UNSUPPORTED_AUTHENTICATION.into()))?
+            .map_err(|error: Error| down(why_unusable(settings, &error)))?;
+        Ok(Self {
+            client,
+            flavor: flavor(cell(&facts, 0)).map_err(down)?,
+            account: cell(&facts, 1).to_owned(),
+            max_packet: cell(&facts, 2).parse().unwrap_or(usize::MAX),
+            is_durable: !matches!(cell(&facts, 3), "0" | "2"),
+        })
+    }
+
+    /// The rows of all statements in `sql`.
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<TextRow>, Error> {
+        query(&mut self.client, sql).await
+    }
+
+    /// Without a goodbye the server would log an aborted connection.
+    pub(super) async fn close(self) {
+        drop(timeout(CONNECT_TIMEOUT, self.client.disconnect()).await);
+    }
+}
+
+fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, String> {
+    let password = match settings.password.source() {
+        Some(source) => Some(
+            source
+                .read()
+                .map_err(|error| chain(&error))?
+                .expose()
+                .to_owned(),
+        ),
+        None => match server.password {
+            Some(password) => Some(password.to_string()),
+            None => std::env::var("MYSQL_PWD").ok(),
+        },
+    };
+    let tls = server.tls.map(|proof| tls::options(&settings.tls, proof));
+    Ok(OptsBuilder::default()
+        .ip_or_hostname(server.host)
+        .tcp_port(server.port)
+        .socket(server.socket)
+        // The library would otherwise move to a socket that the server names.
+        .prefer_socket(false)
+        .tcp_keepalive(Some(KEEPALIVE))
+        .ssl_opts(tls.transpose()?)
+        .user(Some(server.user))
+        .pass(password)
+        .db_name(Some(server.database)))
+}
+
+fn flavor(version: &str) -> Result<Flavor, String> {
+    if version.contains("MariaDB") {
+        return Ok(Flavor::Mariadb);
+    }
+    let numbers = version
+        .split(['.', '-'])
+        .map_while(|part| part.parse::<u32>().ok());
+    if numbers.lt(OLDEST_MYSQL) {
+        return Err(format!(
+            "the server has version {version}, and jetsink needs MySQL 8.0.19 or newer, or MariaDB"
+        ));
+    }
+    Ok(Flavor::Mysql)
+}
+
+async fn query(client: &mut Conn, sql: &str) -> Result<Vec<TextRow>, Error> {
+    let mut results = client.query_iter(sql).await?;
+    let mut rows = Vec::new();
+    while !results.is_empty() {
+        while let Some(row) = results.next().await? {
+            rows.push(texts(&row));
+        }
+    }
+    // This reports the error of a later statement.
+    results.drop_result().await?;
+    Ok(rows)
+}
+
+pub(super) fn texts(row: &Row) -> TextRow {
+    let text = |column| {
+        let Value::Bytes(bytes) = row.as_ref(column)? else {
+            return None;
+        };
+        Some(String::from_utf8_lossy(bytes).into_owned())
+    };
+    (0..row.len()).map(text).collect()
+}
+
+/// One value of a row; empty for NULL.
+pub(super) fn cell(row: &[Option<String>], column: usize) -> &str {
+    row.get(column)
+        .and_then(Option::as_deref)
+        .unwrap_or_default()
+}

@@ -1,0 +1,90 @@
+//! The SQL of MySQL and MariaDB, where it differs from that of other databases or from each other.
+
+use super::types::{TypeName, column_type, sql_type};
+use crate::sinks::kit::table::{Dialect, Repertoire, Replacement, Syntax, TextRules};
+
+/// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
+const INDEX_CHARACTERS: usize = 750;
+/// The longest name of a stream.
+const KEY_CHARACTERS: usize = 255;
+
+/// Which server it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flavor {
+    Mysql,
+    Mariadb,
+}
+
+impl Flavor {
+    /// The character set and collation in which different texts are never equal. `utf8mb4_bin`
+    /// ignores spaces at the end.
+    pub(super) const fn exact_text(self) -> &'static str {
+        match self {
+            Self::Mysql => "CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_bin",
+            Self::Mariadb => "CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin",
+        }
+    }
+
+    /// The type for a column of the unique index, which cannot have an unlimited one.
+    pub(super) fn key_type(self, usual: String, long_columns: usize) -> String {
+        let length = KEY_CHARACTERS.min(INDEX_CHARACTERS / long_columns.max(1));
+        match &*usual {
+            "longtext" => format!("varchar({length}) {}", self.exact_text()),
+            "longblob" => format!("varbinary({length})"),
+            _ => usual,
+        }
+    }
+
+    pub(super) fn dialect(self) -> Dialect<'static> {
+        Dialect {
+            number: "bigint",
+            // `timestamp` ends in 2038.
+            time: "datetime(6)",
+            // The type `json` refuses deep nesting, and in MySQL it rounds numbers.
+            json: "longtext",
+            sql_type: |data_type, _| sql_type(data_type),
+            column_type,
+            text: TextRules {
+                repertoire: Repertoire::Utf8,
+                validates: false,
+            },
+            more_columns: "",
+            ending: " ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4",
+            is_number: |kind| TypeName::parse(kind).family == "bigint",
+            is_time: |kind| ["datetime(6)", "timestamp(6)"].contains(&kind),
+            // `MODIFY` needs the whole definition of the column.
+            can_change_types: false,
+            is_case_sensitive: false,
+            replacement: Replacement::Immediate,
+            syntax: Syntax {
+                text: "longtext",
+                key_type: match self {
+                    Self::Mysql => |usual, long| Self::Mysql.key_type(usual, long),
+                    Self::Mariadb => |usual, long| Self::Mariadb.key_type(usual, long),
+                },
+                names_indexes: true,
+                deletes_need_derived_table: true,
+            },
+        }
+    }
+}
+
+/// SQL for an operator's client, which lacks `ANSI_QUOTES` and would take `"orders"` for a text.
+pub(super) fn with_backticks(sql: &str) -> String {
+    let mut converted = String::new();
+    let mut open_quote = None;
+    let mut signs = sql.chars().peekable();
+    while let Some(sign) = signs.next() {
+        match (open_quote, sign) {
+            (Some('"'), '"') if signs.next_if_eq(&'"').is_some() => converted.push('"'),
+            (Some('"'), '`') => converted.push_str("``"),
+            (Some('\''), '\\') => converted.extend([sign].into_iter().chain(signs.next())),
+            (None, '"' | '\'' | '`') | (Some('"'), '"') | (Some('\''), '\'') | (Some('`'), '`') => {
+                open_quote = open_quote.xor(Some(sign));
+                converted.push(if sign == '"' { '`' } else { sign });
+            }
+            _ => converted.push(sign),
+        }
+    }
+    converted
+}

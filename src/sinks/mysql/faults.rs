@@ -1,0 +1,274 @@
+//! What an error of the server means for the message and for the sink. The reaction follows from the
+//! error's number. Its text can quote values, so jetsink takes only known names from it.
+
+use mysql_async::{DriverError, Error, IoError, ServerError};
+
+use super::MysqlSettings;
+use super::schema::Schema;
+use crate::base::reason::ReasonCode;
+use crate::base::value::size;
+use crate::disposition::{Fault, Refusal};
+use crate::sinks::kit::table::Layout;
+use crate::sinks::kit::url::UrlSettings as _;
+
+pub(super) const NO_SUCH_TABLE: u16 = 1146;
+pub(super) const UNSUPPORTED_AUTHENTICATION: &str = "the user has an authentication plugin that \
+    jetsink does not support; use caching_sha2_password or mysql_native_password";
+const OUT_OF_RANGE: u16 = 1264;
+const CONFLICT: &str = "another row has the same value in a unique index";
+
+/// Why a transaction failed. It has stored nothing, unless the connection was lost during its commit.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The message at this position cannot be stored now.
+    Message(usize, Fault),
+    /// The table has changed since the session read it.
+    TableChanged,
+    /// The connection is lost.
+    Lost,
+    /// The fault of the whole transaction.
+    Fault(Fault),
+}
+
+/// Why a statement failed.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// One of its rows can never be stored. The transaction goes on.
+    Refused(Refusal),
+    /// One of its rows cannot be stored now. The transaction goes on.
+    Waits(Fault),
+    /// The transaction must end.
+    Failed(Failure),
+}
+
+/// What jetsink needs to know about the table to classify an error.
+#[derive(Debug)]
+pub(super) struct Classifier {
+    table: String,
+    columns: Vec<String>,
+    /// A conflict on another unique index makes the statement overflow this column (`insert.rs`).
+    sequence: String,
+    /// The names of those indexes.
+    other_indexes: Vec<String>,
+    /// The partitions depend on the time at which the stream stored a message.
+    is_partitioned_by_time: bool,
+}
+
+impl Failure {
+    pub(super) fn into_fault(self) -> Fault {
+        match self {
+            Self::Message(_, fault) | Self::Fault(fault) => fault,
+            Self::TableChanged => Fault::throttled("the definition of the table keeps changing"),
+            Self::Lost => Fault::transient("the connection to MySQL was lost"),
+        }
+    }
+}
+
+impl Verdict {
+    pub(super) fn too_large(bytes: usize, limit: usize) -> Self {
+        let limit = size::format(limit.try_into().unwrap_or(u64::MAX));
+        Self::refused(format!(
+            "the statement for the message has {bytes} bytes, and max_allowed_packet is {limit}; raise \
+             it at the server, and restart jetsink"
+        ))
+    }
+
+    const fn refused(detail: String) -> Self {
+        Self::Refused(Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail,
+        })
+    }
+}
+
+impl Classifier {
+    pub(super) fn new(table: &str, layout: &Layout, schema: &Schema) -> Self {
+        let identity = schema.table.index_for(layout);
+        let indexes = schema.index_names.iter().zip(&schema.table.unique);
+        let others = indexes.filter(|(_, columns)| Some(columns.as_slice()) != identity);
+        Self {
+            table: table.to_owned(),
+            columns: schema
+                .columns
+                .iter()
+                .map(|column| column.name.clone())
+                .collect(),
+            sequence: layout.version().pop().unwrap_or_default().to_owned(),
+            other_indexes: others.map(|(name, _)| name.clone()).collect(),
+            is_partitioned_by_time: layout
+                .timestamp()
+                .is_some_and(|time| schema.is_partitioned_by(time)),
+        }
+    }
+
+    /// For a statement without rows.
+    pub(super) fn failure(&self, error: &Error) -> Failure {
+        match self.verdict(error) {
+            Verdict::Refused(refusal) => Failure::Fault(Fault::transient(refusal.detail)),
+            Verdict::Waits(fault) => Failure::Fault(fault),
+            Verdict::Failed(failure) => failure,
+        }
+    }
+
+    /// For a statement that inserts rows.
+    pub(super) fn verdict(&self, error: &Error) -> Verdict {
+        let Error::Server(error) = error else {
+            return Verdict::Failed(Failure::Lost);
+        };
+        let detail = self.in_words(error);
+        let fault = match (error.code, error.state.get(..2).unwrap_or_default()) {
+            // A trigger's `SIGNAL` can have any number.
+            (_, "45") => return Verdict::refused(detail),
+            (1216 | 1452, _) => return Verdict::Waits(Fault::MissingReference { detail }),
+            // All new messages need the partition of their time. If a value of the message decides, one
+            // wrong value must not stop the others.
+            (1526, _) if !self.is_partitioned_by_time => {
+                let place = format!("partition of table {}", self.table);
+                return Verdict::Waits(Fault::PlaceDown { place, detail });
+            }
+            (1021 | 1030 | 1114, _)
+            | (1036 | 1290 | 1792 | 1836, _)
+            | (1044 | 1049 | 1054 | 1142 | 1143 | NO_SUCH_TABLE | 1364 | 1449 | 1526, _)
+            | (167 | 1467, _) => Fault::sink_down(detail),
+            (1118 | 1265 | 1366 | 1411 | 3819, _) | (_, "22" | "23") => {
+                return Verdict::refused(detail);
+            }
+            (1205 | 1213 | 1226 | 1317 | 1637 | 1969 | 3024 | 3101, _) => Fault::throttled(detail),
+            (1927 | 4031, _) | (_, "08") => return Verdict::Failed(Failure::Lost),
+            _ => Fault::transient(detail),
+        };
+        Verdict::Failed(Failure::Fault(fault))
+    }
+
+    fn in_words(&self, error: &ServerError) -> String {
+        let (code, table) = (error.code, &self.table);
+        if error.state.starts_with("45") {
+            return format!("a trigger refuses the row (error {code}, table {table})");
+        }
+        let column = self.column(&error.message);
+        let is_sequence = column.is_some_and(|name| name.eq_ignore_ascii_case(&self.sequence));
+        if code == 1062 || (code == OUT_OF_RANGE && is_sequence) {
+            return format!(
+                "{CONFLICT} (table {table}, index {})",
+                self.other_indexes.join(" or ")
+            );
+        }
+        let subject = match (code, column) {
+            // These two quote no value.
+            (3819 | 4025, _) => {
+                let name = error.message.split(['\'', '`']).nth(1).unwrap_or_default();
+                format!(", constraint {name}")
+            }
+            (_, Some(column)) => format!(", column {column}"),
+            (_, None) => String::new(),
+        };
+        format!("{} (error {code}, table {table}{subject})", meaning(code))
+    }
+
+    /// The column that an error names after any value: `column 'a'`, `Field 'a'`, or `a` with the
+    /// names of table and database before it.
+    fn column(&self, message: &str) -> Option<&str> {
+        let (_, rest) = message
+            .rsplit_once("olumn ")
+            .or_else(|| message.split_once("Field "))?;
+        let is_named = |name: &&String| {
+            [
+                format!("'{name}'"),
+                format!(".{name}'"),
+                format!("`{name}` at"),
+            ]
+            .iter()
+            .any(|quoted| rest.contains(quoted))
+        };
+        self.columns.iter().find(is_named).map(String::as_str)
+    }
+}
+
+/// Whether the refusal is about a conflict with another row.
+pub(super) fn is_conflict(refusal: &Refusal) -> bool {
+    refusal.detail.starts_with(CONFLICT)
+}
+
+const fn meaning(code: u16) -> &'static str {
+    match code {
+        167 | 1467 => "AUTO_INCREMENT has reached its limit",
+        1021 | 1114 => "the disk of the server, or the table, is full",
+        1036 | 1290 | 1792 | 1836 => "the server is read-only",
+        1040 | 1203 | 1226 => {
+            "the server or the user has reached a limit on connections or requests"
+        }
+        1044 => "the user may not use the database, or it does not exist",
+        1045 | 1698 => {
+            "the server refuses the user or the password (sink.mysql.password_file, or in the URL)"
+        }
+        1048 | 1364 => "a value is missing",
+        1049 => "the database does not exist",
+        1054 => "a column does not exist",
+        1118 => "the row is too large",
+        1129 => "the server has blocked this host after too many connection errors",
+        1130 => "no user of the server may connect from this host",
+        1142 | 1143 => "the user lacks a privilege",
+        NO_SUCH_TABLE => "the table does not exist",
+        1205 => "another session holds a lock on the table or the row",
+        1213 | 3101 => "the transaction conflicts with that of another session",
+        1216 | 1452 => "a row in another table is missing",
+        OUT_OF_RANGE => "a number is out of range",
+        1265 | 1292 | 1411 => "a value does not fit the type of its column",
+        1317 | 1969 | 3024 => "the server has cancelled the statement",
+        1366 => "a value does not fit the type or the character set of its column",
+        1406 => "a value is too long",
+        1449 => "the definer of a trigger does not exist",
+        1526 => "the table has no partition for the message: create it",
+        1820 | 1862 => "the password has expired",
+        3118 | 4151 => "the user is locked",
+        3140 | 3157 => "a value is not JSON, or is nested too deeply",
+        3159 => "the server requires TLS: write ssl-mode=VERIFY_IDENTITY in the URL",
+        3819 | 4025 => "a CHECK refuses the row",
+        _ => "the server refuses",
+    }
+}
+
+pub(super) const fn code_of(error: &Error) -> Option<u16> {
+    if let Error::Server(error) = error {
+        Some(error.code)
+    } else {
+        None
+    }
+}
+
+/// Whether the user lacks a privilege for the table.
+pub(super) const fn is_denied(error: &Error) -> bool {
+    matches!(code_of(error), Some(1142 | 1143))
+}
+
+/// The fault when jetsink cannot connect or cannot read the table.
+pub(super) fn cannot_use(settings: &MysqlSettings, error: &Error) -> Fault {
+    let (url, cause) = (settings.shown_url(), why_unusable(settings, error));
+    Fault::sink_down(format!("cannot use {url}: {cause}"))
+}
+
+/// The cause in such a fault.
+pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> String {
+    match error {
+        Error::Server(ServerError { code, .. }) => {
+            let password = settings.password.source().filter(|_| *code == 1045);
+            let hint = password.map_or("", |password| password.refusal_hint());
+            format!("{} (error {code}){hint}", meaning(*code))
+        }
+        Error::Driver(DriverError::NoClientSslFlagFromServer) => {
+            "the server has no TLS; on a private network write ssl-mode=DISABLED in the URL".into()
+        }
+        Error::Driver(
+            DriverError::UnknownAuthPlugin { .. }
+            | DriverError::CleartextPluginDisabled
+            | DriverError::MysqlOldPasswordDisabled,
+        ) => UNSUPPORTED_AUTHENTICATION.into(),
+        Error::Io(IoError::Io(cause)) if cause.to_string().contains("certificate") => format!(
+            "{cause}; set sink.mysql.ca_file, or write ssl-mode=REQUIRED in the URL to accept any \
+             certificate"
+        ),
+        Error::Io(IoError::Io(cause)) => cause.to_string(),
+        Error::Io(IoError::Tls(cause)) => cause.to_string(),
+        Error::Driver(_) | Error::Other(_) | Error::Url(_) => error.to_string(),
+    }
+}

@@ -1,0 +1,190 @@
+//! Values as SQL literals. Even in strict mode the server changes some values without an error, so
+//! these are refused or cut here, the same way for MySQL and MariaDB.
+
+use super::types::TypeName;
+use crate::base::json;
+use crate::sinks::kit::table::{ColumnType, Value};
+
+/// How the values of a column are written.
+#[derive(Debug)]
+pub(super) enum Spelling {
+    Plain,
+    /// A text would be taken for the bits of its characters.
+    Bits,
+    /// With this many digits after the second. MySQL would round further ones, even into the next
+    /// day, and MariaDB would cut them.
+    Time(usize),
+    /// In lower case and with hyphens, so that equal UUIDs are equal texts.
+    Uuid,
+    /// At most this many characters. The server would cut spaces beyond them.
+    Characters(usize),
+    /// The same for a limit in bytes.
+    Bytes(usize),
+    /// The list of an `enum` or `set`. The server would take another number for a position in it.
+    Members(String),
+    /// The server would take 26 for 2026.
+    Year,
+    /// MySQL's `json`, which would turn a long integer into a float.
+    BinaryJson,
+}
+
+/// Whether a literal has all digits of its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Precision {
+    Kept,
+    Lost,
+}
+
+/// Why the server would not store a value as it is. No text quotes the value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unfit {
+    #[error("the text is too long")]
+    TooLong,
+    #[error("the value is not in the column's list")]
+    NoMember,
+    #[error("the year does not have four digits")]
+    ShortYear,
+    #[error("MySQL would round an integer of more than 64 bits; to keep it, use a longtext column")]
+    LongInteger,
+}
+
+impl Spelling {
+    /// For a column of the type `kind`, whose values jetsink converts to `holds`.
+    pub(super) fn new(kind: &str, holds: &ColumnType) -> Self {
+        let name = TypeName::parse(kind);
+        match name.family {
+            "bit" => Self::Bits,
+            "datetime" | "timestamp" | "time" => Self::Time(name.length()),
+            "year" => Self::Year,
+            "json" => Self::BinaryJson,
+            "enum" | "set" => Self::Members(name.size.to_owned()),
+            "char" | "varchar" if name.length() < 36 => Self::Characters(name.length()),
+            _ if *holds == ColumnType::Uuid => Self::Uuid,
+            "char" | "varchar" => Self::Characters(name.length()),
+            "tinytext" => Self::Bytes((1 << 8) - 1),
+            "text" => Self::Bytes((1 << 16) - 1),
+            "mediumtext" => Self::Bytes((1 << 24) - 1),
+            _ => Self::Plain,
+        }
+    }
+
+    /// Appends the literal.
+    pub(super) fn write(&self, value: &Value<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+        match value {
+            Value::Null => out.extend_from_slice(b"NULL"),
+            Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
+            Value::Number(number) if matches!(self, Self::Bits) => {
+                out.extend_from_slice(number.as_bytes());
+            }
+            Value::Number(text)
+            | Value::Text(text)
+            | Value::Unchecked(text)
+            | Value::Json(text) => {
+                return self.write_text(text, out);
+            }
+            Value::Bytes(bytes) => {
+                out.extend_from_slice(b"X'");
+                json::write_hex(bytes, out);
+                out.push(b'\'');
+            }
+            Value::Array(_) | Value::Map(_) => write_quoted(&value.to_json(), out),
+        }
+        Ok(Precision::Kept)
+    }
+
+    fn write_text(&self, text: &str, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+        match self {
+            Self::Time(digits) => return Ok(write_time(text, *digits, out)),
+            Self::Uuid => write_uuid(text, out),
+            Self::Characters(limit) if text.len() > *limit && text.chars().count() > *limit => {
+                return Err(Unfit::TooLong);
+            }
+            // Without a space at its end the server decides, since it knows the character set.
+            Self::Bytes(limit) if text.len() > *limit && text.ends_with(char::is_whitespace) => {
+                return Err(Unfit::TooLong);
+            }
+            Self::Members(list) if is_position(text) && !list.contains(&format!("'{text}'")) => {
+                return Err(Unfit::NoMember);
+            }
+            Self::Year if text.len() != 4 => return Err(Unfit::ShortYear),
+            Self::BinaryJson if has_long_integer(text) => return Err(Unfit::LongInteger),
+            Self::Plain
+            | Self::Bits
+            | Self::Characters(_)
+            | Self::Bytes(_)
+            | Self::Members(_)
+            | Self::Year
+            | Self::BinaryJson => write_quoted(text.as_bytes(), out),
+        }
+        Ok(Precision::Kept)
+    }
+}
+
+/// A quote is doubled, not escaped, so no text can end the literal in any `sql_mode`.
+fn write_quoted(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'\'');
+    let mut start = 0;
+    for special in memchr::memchr2_iter(b'\'', b'\\', text) {
+        out.extend_from_slice(text.get(start..=special).unwrap_or_default());
+        start = special;
+    }
+    out.extend_from_slice(text.get(start..).unwrap_or_default());
+    out.push(b'\'');
+}
+
+/// `text` is in UTC, as the session is.
+fn write_time(text: &str, digits: usize, out: &mut Vec<u8>) -> Precision {
+    let text = text.strip_suffix('Z').unwrap_or(text);
+    let is_digits = |fraction: &str| fraction.bytes().all(|digit| digit.is_ascii_digit());
+    let end = match text.split_once('.') {
+        Some((whole, fraction)) if is_digits(fraction) => {
+            whole.len() + digits + usize::from(digits > 0)
+        }
+        Some(_) | None => text.len(),
+    };
+    let (kept, cut) = text.split_at_checked(end).unwrap_or((text, ""));
+    let start = out.len();
+    write_quoted(kept.as_bytes(), out);
+    if let Some(separator @ b'T') = out.get_mut(start + "'2026-12-26".len()) {
+        *separator = b' ';
+    }
+    if cut.bytes().all(|digit| matches!(digit, b'.' | b'0')) {
+        Precision::Kept
+    } else {
+        Precision::Lost
+    }
+}
+
+fn write_uuid(text: &str, out: &mut Vec<u8>) {
+    out.push(b'\'');
+    for (index, digit) in text.bytes().filter(u8::is_ascii_hexdigit).enumerate() {
+        if matches!(index, 8 | 12 | 16 | 20) {
+            out.push(b'-');
+        }
+        out.push(digit.to_ascii_lowercase());
+    }
+    out.push(b'\'');
+}
+
+fn is_position(text: &str) -> bool {
+    text.trim_ascii().parse::<i128>().is_ok()
+}
+
+/// Whether valid JSON has an integer that does not fit into 64 bits.
+fn has_long_integer(json: &str) -> bool {
+    let is_long = |token: &str| {
+        let digits = token.strip_prefix('-').unwrap_or(token);
+        digits.len() >= 19
+            && digits.bytes().all(|digit| digit.is_ascii_digit())
+            && token.parse::<i64>().is_err()
+            && token.parse::<u64>().is_err()
+    };
+    let (mut in_string, mut is_escaped) = (false, false);
+    let ends_token = |sign: char| {
+        let was_in_string = in_string;
+        in_string ^= sign == '"' && !is_escaped;
+        is_escaped = sign == '\\' && !is_escaped;
+        was_in_string || !matches!(sign, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
+    };
+    json.split(ends_token).any(is_long)
+}

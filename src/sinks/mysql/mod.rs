@@ -1,0 +1,192 @@
+//! The mysql sink: writes each message into a row of a table in MySQL or MariaDB
+//! (docs/guides/mysql-sink.md).
+//!
+//! A batch is one transaction of multi-row `INSERT … ON DUPLICATE KEY UPDATE` statements. `INSERT
+//! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
+
+mod connect;
+mod dialect;
+mod faults;
+mod insert;
+mod literal;
+mod read_back;
+mod requirements;
+mod schema;
+mod server;
+mod session;
+mod settings;
+mod shorthand;
+mod tls;
+mod types;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex as SyncMutex;
+use tokio::sync::Mutex;
+use tracing::warn;
+
+pub use settings::MysqlSettings;
+
+use self::faults::Failure;
+use self::session::{Ending, Refuse, Session};
+use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, literal, qualified};
+
+/// One connection, and the settings to open another one.
+struct Mysql {
+    settings: MysqlSettings,
+    /// `None` while the session is in use. If the caller gives up, the session ends with it, since
+    /// its late responses would confuse the next request.
+    session: Mutex<Option<Session>>,
+}
+
+impl Mysql {
+    /// Connects, and creates the table if jetsink knows its columns.
+    async fn open(settings: MysqlSettings) -> Result<Self, Fault> {
+        let session = Session::connect(&settings, true).await?;
+        Ok(Self {
+            settings,
+            session: Mutex::new(Some(session)),
+        })
+    }
+
+    /// Begins a transaction in the open session, or else in a new one. An idle connection can be
+    /// dead, lead to a former primary, or know an earlier definition of the table.
+    async fn begin(&self, slot: &mut Option<Session>) -> Result<Session, Failure> {
+        if let Some(mut session) = slot.take() {
+            match session.begin().await {
+                Ok(()) => return Ok(session),
+                Err(Failure::Lost) => {
+                    warn!("the connection to MySQL was lost; jetsink connects again")
+                }
+                Err(Failure::TableChanged | Failure::Fault(Fault::SinkDown { .. })) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        let session = Session::connect(&self.settings, false).await;
+        let mut session = session.map_err(Failure::Fault)?;
+        session.begin().await?;
+        Ok(session)
+    }
+
+    /// Inserts some messages in one transaction. Returns whether a row has changed.
+    async fn write(
+        &self,
+        rows: &Rows,
+        positions: Range<usize>,
+        ending: Ending,
+        refuse: Refuse<'_>,
+    ) -> Result<bool, Failure> {
+        let mut slot = self.session.lock().await;
+        let mut session = self.begin(&mut slot).await?;
+        match session.insert(rows, positions, refuse).await {
+            Ok(has_changed) => {
+                session.end(ending).await?;
+                *slot = Some(session);
+                Ok(has_changed)
+            }
+            // The next session reads the table again, so its error can name what is missing.
+            Err(failure @ (Failure::Lost | Failure::Fault(Fault::SinkDown { .. }))) => Err(failure),
+            Err(failure) => {
+                *slot = session.end(Ending::Rollback).await.ok().map(|()| session);
+                Err(failure)
+            }
+        }
+    }
+
+    /// The rows of a query. A value that is no integer counts as NULL.
+    async fn integers(&self, sql: String) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+        let mut slot = self.session.lock().await;
+        let mut session = self.begin(&mut slot).await?;
+        let rows = session.integers(&sql).await?;
+        session.end(Ending::Rollback).await?;
+        *slot = Some(session);
+        Ok(rows)
+    }
+
+    fn table(&self) -> String {
+        qualified(&self.settings.table.table)
+    }
+}
+
+impl Database for Mysql {
+    const NAME: &'static str = "mysql";
+
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<(), Fault>> {
+        Box::pin(async move {
+            let refuse = |position, refusal| call.report(position, Err(Fault::Refused(refusal)));
+            let written = self
+                .write(rows, call.positions(), Ending::Commit, &refuse)
+                .await;
+            if let Err(Failure::Message(position, _)) = &written {
+                call.aborted_by(*position);
+            }
+            written.map(drop).map_err(Failure::into_fault)
+        })
+    }
+
+    fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let refused = SyncMutex::new(None);
+            let refuse = |_, refusal| *refused.lock() = Some(refusal);
+            let written = self.write(row, 0..1, Ending::Rollback, &refuse).await;
+            match (written.map_err(Failure::into_fault), refused.into_inner()) {
+                (_, Some(refusal)) => (!faults::is_conflict(&refusal)).then_some(false),
+                (Ok(has_changed), None) => has_changed.then_some(true),
+                (Err(fault), None) => fault.is_unclear().then_some(false),
+            }
+        })
+    }
+
+    fn time(text: &str) -> String {
+        literal(&text.trim_end_matches('Z').replace('T', " "))
+    }
+
+    fn microseconds(time: &str) -> String {
+        format!("TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {time})")
+    }
+
+    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move {
+            let rows = self.integers(query.sql(&self.table())).await;
+            rows.map_err(Failure::into_fault)
+        })
+    }
+
+    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
+        Box::pin(async move {
+            let sql = Layout::new(&self.settings.table).count_messages(&self.table(), &condition);
+            let rows = self.integers(sql).await.map_err(Failure::into_fault)?;
+            let count = rows.into_iter().flatten().flatten().next();
+            count
+                .map(i64::unsigned_abs)
+                .ok_or_else(|| Fault::transient("the server did not count the rows"))
+        })
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let no_rows = Rows::new(&Layout::new(&self.settings.table));
+            let written = self
+                .write(&no_rows, 0..0, Ending::Rollback, &|_, _| {})
+                .await;
+            written.map(drop).map_err(Failure::into_fault)
+        })
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let session = self.session.lock().await.take();
+            if let Some(session) = session {
+                session.close().await;
+            }
+        })
+    }
+}

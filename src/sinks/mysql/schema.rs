@@ -1,0 +1,165 @@
+//! Reads a table from the server. `SHOW` resolves its name exactly as `INSERT` does, whatever
+//! `lower_case_table_names` is.
+
+use mysql_async::Error;
+
+use super::connect::{Connection, TextRow, cell};
+use super::faults::{NO_SUCH_TABLE, code_of};
+use super::types::column_type;
+use crate::sinks::kit::table::{ColumnType, Table, TableColumn, quoted};
+
+/// An existing table.
+#[derive(Debug)]
+pub(super) struct Schema {
+    /// What all databases say about a table.
+    pub(super) table: Table,
+    pub(super) columns: Vec<Column>,
+    /// The name of each index in [`Table::unique`].
+    pub(super) index_names: Vec<String>,
+    /// The result of [`definition`].
+    pub(super) definition: String,
+}
+
+/// What only MySQL says about a column.
+#[derive(Debug)]
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) kind: String,
+    /// Empty for a column that holds no text.
+    pub(super) collation: String,
+    pub(super) is_generated: bool,
+    /// The rest of its definition after type and collation: `NOT NULL DEFAULT 'a'`.
+    pub(super) attributes: String,
+}
+
+impl Schema {
+    /// `name` is quoted already. `None`: there is no such table.
+    pub(super) async fn read(
+        connection: &mut Connection,
+        name: &str,
+    ) -> Result<Option<Self>, Error> {
+        // If the table changes after this query, the first transaction notices.
+        let definition = match connection.query(&format!("SHOW CREATE TABLE {name}")).await {
+            Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => return Ok(None),
+            rows => definition(&rows?),
+        };
+        let mut schema = Self {
+            table: Table::default(),
+            columns: Vec::new(),
+            index_names: Vec::new(),
+            definition,
+        };
+        for row in connection
+            .query(&format!("SHOW FULL COLUMNS FROM {name}"))
+            .await?
+        {
+            schema.add_column(&row);
+        }
+        for row in connection.query(&format!("SHOW INDEX FROM {name}")).await? {
+            schema.add_index_column(&row);
+        }
+        Ok(Some(schema))
+    }
+
+    fn add_column(&mut self, row: &TextRow) {
+        let [name, kind, collation, nullable, extra] = [0, 1, 2, 3, 6].map(|at| cell(row, at));
+        let attributes = self.attributes(name, kind).to_owned();
+        // MySQL marks a default that is an expression as DEFAULT_GENERATED.
+        let is_generated = extra.contains(" GENERATED");
+        let computed = (is_generated || extra.contains("auto_increment")).then(|| extra.to_owned());
+        let default = row.get(5).cloned().flatten().or(computed);
+        // MariaDB's `json` is a text with this constraint.
+        let is_json = attributes.contains(&format!("CHECK (json_valid({}))", quoted(name)));
+        if nullable == "YES" {
+            self.table.nullable.push(name.to_owned());
+        }
+        self.table.columns.push(TableColumn {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            column_type: if is_json {
+                ColumnType::Json
+            } else {
+                column_type(kind)
+            },
+            needs_value: nullable != "YES" && default.is_none(),
+            default,
+        });
+        self.columns.push(Column {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            collation: collation.to_owned(),
+            is_generated,
+            attributes,
+        });
+    }
+
+    fn attributes(&self, name: &str, kind: &str) -> &str {
+        let start = format!("  {} {kind}", quoted(name));
+        let line = self
+            .definition
+            .lines()
+            .find_map(|line| line.strip_prefix(&start));
+        let mut rest = line.unwrap_or_default().trim_end_matches(',').trim_start();
+        for clause in ["CHARACTER SET ", "COLLATE "] {
+            if let Some(value) = rest.strip_prefix(clause) {
+                rest = value.split_once(' ').map_or("", |(_, after)| after);
+            }
+        }
+        rest
+    }
+
+    fn add_index_column(&mut self, row: &TextRow) {
+        let [non_unique, index, column, prefix] = [1, 2, 4, 7].map(|at| cell(row, at));
+        if non_unique != "0" {
+            return;
+        }
+        if self.index_names.last().is_none_or(|last| last != index) {
+            self.index_names.push(index.to_owned());
+            self.table.unique.push(Vec::new());
+        }
+        if let Some(columns) = self.table.unique.last_mut() {
+            // An index on a prefix takes different values for equal, so it must not count as one on
+            // the column.
+            columns.push(match prefix {
+                "" => column.to_owned(),
+                length => format!("{column}({length})"),
+            });
+        }
+    }
+
+    pub(super) fn column(&self, name: &str) -> Option<&Column> {
+        let mut columns = self.columns.iter();
+        columns.find(|column| column.name.eq_ignore_ascii_case(name))
+    }
+
+    /// `None` for a view.
+    pub(super) fn engine(&self) -> Option<&str> {
+        let (_, options) = self.definition.split_once("\n) ")?;
+        options
+            .split_whitespace()
+            .find_map(|option| option.strip_prefix("ENGINE="))
+    }
+
+    /// Whether this column decides about the partition of a row.
+    pub(super) fn is_partitioned_by(&self, column: &str) -> bool {
+        let options = self.definition.split_once("\n) ").unwrap_or_default().1;
+        let clause = options.lines().find(|line| line.contains(" PARTITION BY "));
+        let mut words = clause
+            .unwrap_or_default()
+            .split(['(', ')', ',', ' ', '"', '`']);
+        words.any(|word| word.eq_ignore_ascii_case(column))
+    }
+}
+
+/// The result of `SHOW CREATE TABLE` without the next value of `AUTO_INCREMENT`, so that it changes
+/// only with the table.
+pub(super) fn definition(rows: &[TextRow]) -> String {
+    let text = rows.last().map(|row| cell(row, 1)).unwrap_or_default();
+    let Some((columns, options)) = text.split_once("\n) ") else {
+        return text.to_owned();
+    };
+    let options = options
+        .split(' ')
+        .filter(|option| !option.starts_with("AUTO_INCREMENT="));
+    format!("{columns}\n) {}", options.collect::<Vec<_>>().join(" "))
+}

@@ -1,0 +1,32 @@
+//! `--to mysql://USER@HOST/DATABASE`.
+
+use url::Url;
+
+use super::server::{SCHEMES, Server};
+use crate::base::value::Wrong;
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::{Address, Destination, Shorthand};
+
+pub(super) const SHORTHAND: Shorthand = Shorthand {
+    form: "mysql://USER@HOST/DATABASE",
+    schemes: SCHEMES,
+    read,
+};
+
+fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+    let server = Server::parse(address.text, &TlsFiles::default())?;
+    let location = server
+        .socket
+        .unwrap_or_else(|| format!("{}:{}", server.host, server.port));
+    let identity = format!("{location}/{}\n{}", server.database, address.table);
+    let destination = Destination::new(identity)
+        .with("url", address.text)
+        .with("table", address.table);
+    if server.password.is_some()
+        && let Ok(mut url) = Url::parse(address.text)
+        && url.set_password(None).is_ok()
+    {
+        return Ok(destination.with_password_in("MYSQL_PWD", url.into()));
+    }
+    Ok(destination)
+}
