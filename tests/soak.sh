@@ -16,6 +16,9 @@ JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
 JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_KILLS=100 long --test integration guides::table_recipes::kills
 JETSINK_KILLS=100 long --test integration encryption::kills
+JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration once_in_mysql
+tests/tools.sh mysqld
+JETSINK_MYSQL=mysql long --test integration mysql
 JETSINK_AUDIT_MESSAGES=100000 JETSINK_KILLS=20 long --test integration audit::damage
 JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh

@@ -157,7 +157,13 @@ fn secrets_in_server_urls_that_are_refused() {
 }
 
 /// Sink, key, and a valid URL with a secret.
-const URLS: [(&str, &str, &str); 17] = [
+const URLS: [(&str, &str, &str); 19] = [
+    (
+        "mysql",
+        "url",
+        "mysql://CANARY:CANARY@db/app?password=CANARY",
+    ),
+    ("mysql", "url", "mysql://me:12/CANARY@db/app"),
     ("http", "url", "https://hooks.example/services/T0/B0/CANARY"),
     (
         "http",
@@ -212,7 +218,7 @@ const URLS: [(&str, &str, &str); 17] = [
 /// A configuration with this sink. It has these lines, and a table if the sink needs one.
 fn with_sink(sink: &str, lines: &str) -> String {
     let (others, _) = MINIMAL.split_once("[sink").unwrap();
-    let table = if ["clickhouse", "postgres"].contains(&sink) {
+    let table = if ["clickhouse", "mysql", "postgres"].contains(&sink) {
         "table = \"t\""
     } else {
         ""

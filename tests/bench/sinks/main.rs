@@ -28,6 +28,7 @@
 mod harness;
 mod http;
 mod mqtt;
+mod mysql;
 mod nats;
 mod object_store;
 mod postgres;
@@ -96,6 +97,9 @@ fn main() {
         }
         if is_wanted("postgres_typed") {
             postgres_typed::compare(&options).await;
+        }
+        if is_wanted("mysql") {
+            mysql::compare(&options).await;
         }
         if is_wanted("sqlite") {
             sqlite::compare(&options).await;

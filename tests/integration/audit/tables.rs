@@ -6,7 +6,7 @@ use async_nats::HeaderMap;
 use serde_json::{Value, json};
 
 use super::{audit, counts, finds_and_repairs, jetsink, lose_next, store};
-use crate::harness::{Clickhouse, Postgres, Rig, RigPlan, Settings};
+use crate::harness::{Clickhouse, Mysql, Postgres, Rig, RigPlan, Settings};
 
 const PLAIN: &str = r#"table = "plain""#;
 const KEYED: &str = r#"
@@ -24,6 +24,7 @@ const ITEMS: &str = r#"
 
 enum Database {
     Clickhouse(Clickhouse),
+    Mysql(Mysql),
     Postgres(Postgres),
     Sqlite(PathBuf),
 }
@@ -32,6 +33,7 @@ impl Database {
     fn settings(&self, rig: &Rig, table: &str) -> Settings {
         let (name, key, place) = match self {
             Self::Clickhouse(server) => ("clickhouse", "url", server.url()),
+            Self::Mysql(server) => ("mysql", "url", server.url()),
             Self::Postgres(server) => ("postgres", "url", server.url()),
             Self::Sqlite(path) => ("sqlite", "path", path.display().to_string()),
         };
@@ -45,6 +47,7 @@ impl Database {
     async fn execute(&self, sql: &str) {
         match self {
             Self::Clickhouse(server) => drop(server.sql(sql).await),
+            Self::Mysql(server) => drop(server.sql(sql).await),
             Self::Postgres(server) => drop(server.sql(sql).await),
             Self::Sqlite(path) => {
                 let connection = rusqlite::Connection::open(path).unwrap();
@@ -160,4 +163,9 @@ async fn tables_of_clickhouse_are_audited_and_repaired() {
 async fn tables_of_sqlite_are_audited_and_repaired() {
     let folder = tempfile::tempdir().unwrap();
     audits_every_kind_of_table(&Database::Sqlite(folder.path().join("orders.db"))).await;
+}
+
+#[tokio::test]
+async fn tables_of_mysql_are_audited_and_repaired() {
+    audits_every_kind_of_table(&Database::Mysql(Mysql::start().await)).await;
 }

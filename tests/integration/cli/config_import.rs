@@ -13,7 +13,10 @@ fn files() -> Value {
 }
 
 /// Exit code, standard output and standard error.
-fn import(content: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> (Option<i32>, String, String) {
+pub(crate) fn import(
+    content: impl AsRef<[u8]>,
+    variables: &[(&str, &str)],
+) -> (Option<i32>, String, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, content).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));

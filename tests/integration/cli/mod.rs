@@ -1,6 +1,6 @@
 //! The commands that work on files: `config import`, `sign`, `explain` and their like.
 
-mod config_import;
+pub(crate) mod config_import;
 mod config_import_fanout;
 pub(crate) mod folder;
 mod input_files;

@@ -190,6 +190,20 @@ async fn postgres_has_only_envelopes() {
 }
 
 #[tokio::test]
+async fn mysql_has_only_envelopes() {
+    let (bench, mysql) = (Bench::start().await, crate::harness::Mysql::start().await);
+    let url = mysql.url();
+    let sink = format!("sink = {{ type = 'mysql', mysql = {{ url = {url:?}, table = 't' }} }}");
+    bench.run("mysql", &sink).await;
+    let columns = "'stream', stream, 'stream_sequence', stream_sequence, 'subject', subject, 'payload', payload";
+    let rows = mysql
+        .sql(&format!("SELECT JSON_OBJECT({columns}) FROM t"))
+        .await;
+    bench.assert_opens("mysql", rows.join("\n")).await;
+    assert_hidden("the log of the server", mysql.log());
+}
+
+#[tokio::test]
 async fn clickhouse_has_only_envelopes() {
     let (bench, clickhouse) = (Bench::start().await, Clickhouse::start().await);
     clickhouse.set_password("right");

@@ -101,7 +101,14 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
             &["mqtt://broker", "mqtt://broker:1883"],
         ),
     ];
-    for (name, spellings) in names {
+    let mysql = (
+        "mysql-cf95acbc4c44",
+        &[
+            "mysql://a:hunter2@db/shop",
+            "'mariadb://b@DB:3306/shop?ssl-mode=REQUIRED'",
+        ][..],
+    );
+    for (name, spellings) in names.into_iter().chain([mysql]) {
         for to in spellings {
             let line = format!("jetsink init -o - --stream ORDERS --to {to}");
             let file = shell.run(&line).await.fine().text();

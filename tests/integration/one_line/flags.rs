@@ -75,7 +75,7 @@ async fn a_mistake_names_its_flag_and_no_secret_and_creates_nothing() {
         ("--stream ORDERS", 2, "--to"),
         ("--subject a", 2, "--stream and --to"),
         ("--stream ORDERS postgres://u:hunter2@h/d", 2, "--to"),
-        ("--stream ORDERS --to mysql://u:hunter2@h/d", 78, "sqlite:"),
+        ("--stream ORDERS --to oracle://u:hunter2@h/d", 78, "sqlite:"),
         ("--stream ORDERS --to 'host=h password=hunter2'", 78, "--to"),
         ("--stream ORDERS --to s3://u:hunter2@b", 78, "--to"),
         ("--stream ORDERS --to sqlite::memory:", 78, "in memory"),

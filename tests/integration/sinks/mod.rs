@@ -5,6 +5,7 @@ mod databases;
 mod file;
 pub(crate) mod http;
 pub(crate) mod mqtt;
+pub(crate) mod mysql;
 mod networked;
 pub(crate) mod object_store;
 pub(crate) mod postgres;

@@ -3,6 +3,7 @@
 mod clickhouse;
 mod from_stream;
 mod generated;
+mod mysql;
 mod postgres;
 mod properties;
 mod sqlite;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::generated::{Generated, Meaning};
 use super::order;
-use crate::harness::{Clickhouse, Postgres};
+use crate::harness::{Clickhouse, Mysql, Postgres};
 
 const MESSAGES: u64 = 250;
 const I16: RangeInclusive<i128> = -(1 << 15)..=(1 << 15) - 1;
@@ -334,6 +334,51 @@ async fn clickhouse_stores_each_value_as_it_was_sent_or_names_the_column() {
             "SELECT concat(toString(stream_sequence), '=', toString({query})) FROM t{table}"
         );
         case.check(&settings, true, async || server.sql(&sql).await)
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn mysql_stores_each_value_as_it_was_sent_or_names_the_column() {
+    const MICROSECONDS: &str = "timestampdiff(MICROSECOND, '1970-01-01', v)";
+    let server = Mysql::start().await;
+    let cases = [
+        Case("tinyint unsigned", Holds::Integer(0..=255), "v"),
+        Case("smallint", Holds::Integer(I16), "v"),
+        Case("int", Holds::Integer(I32), "v"),
+        Case("bigint", Holds::Integer(I64), "v"),
+        Case("bigint unsigned", Holds::Integer(0..=(1 << 64) - 1), "v"),
+        Case("bit(8)", Holds::Integer(0..=255), "v + 0"),
+        Case("decimal(7,2)", Holds::Cents, "CAST(v * 100 AS SIGNED)"),
+        Case("double", Holds::Float, "v"),
+        Case("bit(1)", Holds::Boolean, "v + 0"),
+        Case("datetime(6)", Holds::Time, MICROSECONDS),
+        Case("datetime(6)", Holds::EpochTime, MICROSECONDS),
+        Case(
+            "datetime",
+            Holds::Seconds(ALL_TIMES),
+            "timestampdiff(SECOND, '1970-01-01', v)",
+        ),
+        Case("date", all_dates(), "v"),
+        Case("varchar(200)", Holds::Text { nul: true }, "hex(v)"),
+        Case("text", Holds::Text { nul: true }, "hex(v)"),
+        Case("blob", Holds::Text { nul: true }, "hex(v)"),
+        Case("longtext", Holds::Json { nul: true }, "hex(v)"),
+    ];
+    for (table, case @ Case(kind, holds, query)) in cases.iter().enumerate() {
+        let identity = "stream varbinary(255), stream_sequence bigint, timestamp datetime(6), \
+                        UNIQUE (stream, stream_sequence, timestamp)";
+        server
+            .sql(&format!(
+                "CREATE TABLE t{table} (v {kind}, {identity}) CHARSET utf8mb4"
+            ))
+            .await;
+        let is_json = matches!(holds, Holds::Json { .. });
+        let columns = case.columns(if is_json { ", type = 'json'" } else { "" });
+        let settings =
+            crate::sinks::mysql::settings(&server.url(), &format!("table = 't{table}'\n{columns}"));
+        let sql = format!("SELECT concat(stream_sequence, '=', {query}) FROM t{table}");
+        case.check(&settings, false, async || server.sql(&sql).await)
             .await;
     }
 }

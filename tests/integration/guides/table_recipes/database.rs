@@ -1,4 +1,4 @@
-//! Any of the three databases, for recipes that are written for PostgreSQL.
+//! Any of the databases, for recipes that are written for PostgreSQL.
 
 use std::sync::Arc;
 
@@ -11,12 +11,13 @@ use jetsink::testing::conformance::{message, write_now};
 use rusqlite::types::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Clickhouse, Postgres, Settings};
+use crate::harness::{Clickhouse, Mysql, Postgres, Settings};
 
 pub(super) enum Database {
     Postgres(Postgres),
     Sqlite(TempDir),
     Clickhouse(Clickhouse),
+    Mysql(Mysql),
 }
 
 impl Database {
@@ -30,6 +31,7 @@ impl Database {
             Self::Postgres(server) => ("postgres", "url", server.url()),
             Self::Sqlite(folder) => ("sqlite", "path", format!("{}/db", folder.path().display())),
             Self::Clickhouse(server) => ("clickhouse", "url", server.url()),
+            Self::Mysql(server) => ("mysql", "url", server.url()),
         };
         let mut settings = Settings::parse(&recipe.replace("postgres", name));
         settings
@@ -58,7 +60,7 @@ impl Database {
         let found = check
             .findings
             .iter()
-            .find(|finding| finding.text().contains(words));
+            .find(|finding| finding.text().replace('`', "\"").contains(words));
         found
             .unwrap_or_else(|| panic!("{words}: {:#?}", check.findings))
             .clone()
@@ -86,6 +88,14 @@ impl Database {
         match self {
             Self::Postgres(server) => {
                 let rows = server.sql(sql).await.into_iter();
+                rows.map(|row| row.replace("NULL", "")).collect()
+            }
+            Self::Mysql(server) => {
+                // A reserved word.
+                let rows = server
+                    .sql(&sql.replace(" lines ", " `lines` "))
+                    .await
+                    .into_iter();
                 rows.map(|row| row.replace("NULL", "")).collect()
             }
             Self::Sqlite(folder) => {

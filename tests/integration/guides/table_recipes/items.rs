@@ -23,6 +23,10 @@ pub(super) async fn a_message_gets_all_its_rows_or_none(database: &Database) {
             Database::Postgres(_) | Database::Sqlite(_) => format!(
                 "CREATE TABLE lines (sku text, cents integer, timestamp timestamptz, {rest}, {check}, UNIQUE {index})"
             ),
+            Database::Mysql(_) => format!(
+                "CREATE TABLE lines (sku text, cents integer, timestamp datetime(6), {}, {check}, UNIQUE {index})",
+                rest.replace("text", "varbinary(255)")
+            ),
             Database::Clickhouse(_) => format!(
                 "CREATE TABLE lines (sku text, cents integer, timestamp DateTime64(6), {rest}, {check}) \
                  ENGINE = MergeTree ORDER BY sku"

@@ -10,7 +10,7 @@ mod routing;
 
 use self::database::Database;
 use super::blocks;
-use crate::harness::{Clickhouse, Postgres};
+use crate::harness::{Clickhouse, Mysql, Postgres};
 
 const PAGE: &str = include_str!("../../../../docs/guides/table-recipes.md");
 
@@ -44,4 +44,9 @@ async fn on_sqlite() {
 #[tokio::test]
 async fn on_clickhouse() {
     run_recipes(&Database::Clickhouse(Clickhouse::start().await)).await;
+}
+
+#[tokio::test]
+async fn on_mysql() {
+    run_recipes(&Database::Mysql(Mysql::start().await)).await;
 }

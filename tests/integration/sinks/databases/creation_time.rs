@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::{Database, settings};
-use crate::harness::{Clickhouse, Daemon, Postgres, Rig, RigPlan, SOON, Settings, dlq};
+use crate::harness::{Clickhouse, Daemon, Mysql, Postgres, Rig, RigPlan, SOON, Settings, dlq};
 use crate::sinks::object_store::upgrade::{server_with_changed_creation_time, written};
 
 impl Database {
@@ -19,6 +19,18 @@ impl Database {
                     server.sql(statement.trim()).await;
                 }
                 "clickhouse"
+            }
+            // That version had no such sink, so the table gets the rows of PostgreSQL's.
+            Self::Mysql(server) => {
+                let script = script("postgres").replace("+00'", "'").replace('"', "`");
+                let (_, rows) = script.split_once("INSERT").unwrap();
+                server
+                    .sql(&format!(
+                        "CREATE TABLE orders (n text, place varbinary(99) PRIMARY KEY, stream_sequence bigint,
+                             stream_created datetime(6)); INSERT {rows}"
+                    ))
+                    .await;
+                "mysql"
             }
             Self::Postgres(server) => {
                 server.sql(&script("postgres")).await;
@@ -45,6 +57,7 @@ impl Database {
         let sql = "SELECT n FROM orders ORDER BY place";
         match self {
             Self::Clickhouse(server) => server.sql(&sql.replace("orders", "orders FINAL")).await,
+            Self::Mysql(server) => server.sql(sql).await,
             Self::Postgres(server) => server.sql(sql).await,
             Self::Sqlite(path) => {
                 let file = rusqlite::Connection::open(path).unwrap();
@@ -113,6 +126,11 @@ async fn keeps_the_newest_rows(database: &Database) {
 #[tokio::test]
 async fn postgres_keeps_the_newest_rows() {
     keeps_the_newest_rows(&Database::Postgres(Postgres::start().await)).await;
+}
+
+#[tokio::test]
+async fn mysql_keeps_the_newest_rows() {
+    keeps_the_newest_rows(&Database::Mysql(Mysql::start().await)).await;
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::harness::postgres::connect;
 use crate::harness::{
-    Clickhouse, Daemon, Pooler, Postgres, Rig, RigPlan, SOON, Settings, Tmpfs, dlq, eventually,
-    free_port, small, stays,
+    Clickhouse, Daemon, Mysql, Pooler, Postgres, Rig, RigPlan, SOON, Settings, Tmpfs, dlq,
+    eventually, free_port, small, stays,
 };
 
 /// After a repair the daemon must work again within this time.
@@ -20,6 +20,7 @@ const RECOVERY: Duration = Duration::from_secs(30);
 /// A database with the table `orders`.
 enum Database {
     Clickhouse(Clickhouse),
+    Mysql(Mysql),
     Postgres(Postgres),
     Sqlite(PathBuf),
 }
@@ -34,6 +35,12 @@ impl Database {
                 settings
                     .set("sink.clickhouse.table", "orders")
                     .set("delivery.linger", "0s");
+            }
+            Self::Mysql(server) => {
+                settings
+                    .set("sink.type", "mysql")
+                    .set("sink.mysql.url", server.url())
+                    .set("sink.mysql.table", "orders");
             }
             Self::Postgres(server) => {
                 settings
@@ -54,6 +61,7 @@ impl Database {
     async fn kill_server(&mut self) {
         match self {
             Self::Clickhouse(server) => server.restart().await,
+            Self::Mysql(server) => server.restart().await,
             Self::Postgres(server) => server.restart().await,
             Self::Sqlite(_) => {}
         }
@@ -69,6 +77,14 @@ impl Database {
                 }
                 let rows = server.sql(sql).await;
                 let (rows, messages) = rows[0].split_once('\t').unwrap();
+                (rows.parse().unwrap(), messages.parse().unwrap())
+            }
+            Self::Mysql(server) => {
+                if server.sql("SHOW TABLES LIKE 'orders'").await.is_empty() {
+                    return (0, 0);
+                }
+                let rows = server.sql(sql).await;
+                let (rows, messages) = rows[0].split_once('|').unwrap();
                 (rows.parse().unwrap(), messages.parse().unwrap())
             }
             Self::Postgres(server) => {
@@ -102,9 +118,12 @@ fn settings(rig: &Rig, database: &Database) -> Settings {
     settings
 }
 
-/// `JETSINK_KILLS` sets how often the daemon is killed. The database server is killed too, every tenth time.
+/// `JETSINK_KILLS` sets how often the daemon is killed. The database server is killed too: every tenth
+/// time, or `JETSINK_DESTINATION_KILLS` times.
 async fn survives_kills(database: &mut Database) {
-    let kills = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
+    let kills: u64 = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
+    let period = std::env::var("JETSINK_DESTINATION_KILLS")
+        .map_or(10, |times| (kills / times.parse::<u64>().unwrap()).max(1));
     let rig = RigPlan::patient().start().await;
     let settings = settings(&rig, database);
     for kill in 1..=kills {
@@ -120,7 +139,7 @@ async fn survives_kills(database: &mut Database) {
             }
         })
         .await;
-        if kill % 10 == 5 {
+        if kill % period == period / 2 {
             database.kill_server().await;
         }
         daemon.kill();
@@ -136,6 +155,11 @@ async fn survives_kills(database: &mut Database) {
 #[tokio::test]
 async fn kills_of_daemon_and_server_store_each_message_once_in_postgres() {
     survives_kills(&mut Database::Postgres(Postgres::start().await)).await;
+}
+
+#[tokio::test]
+async fn kills_of_daemon_and_server_store_each_message_once_in_mysql() {
+    survives_kills(&mut Database::Mysql(Mysql::start().await)).await;
 }
 
 /// Counted without `FINAL`: ClickHouse must not need to merge anything.
@@ -208,17 +232,8 @@ async fn both_lives_of_a_stream_are_in_the_table() {
 }
 
 /// Every 271st message breaks the type of a column, a CHECK, a NOT NULL or a unique key of the operator.
-#[tokio::test]
-async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
-    let server = Postgres::start().await;
-    server
-        .sql(
-            "CREATE TABLE orders (id int NOT NULL UNIQUE, total numeric CHECK (total > 0), stream text,
-                 stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp));
-             CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE 'CANARY %', NEW; RETURN NEW; END $$;
-             CREATE TRIGGER tell BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION tell();",
-        )
-        .await;
+/// `causes` has what the dead letters say about each of the four.
+async fn dead_letters_only_the_bad_ones(database: &Database, sink: &str, causes: [&str; 4]) {
     let rig = RigPlan::patient()
         .durable("ack_wait", 30_000_000_000_u64)
         .start()
@@ -231,12 +246,11 @@ async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
         _ => format!("{{\"id\":{id},\"total\":1}}").into_bytes(),
     });
     rig.client.publish_many("src.a", bodies.collect()).await;
-    let database = Database::Postgres(server);
-    let mut settings = settings(&rig, &database);
+    let mut settings = settings(&rig, database);
     settings.unset("delivery.batch_size");
     settings
-        .set("sink.postgres.columns.id", "payload.id")
-        .set("sink.postgres.columns.total", "payload.total");
+        .set(&format!("sink.{sink}.columns.id"), "payload.id")
+        .set(&format!("sink.{sink}.columns.total"), "payload.total");
     let mut daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     daemon.ready().await;
@@ -255,17 +269,48 @@ async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
             .count()
     };
     assert_eq!(letters.len(), 37);
-    for (text, expected) in [
-        ("SQLSTATE 22P02, table orders, column id", 10),
-        (
-            "SQLSTATE 23514, table orders, constraint orders_total_check",
-            9,
-        ),
-        ("SQLSTATE 23502, table orders, column id", 9),
-        ("SQLSTATE 23505, table orders, constraint orders_id_key", 9),
-    ] {
+    for (text, expected) in causes.into_iter().zip([10, 9, 9, 9]) {
         assert_eq!(count(text), expected, "{text}: {}", details[0]);
     }
+}
+
+#[tokio::test]
+async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters() {
+    let server = Postgres::start().await;
+    server
+        .sql(
+            "CREATE TABLE orders (id int NOT NULL UNIQUE, total numeric CHECK (total > 0), stream text,
+                 stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp));
+             CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE NOTICE 'CANARY %', NEW; RETURN NEW; END $$;
+             CREATE TRIGGER tell BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION tell();",
+        )
+        .await;
+    let causes = [
+        "SQLSTATE 22P02, table orders, column id",
+        "SQLSTATE 23514, table orders, constraint orders_total_check",
+        "SQLSTATE 23502, table orders, column id",
+        "SQLSTATE 23505, table orders, constraint orders_id_key",
+    ];
+    dead_letters_only_the_bad_ones(&Database::Postgres(server), "postgres", causes).await;
+}
+
+#[tokio::test]
+async fn only_the_bad_ones_of_ten_thousand_messages_become_dead_letters_in_mysql() {
+    let server = Mysql::start().await;
+    server
+        .sql(
+            "CREATE TABLE orders (id int NOT NULL UNIQUE, total numeric, stream varbinary(255),
+                 stream_sequence bigint, timestamp datetime(6), UNIQUE (stream, stream_sequence, timestamp),
+                 CONSTRAINT positive CHECK (total > 0))",
+        )
+        .await;
+    let causes = [
+        "the value is not a number",
+        "table orders, constraint positive",
+        "error 1048, table orders, column id",
+        "unique index (table orders, index id)",
+    ];
+    dead_letters_only_the_bad_ones(&Database::Mysql(server), "mysql", causes).await;
 }
 
 /// The operator repairs the table and redrives the dead letter. Its message is the newest of its key.

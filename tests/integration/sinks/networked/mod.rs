@@ -3,6 +3,7 @@
 mod clickhouse;
 mod http;
 mod mqtt;
+mod mysql;
 mod nats;
 mod postgres;
 

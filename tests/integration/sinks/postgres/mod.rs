@@ -1,6 +1,6 @@
 //! The postgres sink at a real server.
 
-mod tls;
+pub(super) mod tls;
 
 use std::sync::Arc;
 

@@ -11,7 +11,11 @@ use super::{open, refusal, stored};
 use crate::harness::{Daemon, Postgres, Rig, SOON};
 
 /// Writes a self-signed certificate for `localhost` as `name.pem`, and its key as `name.key`.
-fn certificate(folder: &Path, name: &str, change: impl FnOnce(&mut CertificateParams)) -> PathBuf {
+pub(crate) fn certificate(
+    folder: &Path,
+    name: &str,
+    change: impl FnOnce(&mut CertificateParams),
+) -> PathBuf {
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     change(&mut params);
     let pair = KeyPair::generate().unwrap();
