@@ -9,7 +9,7 @@ use jetsink::testing::conformance::{large_message, message, write_now};
 use serde_json::json;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::harness::Mysql;
+use crate::harness::{Daemon, Mysql, Rig, SOON, Settings, eventually};
 use crate::sinks::mysql::stored;
 
 const IDENTITY: &str = "stream varbinary(255), stream_sequence bigint, timestamp datetime(6)";
@@ -65,6 +65,9 @@ async fn tables_of_the_operator_lose_and_change_nothing() {
         &server,
     ))
     .await;
+    Box::pin(a_message_without_a_partition_waits_alone(&server)).await;
+    Box::pin(two_writers_of_the_same_keys_refuse_nothing(&server)).await;
+    Box::pin(the_log_names_each_column_that_loses_digits(&server)).await;
     Box::pin(declared_types_are_created(&server)).await;
     Box::pin(tables_that_cannot_work_are_named(&server)).await;
 }
@@ -335,6 +338,100 @@ async fn large_batches_are_split_and_a_larger_message_is_refused(server: &Mysql)
         "{failed:?}"
     );
     assert_eq!(stored(server, "large").await.len(), 10_004);
+}
+
+async fn a_message_without_a_partition_waits_alone(server: &Mysql) {
+    let index = UNIQUE.replace(')', ", region)");
+    server
+        .sql(&format!(
+            "CREATE TABLE regional (region int NOT NULL, {IDENTITY}, {index})
+             PARTITION BY LIST (region) (PARTITION north VALUES IN (1))"
+        ))
+        .await;
+    let sink = open(&settings(
+        server,
+        "table = 'regional'\ncolumns.region = 'payload.n'",
+    ))
+    .await;
+    let batch = vec![
+        order(1, br#"{"n":1}"#),
+        order(2, br#"{"n":2}"#),
+        order(3, br#"{"n":1}"#),
+    ];
+    let failed = write_now(&*sink, batch).await;
+    assert!(
+        matches!(&*failed, [(2, Fault::PlaceDown { .. })]),
+        "{failed:?}"
+    );
+    assert_eq!(stored(server, "regional").await, [1, 3]);
+}
+
+/// They lock the rows in opposite orders, so the server can end one of them as a deadlock.
+async fn two_writers_of_the_same_keys_refuse_nothing(server: &Mysql) {
+    const KEYS: u64 = 4000;
+    let lines =
+        "table = 'shared'\nkey = ['id']\ncolumns.id = { from = 'payload.id', type = 'integer' }";
+    let store = async |first: u64, ids: Vec<u64>| {
+        let sink = open(&settings(server, lines)).await;
+        let body = |id| json!({ "id": id }).to_string();
+        let batch = (first..)
+            .zip(ids)
+            .map(|(sequence, id)| order(sequence, body(id).as_bytes()));
+        let batch: Vec<_> = batch.collect();
+        eventually(SOON, "the batch is stored", async || {
+            match write_now(&*sink, batch.clone()).await.first() {
+                None => Ok(()),
+                Some((_, busy @ Fault::Throttled { .. })) => Err(format!("{busy:?}")),
+                Some(other) => panic!("{other:?}"),
+            }
+        })
+        .await;
+    };
+    tokio::join!(
+        store(1, (0..KEYS).collect()),
+        store(KEYS + 1, (0..KEYS).rev().collect())
+    );
+    assert_eq!(
+        stored(server, "shared").await,
+        Vec::from_iter(KEYS + 1..=2 * KEYS)
+    );
+}
+
+async fn the_log_names_each_column_that_loses_digits(server: &Mysql) {
+    let columns = "cents decimal(7,2), enough decimal(7,3), seconds datetime";
+    server
+        .sql(&format!(
+            "CREATE TABLE rounded ({columns}, {IDENTITY}, {UNIQUE})"
+        ))
+        .await;
+    let rig = Rig::start().await;
+    let sink = format!(
+        "[sink]\ntype = 'mysql'\n[sink.mysql]\nurl = {:?}\ntable = 'rounded'\n\
+         columns = {{ cents = 'payload.n', enough = 'payload.n', seconds = 'payload.at' }}",
+        server.url()
+    );
+    let mut settings = rig.settings_with_usual_limits();
+    settings.unset("sink").merge(&Settings::parse(&sink));
+    for _ in 0..2 {
+        rig.client
+            .publish("src.a", r#"{"n":1.2390,"at":"2026-12-31T23:59:59.7Z"}"#)
+            .await;
+    }
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    daemon.logs("column cents of table").await;
+    daemon.logs("column seconds of table").await;
+    assert_eq!(
+        daemon.log().matches("more digits after the point").count(),
+        2,
+        "{}",
+        daemon.log()
+    );
+    daemon.stop().await;
+    let rows = server
+        .sql("SELECT DISTINCT cents, enough, seconds FROM rounded")
+        .await;
+    assert_eq!(rows, ["1.24|1.239|2026-12-31 23:59:59"]);
 }
 
 async fn declared_types_are_created(server: &Mysql) {
