@@ -13,13 +13,19 @@
 pub(super) mod disk;
 pub(super) mod driver;
 pub(super) mod ndjson;
-#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "sqlite"
+))]
 pub mod table;
 #[cfg(any(
     feature = "clickhouse",
     feature = "elasticsearch",
     feature = "http",
     feature = "mqtt",
+    feature = "mysql",
     feature = "object_store",
     feature = "otlp",
     feature = "postgres"
@@ -30,6 +36,7 @@ pub mod tls;
     feature = "elasticsearch",
     feature = "http",
     feature = "mqtt",
+    feature = "mysql",
     feature = "object_store",
     feature = "postgres"
 ))]

@@ -7,6 +7,7 @@ pub(crate) mod elasticsearch;
 mod file;
 pub(crate) mod http;
 pub(crate) mod mqtt;
+pub(crate) mod mysql;
 mod networked;
 pub(crate) mod object_store;
 pub(crate) mod postgres;

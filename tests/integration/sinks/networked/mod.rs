@@ -4,6 +4,7 @@ mod clickhouse;
 pub(super) mod elasticsearch;
 mod http;
 mod mqtt;
+mod mysql;
 mod nats;
 mod postgres;
 
