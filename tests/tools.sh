@@ -6,6 +6,7 @@
 #                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint
+#                                  kafka kafka-build
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -14,6 +15,10 @@
 # nats-server-2.9   Debian's nats-server, unpacked and not installed
 # nats              the command-line client, built with go; skipped when go is not installed
 # mosquitto         Debian's MQTT broker with its libraries, unpacked and not installed
+# kafka             the broker 4.4.0, from Maven Central; Java and Maven are installed with apt-get
+#                   when they are missing; target/tools/kafka runs one of its classes
+# kafka-build       what the Cargo feature kafka needs to compile, and so every test build: make,
+#                   pkg-config and the headers of OpenSSL, installed the same way
 # nginx             Debian's web server, the same way
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
 # pgbouncer         a pooler for PostgreSQL, the same way
@@ -205,6 +210,48 @@ export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/us
 exec mosquitto "$@"
 RUN
     say "mosquitto: $("$tools/mosquitto" -h | head -n 1)"
+}
+
+bring_kafka_build() {
+    have make || install_debian make
+    have pkg-config || install_debian pkg-config
+    pkg-config --exists openssl || install_debian libssl-dev
+}
+
+bring_kafka() {
+    local version=4.4.0
+    have java || install_debian default-jdk-headless
+    have mvn || install_debian maven
+    suitable java 17 any -version >/dev/null || fail "kafka needs Java 17 or newer on PATH"
+    cat >"$work/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>jetsink</groupId><artifactId>broker</artifactId><version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$version</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>
+POM
+    mvn --batch-mode --quiet --strict-checksums --file "$work/pom.xml" \
+        org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies \
+        -DoutputDirectory="$work/kafka-files" >"$work/maven.log" 2>&1 ||
+        { cat "$work/maven.log" >&2; fail "kafka could not be fetched"; }
+    rm -rf "$tools/kafka-files"
+    mv "$work/kafka-files" "$tools/"
+    # The options trade peak speed for a quick start and little memory.
+    cat >"$work/run-kafka" <<'RUN'
+#!/bin/sh
+exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx512m \
+    -cp "$(dirname "$(readlink -f "$0")")/kafka-files/*" "$@"
+RUN
+    chmod 755 "$work/run-kafka"
+    mv "$work/run-kafka" "$tools/kafka"
+    say "kafka: $version"
 }
 
 bring_nginx() {
@@ -499,6 +546,8 @@ bring() {
         nats-server-2.9) [ -x "$tools/$1" ] || bring_nats_server_old ;;
         nats) [ -x "$tools/$1" ] || bring_nats ;;
         mosquitto) [ -x "$tools/$1" ] || bring_mosquitto ;;
+        kafka) [ -x "$tools/$1" ] || bring_kafka ;;
+        kafka-build) bring_kafka_build ;;
         nginx) [ -x "$tools/$1" ] || bring_nginx ;;
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
@@ -528,7 +577,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+[ $# -gt 0 ] || set -- kafka-build kafka nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
 for tool in "$@"; do
     bring "$tool"
 done

@@ -297,6 +297,8 @@ fn shown(text: &str, form: Form) -> String {
         SecretSource::Credential(text.into())
     } else if form == Form::Server {
         return server_url::redact(text);
+    } else if form == Form::SecretText {
+        return REDACTED.into();
     } else if form == Form::Url {
         return Url::from(text.to_owned()).to_string();
     } else {

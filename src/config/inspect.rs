@@ -16,6 +16,7 @@ use crate::base::secret::kind_of;
 use crate::base::value::{Form, Wrong, size};
 use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
+use crate::sinks::SinkTable;
 
 /// Checks what is written. `file` is named in messages about values without a place.
 pub(super) fn inspect(written: &mut Written, root: &Table, file: &Path, findings: &mut Findings) {
@@ -156,7 +157,9 @@ impl Inspection<'_> {
                 true
             }
             (kind, value) => {
-                let checked = no_secret(value, kind).and_then(|()| leaf(value, kind));
+                let checked = no_secret(value, kind)
+                    .and_then(|()| sink_is_built(path, value))
+                    .and_then(|()| leaf(value, kind));
                 checked.map_err(|wrong| self.refuse(path, wrong)).is_ok()
             }
         }
@@ -186,10 +189,19 @@ impl Inspection<'_> {
     }
 }
 
+fn sink_is_built(path: &str, value: &Value) -> Result<(), Wrong> {
+    let name = value.as_str().filter(|_| path == "sink.type");
+    name.and_then(SinkTable::remedy_if_left_out)
+        .map_or(Ok(()), |remedy| Err(Wrong::new("is not available", remedy)))
+}
+
 /// Refuses values that look like a secret, since `show-config` and messages show values. URLs can contain a secret, which
 /// jetsink does not show.
 fn no_secret(value: &Value, kind: &Kind) -> Result<(), Wrong> {
-    let may_hold_one = matches!(kind, Kind::Text(Form::Url | Form::Server));
+    let may_hold_one = matches!(
+        kind,
+        Kind::Text(Form::Url | Form::Server | Form::SecretText)
+    );
     let text = value.as_str().filter(|_| !may_hold_one);
     text.and_then(kind_of).map_or(Ok(()), |kind| {
         Err(Wrong::new(

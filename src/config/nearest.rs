@@ -1,6 +1,7 @@
 //! The remedy for an unknown key: the existing key with the most similar name.
 
 use super::keys::{self, Table};
+use crate::sinks::SinkTable;
 
 /// Wrong keys under which people write a secret itself. Each list belongs to a right key, without its ending `_file`, `_env`
 /// or `_credential`.
@@ -49,6 +50,10 @@ pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
     }
     if let Some(remedy) = super::extends::remedy_for(parent, name) {
         return remedy.into();
+    }
+    let table = sink_of(path).or_else(|| path.strip_prefix("sink."));
+    if let Some(remedy) = table.and_then(SinkTable::remedy_if_left_out) {
+        return remedy;
     }
     let mut paths = known_paths(root);
     // A key of a sink that is not in use would be a false lead.

@@ -6,7 +6,7 @@ use std::path::Path;
 use jiff::civil::DateTime;
 use serde_json::{Number, Value};
 
-use super::keys::Kind;
+use super::keys::{Kind, join};
 use crate::base::clock::Timestamp;
 use crate::base::input::expand_home;
 use crate::base::secret::server_url;
@@ -22,6 +22,14 @@ pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {
         (Kind::Text(Form::FilePath), Value::String(text)) => {
             (expand_home(Path::new(text)).to_str()?.into(), None)
         }
+        (Kind::Text(Form::SecretText), Value::Number(_) | Value::Bool(_)) => {
+            (value.to_string().into(), None)
+        }
+        (Kind::Map(member), Value::Object(_))
+            if matches!(**member, Kind::Text(Form::SecretText)) =>
+        {
+            (dotted_keys("", value).into_iter().collect(), None)
+        }
         (Kind::Choice(choices), _) => (choice(&scalar(value)?, choices)?.into(), None),
         (Kind::Boolean, _) => (boolean(&scalar(value)?)?.into(), None),
         (Kind::Integer(_) | Kind::Number(_), Value::String(text)) => {
@@ -32,6 +40,17 @@ pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {
     };
     *value = usual;
     warning
+}
+
+/// The values below `path` by their whole names. TOML reads an unquoted `linger.ms` as a table.
+fn dotted_keys(path: &str, value: &Value) -> Vec<(String, Value)> {
+    let Value::Object(table) = value else {
+        return vec![(path.to_owned(), value.clone())];
+    };
+    let nested = table
+        .iter()
+        .flat_map(|(name, value)| dotted_keys(&join(path, name), value));
+    nested.collect()
 }
 
 fn scalar(value: &Value) -> Option<String> {

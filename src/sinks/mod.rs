@@ -16,6 +16,8 @@ pub mod files;
 mod frozen_sinks;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 pub mod kit;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
@@ -54,6 +56,8 @@ registry::sinks! {
     files: files::FilesSettings,
     #[cfg(feature = "http")]
     http: http::HttpSettings,
+    #[cfg(feature = "kafka")]
+    kafka: kafka::KafkaSettings,
     #[cfg(feature = "mqtt")]
     mqtt: mqtt::MqttSettings,
     nats: nats::NatsSettings,

@@ -43,6 +43,14 @@ macro_rules! sinks {
             /// Every sink of this build.
             pub const NAMES: &'static [&'static str] = &[$($(#[$condition])* stringify!($name),)*];
 
+            /// What to do about a sink that this build leaves out. Its Cargo feature has its name.
+            pub(crate) fn remedy_if_left_out(name: &str) -> Option<String> {
+                let is_left_out = [$(stringify!($name),)*].contains(&name) && !Self::NAMES.contains(&name);
+                is_left_out.then(|| format!(
+                    "this build has no {name} sink: use a package or the image, or build with `--features {name}`"
+                ))
+            }
+
             /// The name of the chosen sink.
             #[must_use]
             pub const fn name(&self) -> &'static str {

@@ -132,10 +132,15 @@ impl<'a> Address<'a> {
             .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
         let Some((name, shorthand)) = chosen else {
             let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
-            let remedy = format!(
-                "write one of {}; begin a folder with ./ if its name has a colon or an equals sign",
-                forms.join(", ")
-            );
+            // The scheme for TLS ends with an s.
+            let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
+            let left_out = names.into_iter().find_map(SinkTable::remedy_if_left_out);
+            let remedy = left_out.unwrap_or_else(|| {
+                format!(
+                    "write one of {}; begin a folder with ./ if its name has a colon or an equals sign",
+                    forms.join(", ")
+                )
+            });
             return Err(Wrong::new("names no destination of this build", remedy));
         };
         Ok((name, (shorthand.read)(self)?))

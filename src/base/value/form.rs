@@ -61,6 +61,9 @@ closed_set! {
         CredentialName = "jetsink-credential",
         /// The type of a column, such as `integer` or `text[]`.
         DataTypeName = "jetsink-column-type",
+        /// A value that is passed on to a library, in one or more lines. It can be a secret, so it
+        /// is never shown. A number or a boolean counts as its text.
+        SecretText = "jetsink-secret-text",
     }
 }
 
@@ -91,7 +94,11 @@ impl Form {
     pub fn check(self, text: &str) -> Result<(), Wrong> {
         let may_have_lines = matches!(
             self,
-            Self::JsonObject | Self::JsonTexts | Self::Expression | Self::RowExpression
+            Self::JsonObject
+                | Self::JsonTexts
+                | Self::Expression
+                | Self::RowExpression
+                | Self::SecretText
         );
         if !may_have_lines && text.contains(char::is_control) {
             return Err(Wrong::new(
@@ -111,6 +118,7 @@ impl Form {
             | Self::Expression
             | Self::RowExpression
             | Self::Url
+            | Self::SecretText
             | Self::FilePath => return Ok(()),
             Self::JsonTexts => (
                 serde_json::from_str::<BTreeMap<String, String>>(text)
@@ -281,6 +289,7 @@ forms! {
     VariableName,
     CredentialName,
     DataTypeName,
+    SecretText,
 }
 
 has_form! {

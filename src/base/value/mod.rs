@@ -21,7 +21,7 @@ pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
     Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name,
-    Server, TextOrNothing, VariableName, Wrong,
+    SecretText, Server, TextOrNothing, VariableName, Wrong,
 };
 pub use secret::Password;
 pub use size::ByteSize;

@@ -37,7 +37,7 @@ pub(super) struct PipelineFlags {
     #[arg(long, value_name = "NAME")]
     stream: Option<String>,
     /// Where messages go: a folder, sqlite:FILE, postgres://…, clickhouse://…, s3://…, gs://…,
-    /// az://…, https://…, mqtt://…, stream:NAME/SUBJECT, or - for standard output
+    /// az://…, https://…, mqtt://…, kafka://…, stream:NAME/SUBJECT, or - for standard output
     #[arg(long, value_name = "DESTINATION")]
     to: Option<Url>,
     /// The table in a database; without it the name of the stream in lower case

@@ -139,7 +139,9 @@ closed_set! {
         SinkStream = "sink_stream",
         /// The table of a database lacks something, or jetsink may not write into it.
         SinkTable = "sink_table",
-        /// Whether the bucket gets each message once, or at least once.
+        /// A topic of the kafka sink can lose records, or would refuse them.
+        SinkTopic = "sink_topic",
+        /// Whether the destination gets each message once, or at least once.
         SinkGuarantee = "sink_guarantee",
         /// A message can come again after the destination has forgotten that it was stored.
         SinkForgetsSoon = "sink_forgets_soon",

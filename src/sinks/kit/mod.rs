@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `driver` | every sink | the write loop: requests, order, pacing, timeouts |
 //! | `disk` | sinks that write files | the locked directory, file names, syncs |
+//! | `forwarding` | brokers | which headers are passed on |
 //! | `ndjson` | sinks that write NDJSON | reading the identities of records back |
 //! | `table` | databases | columns, rows, SQL, the sink around a connection |
 //! | `url` | network sinks | the `url` setting and its secret forms |
@@ -12,12 +13,15 @@
 
 pub(super) mod disk;
 pub(super) mod driver;
+#[cfg(any(feature = "kafka", feature = "mqtt"))]
+pub(super) mod forwarding;
 pub(super) mod ndjson;
 #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
 pub mod table;
 #[cfg(any(
     feature = "clickhouse",
     feature = "http",
+    feature = "kafka",
     feature = "mqtt",
     feature = "object_store",
     feature = "otlp",

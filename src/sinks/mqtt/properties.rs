@@ -7,25 +7,17 @@ use bytes::BufMut as _;
 use super::packet::put_text;
 use super::settings::MqttSettings;
 use super::topic::is_not_allowed;
-use crate::base::secret::names_credential;
-use crate::message::envelope::{Envelope, is_command};
+use crate::message::envelope::Envelope;
+use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const MESSAGE_EXPIRY: u8 = 0x02;
 const CONTENT_TYPE: u8 = 0x03;
 const USER_PROPERTY: u8 = 0x26;
 
-const STREAM: &str = "Jetsink-Stream";
-const SEQUENCE: &str = "Jetsink-Stream-Sequence";
-const TIMESTAMP: &str = "Jetsink-Timestamp";
-const MESSAGE_ID: &str = "Jetsink-Message-Id";
-/// Headers of these names are not forwarded: jetsink writes these properties, and a publisher must not forge them.
-const RESERVED: [&str; 5] = ["Content-Type", STREAM, SEQUENCE, TIMESTAMP, MESSAGE_ID];
-
 /// Encodes the properties of messages.
 pub(super) struct Properties {
     expiry: Option<Duration>,
-    forwards_headers: bool,
-    omitted: Vec<String>,
+    forwarding: Forwarding,
     buffer: Vec<u8>,
 }
 
@@ -33,8 +25,11 @@ impl Properties {
     pub(super) fn new(settings: &MqttSettings) -> Self {
         Self {
             expiry: settings.expiry.map(Duration::from),
-            forwards_headers: settings.forward_headers,
-            omitted: settings.omit_headers.clone(),
+            forwarding: Forwarding::new(
+                settings.forward_headers,
+                &settings.omit_headers,
+                "Content-Type",
+            ),
             buffer: Vec::new(),
         }
     }
@@ -52,50 +47,28 @@ impl Properties {
             self.buffer.put_u8(CONTENT_TYPE);
             put_text(&mut self.buffer, text);
         }
-        self.put(STREAM, &envelope.source.stream);
-        self.put(SEQUENCE, &envelope.stream_sequence.to_string());
-        self.put(TIMESTAMP, &envelope.stored_at.rfc3339());
-        if self.forwards_headers && !envelope.headers.is_empty() {
-            self.put_headers(envelope);
-        }
-        &self.buffer
-    }
-
-    fn put_headers(&mut self, envelope: &Envelope) {
-        let message_id = envelope
-            .message_id()
-            .filter(|_| !self.is_omitted("Nats-Msg-Id"));
+        let buffer = &mut self.buffer;
+        put_property(buffer, STREAM, &envelope.source.stream);
+        put_property(buffer, SEQUENCE, &envelope.stream_sequence.to_string());
+        put_property(buffer, TIMESTAMP, &envelope.stored_at.rfc3339());
+        let message_id = self.forwarding.message_id(envelope);
         if let Some(id) = message_id.and_then(|id| as_mqtt_text(id.as_bytes())) {
-            self.put(MESSAGE_ID, id);
+            put_property(buffer, MESSAGE_ID, id);
         }
-        for (name, value) in envelope.headers.iter() {
-            if self.is_forwarded(name)
-                && let (Some(name), Some(value)) =
-                    (as_mqtt_text(name.as_bytes()), as_mqtt_text(value))
+        for (name, value) in self.forwarding.headers(envelope) {
+            if let (Some(name), Some(value)) = (as_mqtt_text(name.as_bytes()), as_mqtt_text(value))
             {
-                self.put(name, value);
+                put_property(buffer, name, value);
             }
         }
+        buffer
     }
+}
 
-    fn is_forwarded(&self, name: &str) -> bool {
-        let is_reserved = RESERVED
-            .iter()
-            .any(|reserved| reserved.eq_ignore_ascii_case(name));
-        !(is_reserved || is_command(name) || names_credential(name) || self.is_omitted(name))
-    }
-
-    fn is_omitted(&self, name: &str) -> bool {
-        self.omitted
-            .iter()
-            .any(|omitted| omitted.eq_ignore_ascii_case(name))
-    }
-
-    fn put(&mut self, name: &str, value: &str) {
-        self.buffer.put_u8(USER_PROPERTY);
-        put_text(&mut self.buffer, name);
-        put_text(&mut self.buffer, value);
-    }
+fn put_property(buffer: &mut Vec<u8>, name: &str, value: &str) {
+    buffer.put_u8(USER_PROPERTY);
+    put_text(buffer, name);
+    put_text(buffer, value);
 }
 
 /// `None` if MQTT cannot carry these bytes as a string. A broker may close the connection when it gets them.

@@ -1,0 +1,152 @@
+//! What librdkafka calls back: its log, its errors, and the delivery reports.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::ConsumerContext;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::producer::{DeliveryResult, ProducerContext};
+use rdkafka::{ClientContext, Message as _};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::error::KafkaSinkError;
+use crate::base::secret::{REDACTED, Secret};
+
+/// The callbacks of one client.
+#[derive(Clone)]
+pub(super) struct Context {
+    /// Values that librdkafka may quote, and that must not be shown.
+    secrets: Arc<[Secret]>,
+    last_error: Arc<Mutex<Option<(Instant, String)>>>,
+}
+
+impl Context {
+    pub(super) fn new(secrets: Vec<Secret>) -> Self {
+        Self {
+            secrets: secrets.into(),
+            last_error: Arc::default(),
+        }
+    }
+
+    /// A text of librdkafka without the secrets.
+    pub(super) fn redact(&self, text: &str) -> String {
+        let secrets = self.secrets.iter();
+        secrets.fold(text.to_owned(), |text, secret| {
+            text.replace(secret.expose(), REDACTED)
+        })
+    }
+
+    /// The last connection error, if there was one since this time.
+    pub(super) fn error_since(&self, since: Instant) -> Option<String> {
+        let (at, reason) = self.last_error.lock().clone()?;
+        (at >= since).then_some(reason)
+    }
+
+    /// The error of a request. librdkafka mostly reports a timeout, and tells the cause separately.
+    pub(super) fn failed(&self, action: impl Into<String>, error: &KafkaError) -> KafkaSinkError {
+        let reported = match error.rdkafka_error_code() {
+            Some(code) if !matches!(error, KafkaError::Transaction(_)) => code.to_string(),
+            Some(_) | None => self.redact(&error.to_string()),
+        };
+        KafkaSinkError::Request {
+            action: action.into(),
+            cause: self.with_last_error(reported),
+        }
+    }
+
+    pub(super) fn with_last_error(&self, cause: String) -> String {
+        match &*self.last_error.lock() {
+            Some((_, reason)) => format!("{cause}; the client's last error: {reason}"),
+            None => cause,
+        }
+    }
+}
+
+impl ClientContext for Context {
+    /// librdkafka logs every failed connection attempt. Faults report the cause once.
+    fn log(&self, _level: RDKafkaLogLevel, facility: &str, message: &str) {
+        debug!(facility, "librdkafka: {}", self.redact(message));
+    }
+
+    fn stats_raw(&self, _statistics: &[u8]) {}
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        // This one follows the error that names the cause.
+        if error.rdkafka_error_code() == Some(Code::AllBrokersDown) {
+            return;
+        }
+        // The timings at the end would make each repetition a new line in the log.
+        let (reason, _timings) = reason.split_once(" (after ").unwrap_or((reason, ""));
+        *self.last_error.lock() = Some((Instant::now(), self.redact(reason)));
+    }
+}
+
+impl ConsumerContext for Context {}
+
+impl ProducerContext for Context {
+    type DeliveryOpaque = Box<Ticket>;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, ticket: Box<Ticket>) {
+        ticket.report(match result {
+            Ok(record) => Ok(record.offset()),
+            Err((error, _)) => Err(error.rdkafka_error_code().unwrap_or(Code::Fail)),
+        });
+    }
+}
+
+/// The offset of a record, or why it has none.
+pub(super) type Delivery = Result<i64, Code>;
+
+/// Collects the delivery reports of one request, from librdkafka's thread.
+#[derive(Default)]
+pub(super) struct Reports {
+    state: Mutex<ReportState>,
+    complete: Notify,
+}
+
+#[derive(Default)]
+struct ReportState {
+    arrived: Vec<(usize, Delivery)>,
+    outstanding: usize,
+}
+
+/// Travels with a record, and comes back with its delivery report.
+pub(super) struct Ticket {
+    reports: Arc<Reports>,
+    position: usize,
+}
+
+impl Reports {
+    pub(super) fn ticket(self: &Arc<Self>, position: usize) -> Box<Ticket> {
+        self.state.lock().outstanding += 1;
+        Box::new(Ticket {
+            reports: Arc::clone(self),
+            position,
+        })
+    }
+
+    /// The reports since the last call, and whether they are the last ones.
+    pub(super) fn take(&self) -> (Vec<(usize, Delivery)>, bool) {
+        let mut state = self.state.lock();
+        (std::mem::take(&mut state.arrived), state.outstanding == 0)
+    }
+
+    /// Returns when every ticket so far has come back. It can also return early.
+    pub(super) async fn completed(&self) {
+        self.complete.notified().await;
+    }
+}
+
+impl Ticket {
+    pub(super) fn report(&self, delivery: Delivery) {
+        let mut state = self.reports.state.lock();
+        state.arrived.push((self.position, delivery));
+        state.outstanding -= 1;
+        if state.outstanding == 0 {
+            self.reports.complete.notify_one();
+        }
+    }
+}

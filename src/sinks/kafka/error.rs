@@ -1,0 +1,155 @@
+//! The errors of the sink, and what Kafka's error codes say about a record.
+
+use std::time::Duration;
+
+use rdkafka::error::RDKafkaErrorCode as Code;
+
+use crate::base::secret::SecretError;
+use crate::disposition::Fault;
+
+/// A failure for which no message is to blame.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KafkaSinkError {
+    #[error("the password of sink.kafka: {0}")]
+    Password(#[from] SecretError),
+    #[error("cannot create a Kafka client: {0}")]
+    Client(String),
+    #[error("cannot {action}: {cause}")]
+    Request { action: String, cause: String },
+    #[error("topic {topic} {}", topic_problem(*.code))]
+    Topic { topic: String, code: Code },
+    #[error("Kafka has not confirmed the records: {0}")]
+    Unconfirmed(String),
+    #[error(
+        "Kafka has not completed the write within {0:?}: look for a partition without a leader or \
+         with too few in-sync replicas, and for a quota"
+    )]
+    TimedOut(Duration),
+    #[error(
+        "this producer was fenced: its transaction timed out, or another daemon has taken over its \
+         transactional.id; several daemons on one durable need a pinned durable"
+    )]
+    Fenced,
+    #[error(
+        "the record at offset {offset} of topic {topic} is not a journal entry of this jetsink \
+         version; deleting the topic resumes the flow, and may duplicate unacknowledged messages"
+    )]
+    JournalEntry { topic: String, offset: i64 },
+    #[error("jetsink is shutting down")]
+    Stopped,
+}
+
+impl From<KafkaSinkError> for Fault {
+    fn from(error: KafkaSinkError) -> Self {
+        Self::sink_down(error.to_string())
+    }
+}
+
+/// The end of a sentence that begins with the topic.
+pub(super) fn topic_problem(code: Code) -> String {
+    if is_missing_topic(code) {
+        "does not exist: create it, or correct sink.kafka.topic".into()
+    } else if code == Code::TopicAuthorizationFailed {
+        "is not permitted: give the user the Write and Describe permissions on it".into()
+    } else if code == Code::InvalidTimestamp {
+        "refuses the record's timestamp: check the clocks, sink.kafka.timestamp, and the topic's \
+         message.timestamp.* settings"
+            .into()
+    } else {
+        format!("accepts no records: {code}")
+    }
+}
+
+pub(super) fn is_missing_topic(code: Code) -> bool {
+    [Code::UnknownTopic, Code::UnknownTopicOrPartition].contains(&code)
+}
+
+pub(super) fn is_fenced(code: Code) -> bool {
+    [
+        Code::Fenced,
+        Code::ProducerFenced,
+        Code::InvalidProducerEpoch,
+    ]
+    .contains(&code)
+}
+
+/// What the error in a delivery report is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The data of one record. The other records of its Kafka batch may get the same code.
+    Record,
+    Topic,
+    Throttling,
+    /// The connection, the login, or the state of the producer.
+    Producer,
+    /// Another record failed, and this one was dropped with it.
+    OtherRecord,
+    Unknown,
+}
+
+const OF_RECORD: [Code; 3] = [
+    Code::InvalidRecord,
+    Code::MessageSizeTooLarge,
+    Code::MessageBatchTooLarge,
+];
+const OF_TOPIC: [Code; 10] = [
+    Code::UnknownTopic,
+    Code::UnknownPartition,
+    Code::UnknownTopicOrPartition,
+    Code::InvalidTopic,
+    Code::TopicAuthorizationFailed,
+    Code::InvalidTimestamp,
+    Code::NotEnoughReplicas,
+    Code::NotEnoughReplicasAfterAppend,
+    Code::KafkaStorageError,
+    Code::UnsupportedCompressionType,
+];
+/// Azure Event Hubs reports an exceeded quota as a policy violation.
+const OF_THROTTLING: [Code; 3] = [
+    Code::ThrottlingQuotaExceeded,
+    Code::PolicyViolation,
+    Code::QueueFull,
+];
+const OF_OTHER_RECORD: [Code; 4] = [
+    Code::InvalidDifferentRecord,
+    Code::PurgeQueue,
+    Code::PurgeInflight,
+    Code::State,
+];
+const OF_PRODUCER: [Code; 16] = [
+    Code::LeaderNotAvailable,
+    Code::NotLeaderForPartition,
+    Code::RequestTimedOut,
+    Code::NetworkException,
+    Code::CoordinatorLoadInProgress,
+    Code::CoordinatorNotAvailable,
+    Code::NotCoordinator,
+    Code::ClusterAuthorizationFailed,
+    Code::OutOfOrderSequenceNumber,
+    Code::InvalidTransactionalState,
+    Code::InvalidProducerIdMapping,
+    Code::ConcurrentTransactions,
+    Code::TransactionalIdAuthorizationFailed,
+    Code::SaslAuthenticationFailed,
+    Code::UnknownProducerId,
+    Code::TransactionAbortable,
+];
+
+impl Cause {
+    pub(super) fn of(code: Code) -> Self {
+        let is_from_librdkafka = (code as i32) < Code::End as i32;
+        if OF_RECORD.contains(&code) {
+            Self::Record
+        } else if OF_TOPIC.contains(&code) {
+            Self::Topic
+        } else if OF_THROTTLING.contains(&code) {
+            Self::Throttling
+        } else if OF_OTHER_RECORD.contains(&code) {
+            Self::OtherRecord
+        } else if is_from_librdkafka || is_fenced(code) || OF_PRODUCER.contains(&code) {
+            Self::Producer
+        } else {
+            Self::Unknown
+        }
+    }
+}

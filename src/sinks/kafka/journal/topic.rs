@@ -1,0 +1,260 @@
+//! The journal's topic: its name, its creation, and reading it. Every request here blocks.
+
+use std::time::Duration;
+
+use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::producer::Producer as _;
+use rdkafka::{Message as _, Offset, TopicPartitionList};
+use sha2::{Digest as _, Sha256};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::{Entry, Journal};
+use crate::base::value::ByteSize;
+use crate::message::envelope::SourceNames;
+use crate::sinks::kafka::clients::{Clients, REQUEST_TIMEOUT};
+use crate::sinks::kafka::context::Context;
+use crate::sinks::kafka::error::{Cause, KafkaSinkError, is_missing_topic};
+use crate::sinks::kafka::producer::Producer;
+use crate::sinks::kafka::settings::KafkaSettings;
+use crate::sinks::kafka::topic::is_allowed;
+
+const SUFFIX: &str = ".journal";
+/// Stream and durable get this much each of a topic name's 249 characters.
+const LONGEST_PART: usize = 80;
+const MOST_REPLICAS: usize = 3;
+/// Kafka accepts no smaller segment.
+const SMALLEST_SEGMENT: u64 = 1 << 20;
+/// A read that takes longer fails, and the next one continues where it ended.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The names that belong to one durable. A release that changed them would lose the journal.
+pub(in crate::sinks::kafka) struct Names {
+    pub(in crate::sinks::kafka) transactional_id: String,
+    pub(in crate::sinks::kafka) topic: String,
+}
+
+impl Names {
+    pub(in crate::sinks::kafka) fn new(prefix: &str, source: &SourceNames) -> Self {
+        let (stream, durable) = (name_part(&source.stream), name_part(&source.consumer));
+        let transactional_id = format!("{prefix}.{stream}.{durable}");
+        Self {
+            topic: format!("{transactional_id}{SUFFIX}"),
+            transactional_id,
+        }
+    }
+
+    /// Whether this can be the journal of any durable.
+    pub(in crate::sinks::kafka) fn is_topic(prefix: &str, name: &str) -> bool {
+        let rest = name.strip_prefix(prefix);
+        rest.is_some_and(|rest| rest.starts_with('.') && rest.ends_with(SUFFIX))
+    }
+}
+
+/// The name itself if a topic can contain it. Otherwise a hash keeps it apart from similar names.
+fn name_part(name: &str) -> String {
+    if name.len() <= LONGEST_PART && name.chars().all(is_allowed) {
+        return name.to_owned();
+    }
+    let allowed = name.chars().filter(|character| is_allowed(*character));
+    let start: String = allowed.take(LONGEST_PART - 17).collect();
+    let digest = Sha256::digest(name);
+    let hash = (digest.iter().take(8)).fold(0, |hash, byte| hash << 8 | u64::from(*byte));
+    format!("{start}-{hash:016x}")
+}
+
+/// The topic of one durable's journal. Only its partition 0 is used.
+pub(in crate::sinks::kafka) struct JournalTopic {
+    pub(in crate::sinks::kafka) names: Names,
+    /// The key of the entries is `sink.kafka.topic`: what was stored elsewhere does not count.
+    key: String,
+    size: ByteSize,
+}
+
+impl JournalTopic {
+    pub(in crate::sinks::kafka) fn new(settings: &KafkaSettings, source: &SourceNames) -> Self {
+        Self {
+            names: Names::new(&settings.transactional_prefix, source),
+            key: settings.topic.to_string(),
+            size: settings.journal_size,
+        }
+    }
+
+    pub(in crate::sinks::kafka) const fn key(&self) -> &[u8] {
+        self.key.as_bytes()
+    }
+
+    /// Twice the journal's size, since aborted entries take room too.
+    pub(in crate::sinks::kafka) const fn retention_bytes(&self) -> u64 {
+        self.size.0.saturating_mul(2)
+    }
+
+    /// The error, if this code of an entry's delivery report is about the journal.
+    pub(in crate::sinks::kafka) fn refusal(&self, code: Code) -> Option<KafkaSinkError> {
+        let is_about_journal = matches!(Cause::of(code), Cause::Topic | Cause::Record);
+        is_about_journal.then(|| self.failed("write", code.to_string()))
+    }
+
+    fn failed(&self, verb: &str, cause: String) -> KafkaSinkError {
+        KafkaSinkError::Request {
+            action: self.action(verb),
+            cause,
+        }
+    }
+
+    fn action(&self, verb: &str) -> String {
+        format!("{verb} the journal topic {}", self.names.topic)
+    }
+
+    fn exists(&self, producer: &Producer) -> Result<bool, KafkaSinkError> {
+        match producer.replicas(&self.names.topic) {
+            Ok(_) => Ok(true),
+            Err(KafkaSinkError::Topic { code, .. }) if is_missing_topic(code) => Ok(false),
+            Err(KafkaSinkError::Topic { code, .. }) => Err(self.failed("use", code.to_string())),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(in crate::sinks::kafka) fn create_if_missing(
+        &self,
+        clients: &Clients,
+        producer: &Producer,
+    ) -> Result<(), KafkaSinkError> {
+        if self.exists(producer)? {
+            return Ok(());
+        }
+        let replicas = i32::try_from(producer.brokers()?.min(MOST_REPLICAS)).unwrap_or(1);
+        let retention = self.retention_bytes().to_string();
+        let segment = (self.size.0 / 2).max(SMALLEST_SEGMENT).to_string();
+        // No limit by time: a daemon can be down for any time before it gets its redeliveries.
+        let topic = NewTopic::new(&self.names.topic, 1, TopicReplication::Fixed(replicas))
+            .set("cleanup.policy", "delete")
+            .set("retention.ms", "-1")
+            .set("retention.bytes", &retention)
+            .set("segment.bytes", &segment);
+        let admin = clients.admin()?;
+        let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
+        let results = Handle::current()
+            .block_on(admin.create_topics([&topic], &options))
+            .map_err(|error| producer.context().failed(self.action("create"), &error))?;
+        if let Some(Err((_, code))) = results.first()
+            && *code != Code::TopicAlreadyExists
+        {
+            let remedy = "create it as docs/guides/kafka-sink.md says";
+            return Err(self.failed("create", format!("{code}; {remedy}")));
+        }
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        while !self.exists(producer)? {
+            self.pause(deadline, "the brokers do not list it yet")?;
+        }
+        Ok(())
+    }
+
+    /// Reads what is committed now, beside a producer that may be writing.
+    pub(in crate::sinks::kafka) fn read_committed(
+        &self,
+        clients: &Clients,
+        producer: &Producer,
+        journal: &mut Journal,
+    ) -> Result<(), KafkaSinkError> {
+        if !self.exists(producer)? {
+            return Ok(());
+        }
+        self.read(&*clients.consumer(&self.names.transactional_id)?, journal)
+    }
+
+    /// Reads everything. `producer` must have fenced all others.
+    pub(in crate::sinks::kafka) fn read_to_end(
+        &self,
+        clients: &Clients,
+        producer: &Producer,
+        journal: &mut Journal,
+    ) -> Result<(), KafkaSinkError> {
+        let (name, deadline) = (&self.names.topic, Instant::now() + REQUEST_TIMEOUT);
+        let end = loop {
+            let client = producer.client().client();
+            match client.fetch_watermarks(name, 0, REQUEST_TIMEOUT) {
+                Ok((_, end)) => break end,
+                // A new topic, or one of a restarted broker, has no leader for a moment.
+                Err(error) => self.pause(deadline, &error.to_string())?,
+            }
+        };
+        if end < journal.next_offset {
+            // The topic was deleted and created again, which tells jetsink to forget.
+            *journal = Journal::new(self.size);
+        }
+        if end == journal.next_offset {
+            return Ok(());
+        }
+        // A reader sees nothing behind an open transaction, and would take that for the end.
+        let consumer = clients.consumer(&self.names.transactional_id)?;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            match consumer.fetch_watermarks(name, 0, REQUEST_TIMEOUT) {
+                Ok((_, stable)) if stable >= end => return self.read(&consumer, journal),
+                Ok(_) => self.pause(deadline, "another producer has an open transaction there")?,
+                Err(error) => self.pause(deadline, &error.to_string())?,
+            }
+        }
+    }
+
+    fn read(
+        &self,
+        consumer: &BaseConsumer<Context>,
+        journal: &mut Journal,
+    ) -> Result<(), KafkaSinkError> {
+        let failed = |error: &KafkaError| consumer.context().failed(self.action("read"), error);
+        let mut partition = TopicPartitionList::new();
+        partition
+            .add_partition_offset(&self.names.topic, 0, Offset::Offset(journal.next_offset))
+            .and_then(|()| consumer.assign(&partition))
+            .map_err(|error| failed(&error))?;
+        let deadline = Instant::now() + READ_TIMEOUT;
+        while Instant::now() < deadline {
+            match consumer.poll(RETRY_DELAY) {
+                Some(Ok(record)) if record.key() == Some(self.key()) => {
+                    let entry = record.payload().and_then(Entry::parse);
+                    let entry = entry.ok_or_else(|| KafkaSinkError::JournalEntry {
+                        topic: self.names.topic.clone(),
+                        offset: record.offset(),
+                    })?;
+                    journal.add(entry, record.offset());
+                }
+                Some(Ok(record)) => journal.next_offset = record.offset() + 1,
+                Some(Err(KafkaError::PartitionEOF(_))) => return Ok(()),
+                Some(Err(error)) if !is_harmless(&error) => return Err(failed(&error)),
+                Some(Err(_)) | None => {}
+            }
+        }
+        let offset = journal.next_offset;
+        Err(self.failed(
+            "read",
+            format!("it is read only up to offset {offset} so far"),
+        ))
+    }
+
+    /// Waits before another try, or fails with `cause` after the deadline.
+    fn pause(&self, deadline: Instant, cause: &str) -> Result<(), KafkaSinkError> {
+        if Instant::now() >= deadline {
+            return Err(self.failed("read", cause.to_owned()));
+        }
+        std::thread::sleep(RETRY_DELAY);
+        Ok(())
+    }
+}
+
+/// Whether the read goes on after this error, without a gap.
+fn is_harmless(error: &KafkaError) -> bool {
+    let harmless = [
+        // The reader needs nothing of its group.
+        Code::GroupAuthorizationFailed,
+        Code::BrokerTransportFailure,
+        Code::AllBrokersDown,
+        Code::Resolve,
+    ];
+    let code = error.rdkafka_error_code();
+    code.is_some_and(|code| harmless.contains(&code))
+}

@@ -1,0 +1,206 @@
+//! A producer: sends records, waits for their reports, and reads metadata.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig, ThreadedProducer};
+use tokio::time::{Instant, timeout};
+
+use super::clients::{Clients, Detached, REQUEST_TIMEOUT, off_runtime};
+use super::context::{Context, Reports, Ticket};
+use super::error::KafkaSinkError;
+
+/// How often a wait for reports checks for progress.
+const PROGRESS_CHECK: Duration = Duration::from_millis(250);
+/// How long librdkafka may take to recover from a lost connection. Its own retries make no
+/// duplicates, and those of a new producer can.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A record with its ticket.
+pub(super) type Outgoing<'a> = BaseRecord<'a, [u8], [u8], Box<Ticket>>;
+
+/// One producer of librdkafka.
+pub(super) struct Producer {
+    client: Detached<ThreadedProducer<Context>>,
+    /// The topics that existed when this producer asked.
+    known_topics: Mutex<HashSet<Box<str>>>,
+}
+
+impl Producer {
+    /// Blocks.
+    pub(super) fn new(
+        clients: &Clients,
+        transactional_id: Option<&str>,
+    ) -> Result<Self, KafkaSinkError> {
+        Ok(Self {
+            client: clients.producer(transactional_id)?,
+            known_topics: Mutex::default(),
+        })
+    }
+
+    pub(super) fn client(&self) -> &ThreadedProducer<Context> {
+        &self.client
+    }
+
+    pub(super) fn context(&self) -> &Context {
+        self.client.context()
+    }
+
+    pub(super) fn knows(&self, topic: &str) -> bool {
+        self.known_topics.lock().contains(topic)
+    }
+
+    /// The number of brokers. Blocks.
+    pub(super) fn brokers(&self) -> Result<usize, KafkaSinkError> {
+        // Without a topic the response would list all of them. This one need not be readable.
+        let metadata = self.metadata("__consumer_offsets")?;
+        Ok(metadata.brokers().len())
+    }
+
+    /// The fewest replicas that a partition of this topic has. Blocks.
+    pub(super) fn replicas(&self, topic: &str) -> Result<usize, KafkaSinkError> {
+        self.known_topics.lock().remove(topic);
+        let metadata = self.metadata(topic)?;
+        let unusable = |code| KafkaSinkError::Topic {
+            topic: topic.to_owned(),
+            code,
+        };
+        let found = metadata.topics().first();
+        let found = found.ok_or_else(|| unusable(Code::UnknownTopic))?;
+        if let Some(error) = found.error() {
+            return Err(unusable(error.into()));
+        }
+        self.known_topics.lock().insert(topic.into());
+        let partitions = found.partitions().iter();
+        let replicas = partitions.map(|partition| partition.replicas().len());
+        Ok(replicas.min().unwrap_or_default())
+    }
+
+    fn metadata(&self, topic: &str) -> Result<rdkafka::metadata::Metadata, KafkaSinkError> {
+        let client = self.client.client();
+        client
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(|error| self.context().failed("reach Kafka", &error))
+    }
+
+    /// Queues a record. Its ticket gets a report in any case.
+    pub(super) fn send(&self, record: Outgoing<'_>) {
+        if let Err((error, record)) = self.client.send(record) {
+            let code = error.rdkafka_error_code().unwrap_or(Code::Fail);
+            record.delivery_opaque.report(Err(code));
+        }
+    }
+
+    /// Waits for all reports, as long as one comes within `limit` of the previous. Passes position
+    /// and offset of each stored record to `stored`, and returns the positions that failed.
+    pub(super) async fn wait_for(
+        &self,
+        reports: &Reports,
+        limit: Duration,
+        mut stored: impl FnMut(usize, i64) + Send,
+    ) -> Result<Vec<(usize, Code)>, KafkaSinkError> {
+        let mut failures = Vec::new();
+        let mut progress_at = Instant::now();
+        loop {
+            let (arrived, is_complete) = reports.take();
+            if !arrived.is_empty() {
+                progress_at = Instant::now();
+            }
+            for (position, delivery) in arrived {
+                match delivery {
+                    Ok(offset) => stored(position, offset),
+                    Err(code) => failures.push((position, code)),
+                }
+            }
+            if is_complete {
+                failures.sort_unstable_by_key(|(position, _)| *position);
+                return Ok(failures);
+            }
+            let stalled_for = progress_at.elapsed();
+            if stalled_for >= RECOVERY_TIMEOUT.min(limit)
+                && let Some(cause) = self.context().error_since(progress_at)
+            {
+                return Err(KafkaSinkError::Unconfirmed(cause));
+            }
+            if stalled_for >= limit {
+                return Err(KafkaSinkError::TimedOut(limit));
+            }
+            timeout(PROGRESS_CHECK, reports.completed()).await.ok();
+        }
+    }
+}
+
+impl Drop for Producer {
+    /// Queued records must not be sent after those of the next producer.
+    fn drop(&mut self) {
+        self.client
+            .purge(PurgeConfig::default().queue().non_blocking());
+    }
+}
+
+/// The producer that writes and probes share. After a failure the next user gets a new one, with
+/// the current password and certificates.
+pub(super) struct SharedProducer {
+    clients: Arc<Clients>,
+    current: Mutex<Option<Arc<Producer>>>,
+}
+
+/// One use of the shared producer. Unless it ends with [`keep`](Self::keep), the producer is
+/// replaced, which also covers a write that is dropped with records in the queue.
+pub(super) struct Lease<'a> {
+    shared: &'a SharedProducer,
+    producer: Arc<Producer>,
+    is_kept: bool,
+}
+
+impl SharedProducer {
+    pub(super) fn new(clients: Arc<Clients>) -> Self {
+        Self {
+            clients,
+            current: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn lease(&self) -> Result<Lease<'_>, KafkaSinkError> {
+        let current = self.current.lock().clone();
+        let producer = match current {
+            Some(producer) => producer,
+            None => {
+                let clients = Arc::clone(&self.clients);
+                let new = off_runtime(move || Producer::new(&clients, None)).await?;
+                Arc::clone(self.current.lock().get_or_insert_with(|| Arc::new(new)))
+            }
+        };
+        Ok(Lease {
+            shared: self,
+            producer,
+            is_kept: false,
+        })
+    }
+
+    pub(super) fn discard(&self) {
+        *self.current.lock() = None;
+    }
+}
+
+impl Lease<'_> {
+    pub(super) const fn producer(&self) -> &Arc<Producer> {
+        &self.producer
+    }
+
+    pub(super) fn keep(mut self) {
+        self.is_kept = true;
+    }
+}
+
+impl Drop for Lease<'_> {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            let mut current = self.shared.current.lock();
+            current.take_if(|current| Arc::ptr_eq(current, &self.producer));
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Settings of the kafka sink.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::properties::Properties;
+use super::record::Encoder;
+use super::topic::{self, Topics};
+use super::{KafkaSink, check};
+use crate::base::value::address::is_host_name;
+use crate::base::value::{ByteSize, Checks, Password, SecretText};
+use crate::delivery::{BoxFuture, Sink};
+use crate::disposition::Refusal;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::{Record, Template};
+use crate::sinks::kit::tls::TlsFiles;
+use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
+
+const DEFAULT_PORT: u16 = 9092;
+const LONGEST_PREFIX: usize = 64;
+const JOURNAL_SIZES: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 30;
+
+/// Produces messages to Kafka. It is in the packages and the image; other builds need
+/// `--features kafka`. See docs/guides/kafka-sink.md.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct KafkaSettings {
+    /// The bootstrap brokers, separated by commas. Required.
+    /// Example: `"kafka-1:9092,kafka-2:9092"`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) brokers: String,
+    /// The topic, as a template. It must exist. Required. Example: `"shop.{tokens[0]}"`.
+    #[serde(skip_serializing_if = "Template::is_empty")]
+    pub(super) topic: Template,
+    /// The key, as a template. Records with the same key share a partition, and so keep their
+    /// order. Not set: records have no key, and spread over the partitions. Example: `"{subject}"`.
+    pub(super) key: Option<Template>,
+    /// Write an empty body as a null value, which deletes its key from a compacted topic.
+    pub(super) tombstones: bool,
+    /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
+    /// Kafka's retention counts from this time.
+    pub(super) timestamp: RecordTimestamp,
+    /// Forward headers, except credentials and commands to nats-server.
+    pub(super) forward_headers: bool,
+    /// Additional headers not to forward.
+    pub(super) omit_headers: Vec<String>,
+    /// Write each batch in a transaction, so that `read_committed` readers get each message once.
+    /// Otherwise a redelivered message is stored again.
+    pub(super) transactional: bool,
+    /// The start of the `transactional.id` and of the journal's topic. Stream and durable follow.
+    pub(super) transactional_prefix: String,
+    /// How much of the journal is kept in memory, at about 4 bytes for each message and 200 for
+    /// each transaction. Its topic keeps twice as much.
+    pub(super) journal_size: ByteSize,
+    /// Connect with TLS.
+    pub(super) tls: bool,
+    #[serde(flatten)]
+    pub(super) tls_files: TlsFiles,
+    /// The user name for SASL. Example: `"jetsink"`.
+    pub(super) user: Option<String>,
+    #[serde(flatten)]
+    pub(super) password: Password,
+    /// The SASL mechanism for `user`.
+    pub(super) sasl_mechanism: SaslMechanism,
+    /// Properties of librdkafka. Their values are never shown. Those that would break a guarantee
+    /// are refused. Example: `{ "compression.type" = "zstd" }`.
+    #[serde(skip_serializing)]
+    #[schemars(with = "BTreeMap<String, SecretText>")]
+    pub(super) properties: Properties,
+}
+
+/// The timestamp of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RecordTimestamp {
+    /// When jetsink sent the record.
+    Sent,
+    /// When the stream stored the message.
+    Stored,
+}
+
+/// A SASL mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(super) enum SaslMechanism {
+    /// The password itself is sent.
+    #[serde(rename = "PLAIN")]
+    Plain,
+    /// SCRAM with SHA-256.
+    #[serde(rename = "SCRAM-SHA-256")]
+    ScramSha256,
+    /// SCRAM with SHA-512.
+    #[serde(rename = "SCRAM-SHA-512")]
+    ScramSha512,
+}
+
+impl SaslMechanism {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::ScramSha256 => "SCRAM-SHA-256",
+            Self::ScramSha512 => "SCRAM-SHA-512",
+        }
+    }
+}
+
+impl Default for KafkaSettings {
+    fn default() -> Self {
+        Self {
+            brokers: String::new(),
+            topic: Template::default(),
+            key: None,
+            tombstones: false,
+            timestamp: RecordTimestamp::Sent,
+            forward_headers: true,
+            omit_headers: Vec::new(),
+            transactional: false,
+            transactional_prefix: "jetsink".into(),
+            journal_size: ByteSize(16 << 20),
+            tls: false,
+            tls_files: TlsFiles::default(),
+            user: None,
+            password: Password::default(),
+            sasl_mechanism: SaslMechanism::Plain,
+            properties: Properties::default(),
+        }
+    }
+}
+
+/// Each broker as `host:port`, in lower case. `None` if one is anything else, such as a URL.
+pub(super) fn parse_brokers(text: &str) -> Option<Vec<String>> {
+    let parse = |broker: &str| {
+        let (host, port) = match broker.rsplit_once(':') {
+            Some((host, port)) if !broker.ends_with(']') => (host, port.parse().ok()?),
+            Some(_) | None => (broker, DEFAULT_PORT),
+        };
+        let in_brackets = host
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
+        let is_ipv6 = in_brackets.is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
+        let is_valid = (is_ipv6 || is_host_name(host)) && port != 0;
+        is_valid.then(|| format!("{}:{port}", host.to_lowercase()))
+    };
+    text.split(',').map(str::trim).map(parse).collect()
+}
+
+impl KafkaSettings {
+    fn check_connection(&mut self, checks: &mut Checks<'_>) {
+        let remedy = "write them like \"kafka-1:9092,kafka-2:9092\", without a scheme or a user";
+        match parse_brokers(&self.brokers) {
+            Some(brokers) => self.brokers = brokers.join(","),
+            None if self.brokers.is_empty() => checks.missing("brokers", remedy),
+            None => checks.refuse("brokers", "is not a list of hosts with ports", remedy),
+        }
+        self.tls_files.check(checks);
+        checks.require(
+            self.tls || !self.tls_files.is_set(),
+            &["ca_file", "certificate_file", "key_file"],
+            "is for TLS, which is off",
+            "set sink.kafka.tls = true",
+        );
+        let has_password = self.password.source().is_some();
+        checks.require(
+            self.user.is_some() || !(has_password || checks.is_written("sasl_mechanism")),
+            &[
+                "password_file",
+                "password_env",
+                "password_credential",
+                "sasl_mechanism",
+            ],
+            "is for SASL, and there is no user",
+            "set sink.kafka.user",
+        );
+        checks.require(
+            self.user.is_none() || has_password,
+            &["user"],
+            "has no password",
+            "set sink.kafka.password_file, password_env or password_credential",
+        );
+        if has_password && !self.tls && self.sasl_mechanism == SaslMechanism::Plain {
+            checks.warn(
+                "sink.kafka sends its password in the clear: set tls = true, or a SCRAM \
+                 sasl_mechanism",
+            );
+        }
+    }
+
+    fn check_records(&self, checks: &mut Checks<'_>) {
+        let remedy = "write a topic such as \"orders\" or \"shop.{tokens[0]}\"";
+        if self.topic.is_empty() {
+            checks.missing("topic", remedy);
+        } else if let Some(problem) = Topics::new(self).problem_of(&self.topic.example()) {
+            checks.refuse("topic", problem, remedy);
+        }
+        checks.require(
+            self.key.is_some() || !self.tombstones,
+            &["tombstones"],
+            "needs a key to delete",
+            "set sink.kafka.key",
+        );
+        checks.needs_bodies("topic", "another sink.type");
+    }
+
+    fn check_transactions(&self, checks: &mut Checks<'_>) {
+        let prefix = &self.transactional_prefix;
+        checks.require(
+            prefix.len() <= LONGEST_PREFIX && prefix.chars().all(topic::is_allowed),
+            &["transactional_prefix"],
+            "cannot begin the name of a topic",
+            "write up to 64 ASCII letters, digits, dots, - and _",
+        );
+        checks.require(
+            JOURNAL_SIZES.contains(&self.journal_size.0),
+            &["journal_size"],
+            "is out of range",
+            "write a size from \"64 KiB\" to \"1 GiB\"",
+        );
+        for key in ["transactional_prefix", "journal_size"] {
+            if !self.transactional && checks.is_written(key) {
+                checks.warn(format!(
+                    "sink.kafka.{key} has no effect without sink.kafka.transactional = true"
+                ));
+            }
+        }
+    }
+}
+
+impl SinkSettings for KafkaSettings {
+    fn check_values(&mut self, checks: &mut Checks<'_>) {
+        self.check_connection(checks);
+        self.check_records(checks);
+        self.check_transactions(checks);
+        self.properties.check(self.transactional, checks);
+    }
+
+    fn destination(&self) -> String {
+        format!("into Kafka topic {} at {}", self.topic, self.brokers)
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(super::shorthand::SHORTHAND)
+    }
+
+    /// Each batch ends with a wait for the last confirmations, so large batches are faster.
+    fn batch_defaults(&self) -> BatchDefaults {
+        BatchDefaults {
+            batch_size: Some(2000),
+            ..BatchDefaults::default()
+        }
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        let templates = [("topic", Some(&self.topic)), ("key", self.key.as_ref())];
+        let reading = templates
+            .into_iter()
+            .filter(|(_, template)| template.is_some_and(Template::reads_body));
+        reading.map(|(key, _)| key.to_owned()).collect()
+    }
+
+    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+        let record = Record::new(envelope.clone());
+        Encoder::new(self).route(&record).err()
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(check::destination(self, source))
+    }
+
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            match KafkaSink::open(self, source).await {
+                Ok(sink) => Ok(Arc::new(sink) as _),
+                Err(error) => Err(OpenError::Down(error.to_string())),
+            }
+        })
+    }
+}
+
+/// Shows no file names: somebody may have written a key in place of its file.
+impl std::fmt::Debug for KafkaSettings {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("KafkaSettings")
+            .field("topic", &self.topic)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,287 @@
+//! Stores each batch in a transaction, together with its entry in the journal (adr/0031).
+//!
+//! A producer is used only as long as each of its transactions commits. After any doubt a new one
+//! takes over: it fences all earlier producers, which settles their open transaction, and then the
+//! journal says what is stored.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::producer::Producer as _;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, timeout_at};
+use tracing::{debug, info, warn};
+
+use super::clients::{Clients, REQUEST_TIMEOUT, off_runtime};
+use super::context::Reports;
+use super::error::{KafkaSinkError, is_fenced};
+use super::journal::{Entry, Journal, JournalTopic};
+use super::producer::{Outgoing, Producer};
+use super::request::{Request, shared_fault};
+use super::settings::KafkaSettings;
+use crate::base::clock::Timestamp;
+use crate::disposition::Fault;
+use crate::message::envelope::SourceNames;
+
+/// The deadline of fencing, and of a commit.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Stands for the journal's record among the positions of a request.
+const JOURNAL_POSITION: usize = usize::MAX;
+
+/// The transactional side of the sink.
+pub(super) struct Transactions {
+    topic: Arc<JournalTopic>,
+    clients: Arc<Clients>,
+    /// Blocking calls own the guard, so a write that is dropped cannot overlap the next one.
+    state: Arc<Mutex<State>>,
+    ack_floor: AtomicU64,
+}
+
+struct State {
+    journal: Journal,
+    /// A producer between two transactions. The journal is complete unless it has been fenced.
+    idle: Option<Arc<Producer>>,
+}
+
+type Locked = OwnedMutexGuard<State>;
+
+/// Why a transaction did not commit.
+enum Failure {
+    /// Kafka refused records, and the transaction is aborted.
+    Records {
+        failures: Vec<(usize, Code)>,
+        fault: Fault,
+    },
+    /// Whether it committed can be unknown.
+    Other(KafkaSinkError),
+}
+
+impl From<KafkaSinkError> for Failure {
+    fn from(error: KafkaSinkError) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl Transactions {
+    /// Contacts nobody: only the first batch may fence another daemon.
+    pub(super) fn new(
+        settings: &KafkaSettings,
+        source: &SourceNames,
+        clients: Arc<Clients>,
+    ) -> Self {
+        let state = State {
+            journal: Journal::new(settings.journal_size),
+            idle: None,
+        };
+        Self {
+            topic: Arc::new(JournalTopic::new(settings, source)),
+            clients,
+            state: Arc::new(Mutex::new(state)),
+            ack_floor: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn note_ack_floor(&self, sequence: u64) {
+        self.ack_floor.store(sequence, Ordering::Relaxed);
+    }
+
+    pub(super) fn disconnect(&self) {
+        if let Ok(mut state) = self.state.try_lock() {
+            state.idle = None;
+        }
+    }
+
+    /// How many of these messages the journal lists. Fences nobody.
+    pub(super) async fn count(
+        &self,
+        producer: Arc<Producer>,
+        sequences: RangeInclusive<u64>,
+        stored_at: RangeInclusive<Timestamp>,
+    ) -> Result<u64, KafkaSinkError> {
+        let mut state = Arc::clone(&self.state).lock_owned().await;
+        let (topic, clients) = (Arc::clone(&self.topic), Arc::clone(&self.clients));
+        off_runtime(move || {
+            topic.read_committed(&clients, &producer, &mut state.journal)?;
+            Ok(state.journal.count(&sequences, &stored_at))
+        })
+        .await
+    }
+
+    /// Commits the pending messages, without those that the journal lists or Kafka refuses.
+    pub(super) async fn store(&self, request: &mut Request<'_>) -> Result<(), Fault> {
+        let mut deadline = Instant::now() + request.limit;
+        // A producer that was idle may have been fenced or disconnected long ago.
+        let mut may_retry = self
+            .state
+            .try_lock()
+            .is_ok_and(|state| state.idle.is_some());
+        while !request.pending().is_empty() {
+            let attempt = timeout_at(deadline, self.attempt(request)).await;
+            let fault = match attempt.map_err(|_| KafkaSinkError::TimedOut(request.limit))? {
+                Ok(()) => break,
+                Err(Failure::Other(error)) => error.into(),
+                Err(Failure::Records { failures, fault }) => {
+                    let before = request.pending().len();
+                    request.leave_out_culprits(&failures)?;
+                    if request.pending().len() < before {
+                        // A result restarts the driver's deadline too.
+                        deadline = Instant::now() + request.limit;
+                        continue;
+                    }
+                    fault
+                }
+            };
+            if !(std::mem::take(&mut may_retry) && matches!(fault, Fault::SinkDown { .. })) {
+                return Err(fault);
+            }
+            warn!(
+                transactional_id = self.topic.names.transactional_id,
+                "the kafka sink repeats a transaction with a new producer: {}",
+                fault.detail()
+            );
+        }
+        Ok(())
+    }
+
+    async fn attempt(&self, request: &Request<'_>) -> Result<(), Failure> {
+        let (mut state, producer) = self.take_producer().await?;
+        let mut unstored = BTreeMap::new();
+        for &position in request.pending() {
+            if let Some(message) = request.message(position) {
+                unstored.entry(message.identity()).or_insert(position);
+            }
+        }
+        state.journal.remove_listed(&mut unstored);
+        let repeated = request.pending().len() - unstored.len();
+        if repeated > 0 {
+            debug!(repeated, "the journal lists messages of this batch");
+        }
+        let Some(entry) = Entry::listing(unstored.keys().copied()) else {
+            state.idle = Some(producer);
+            return Ok(());
+        };
+        let mut positions: Vec<usize> = unstored.into_values().collect();
+        positions.sort_unstable();
+        let offset = self.produce(request, &positions, &entry, &producer).await?;
+        let ack_floor = self.ack_floor.load(Ordering::Relaxed);
+        off_runtime(move || {
+            commit(&producer)?;
+            state.journal.add_committed(entry, offset, ack_floor);
+            state.idle = Some(producer);
+            Ok(())
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Takes the idle producer out of the state, so that it is dropped unless it commits.
+    async fn take_producer(&self) -> Result<(Locked, Arc<Producer>), KafkaSinkError> {
+        let mut state = Arc::clone(&self.state).lock_owned().await;
+        loop {
+            if let Some(producer) = state.idle.take() {
+                return Ok((state, producer));
+            }
+            let (topic, clients) = (Arc::clone(&self.topic), Arc::clone(&self.clients));
+            state = off_runtime(move || {
+                let producer = take_over(&topic, &clients, &mut state.journal)?;
+                state.idle = Some(Arc::new(producer));
+                Ok(state)
+            })
+            .await?;
+        }
+    }
+
+    /// Begins a transaction, and waits until its records are confirmed. Returns the entry's offset.
+    async fn produce(
+        &self,
+        request: &Request<'_>,
+        positions: &[usize],
+        entry: &Entry,
+        producer: &Arc<Producer>,
+    ) -> Result<i64, Failure> {
+        let beginning = Arc::clone(producer);
+        off_runtime(move || {
+            let begun = beginning.client().begin_transaction();
+            begun.map_err(|error| failed(&beginning, "begin a transaction", &error))
+        })
+        .await?;
+        let reports = Arc::<Reports>::default();
+        let ticket = reports.ticket(JOURNAL_POSITION);
+        let record = Outgoing::with_opaque_to(&self.topic.names.topic, ticket);
+        producer.send(
+            record
+                .partition(0)
+                .key(self.topic.key())
+                .payload(entry.bytes()),
+        );
+        request.send(positions, producer, &reports);
+        let mut entry_offset = -1;
+        let stored = |position, offset| {
+            if position == JOURNAL_POSITION {
+                entry_offset = offset;
+            }
+        };
+        let mut failures = producer.wait_for(&reports, request.limit, stored).await?;
+        if failures.is_empty() {
+            return Ok(entry_offset);
+        }
+        // No message is to blame for the journal's record.
+        let of_journal = failures.pop_if(|(position, _)| *position == JOURNAL_POSITION);
+        let fault = shared_fault(&failures, producer);
+        let aborting = Arc::clone(producer);
+        // If this fails, the next producer or the transaction's timeout aborts it.
+        off_runtime(move || Ok(aborting.client().abort_transaction(REQUEST_TIMEOUT).is_ok()))
+            .await?;
+        match of_journal.and_then(|(_, code)| self.topic.refusal(code)) {
+            Some(error) => Err(error.into()),
+            None => Err(Failure::Records { failures, fault }),
+        }
+    }
+}
+
+/// Fences every other producer of this durable, and reads what they have committed. Blocks.
+fn take_over(
+    topic: &JournalTopic,
+    clients: &Clients,
+    journal: &mut Journal,
+) -> Result<Producer, KafkaSinkError> {
+    let transactional_id = &topic.names.transactional_id;
+    let producer = Producer::new(clients, Some(transactional_id))?;
+    topic.create_if_missing(clients, &producer)?;
+    let action = format!("start transactions as transactional.id {transactional_id}");
+    let started = producer.client().init_transactions(COORDINATOR_TIMEOUT);
+    started.map_err(|error| failed(&producer, &action, &error))?;
+    let is_first = journal.is_empty();
+    topic.read_to_end(clients, &producer, journal)?;
+    if is_first {
+        info!(
+            transactional_id,
+            journal = topic.names.topic,
+            entries = journal.len(),
+            "the kafka sink has read its journal"
+        );
+    }
+    Ok(producer)
+}
+
+/// Blocks.
+fn commit(producer: &Producer) -> Result<(), KafkaSinkError> {
+    // The last delivery report may still count as outstanding, and for that the crate's own flush
+    // would wait 100 ms.
+    let deadline = Instant::now() + Duration::from_millis(100);
+    while producer.client().flush(Duration::from_millis(1)).is_err() && Instant::now() < deadline {}
+    let committed = producer.client().commit_transaction(COORDINATOR_TIMEOUT);
+    committed.map_err(|error| failed(producer, "commit the transaction", &error))
+}
+
+fn failed(producer: &Producer, action: &str, error: &KafkaError) -> KafkaSinkError {
+    if error.rdkafka_error_code().is_some_and(is_fenced) {
+        KafkaSinkError::Fenced
+    } else {
+        producer.context().failed(action, error)
+    }
+}
