@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Compiles jetsink as it is shipped, and prints where the program is. It tells its commit and no path of this machine, so the same commit
-# gives the same bytes, with the same Rust and C compiler.
+# gives the same bytes, with the same Rust, C compiler and OpenSSL. The kafka sink needs make,
+# pkg-config and OpenSSL's static libraries (libssl-dev).
 #
 #   deploy/compile.sh              for hosts
 #   deploy/compile.sh --static     for images without any library
@@ -15,13 +16,27 @@ RUSTFLAGS="--remap-path-prefix=$PWD=/jetsink --remap-path-prefix=$target=/jetsin
 for crates in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do RUSTFLAGS+=" --remap-path-prefix=$crates=/crates"; done
 export RUSTFLAGS CFLAGS=${RUSTFLAGS//--remap-path-prefix/-ffile-prefix-map}
 
+# OpenSSL is linked statically, so that the packages need no particular version of it. Without
+# OPENSSL_LIB_DIR, openssl-sys asks pkg-config and links the system's libraries dynamically anyway.
+archives=("$(pkg-config --variable=libdir openssl)"/lib{ssl,crypto}.a)
+ls "${archives[@]}" >/dev/null || { echo "compile: install OpenSSL's static libraries (libssl-dev)" >&2; exit 1; }
+# The hash in the name makes Cargo notice an update of OpenSSL.
+OPENSSL_LIB_DIR=$target/openssl-$(cat "${archives[@]}" | sha256sum | cut -c 1-16)
+OPENSSL_INCLUDE_DIR=$(pkg-config --variable=includedir openssl)
+install -D --compare -m 644 -t "$OPENSSL_LIB_DIR" "${archives[@]}"
+export OPENSSL_STATIC=1 OPENSSL_LIB_DIR OPENSSL_INCLUDE_DIR
+
 if [ "${1:-}" = --static ]; then
     # With --target the flags are not for build scripts, which cannot be static.
     platform=$(rustc -vV | sed -n 's/^host: //p')
-    RUSTFLAGS+=" -C target-feature=+crt-static" cargo build --locked --profile shipped --bin jetsink --target "$platform"
+    RUSTFLAGS+=" -C target-feature=+crt-static" cargo build --locked --profile shipped --features kafka --bin jetsink --target "$platform"
     target+=/$platform
 else
-    cargo build --locked --profile shipped --bin jetsink
+    cargo build --locked --profile shipped --features kafka --bin jetsink
+fi
+if objdump -p "$target/shipped/jetsink" | grep -E 'NEEDED +lib(ssl|crypto|z|zstd|rdkafka)[.]' >&2; then
+    echo "compile: the packages do not depend on these libraries" >&2
+    exit 1
 fi
 # Callers may rely on this path, whatever the profile is called.
 install -D "$target/shipped/jetsink" "$target/release/jetsink"

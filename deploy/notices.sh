@@ -10,7 +10,7 @@ output=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 platform=$(rustc -vV | sed -n 's/^host: //p')
-cargo metadata --locked --format-version 1 --filter-platform "$platform" |
+cargo metadata --locked --format-version 1 --features kafka --filter-platform "$platform" |
     python3 -c '
 import json, pathlib, re, sys
 
@@ -57,3 +57,4 @@ parts = ["jetsink contains the Rust standard library (MIT OR Apache-2.0, https:/
 parts += ["\n".join([line, ", ".join(names), line, "", spelled[same], ""]) for same, names in users.items()]
 pathlib.Path(sys.argv[2]).write_text("\n".join(parts))
 ' "$(rustc --print sysroot)" "$output"
+deploy/c_libraries.py notices "$output"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes the files of a release: .deb, .rpm and .tar.gz with the program for hosts, the licence texts of its parts, a list of them (SBOM in
-# the form of CycloneDX), and checksums. The same commit gives the same bytes, with the same Rust, C compiler and
+# the form of CycloneDX), and checksums. The same commit gives the same bytes, with the same Rust, C compiler, OpenSSL and
 # Go (which builds nfpm, and so compresses the packages).
 #
 #   deploy/release.sh [OUTPUT-FOLDER]     [target/dist]
@@ -12,7 +12,7 @@ set -euo pipefail
 output=$(realpath -m "${1:-"$(dirname "${BASH_SOURCE[0]}")/../target/dist"}")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
-tests/tools.sh nfpm cargo-cyclonedx
+tests/tools.sh kafka-build nfpm cargo-cyclonedx
 
 case $(uname -m) in
     x86_64) ARCH=amd64 ;;
@@ -44,7 +44,8 @@ GLIBC=$(objdump -T "$files/jetsink" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail 
 export GLIBC
 for format in deb rpm; do target/tools/nfpm package --config deploy/packages/nfpm.yaml --packager $format --target "$output"; done
 
-target/tools/cargo-cyclonedx cyclonedx --quiet --format json --spec-version 1.5 --no-build-deps --override-filename sbom
+target/tools/cargo-cyclonedx cyclonedx --quiet --format json --spec-version 1.5 --no-build-deps --features kafka --override-filename sbom
+deploy/c_libraries.py sbom sbom.json
 sed "s,file://$PWD,file:///jetsink," sbom.json >"$output/jetsink-$VERSION.cdx.json"
 rm sbom.json
 cp "$files/NOTICES" "$output/"

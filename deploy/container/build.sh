@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compiles jetsink and builds the image, with buildah, podman or docker. The same commit with the same Rust and C compiler gives the same
-# files. Needs Debian or Ubuntu; elsewhere build the Containerfile with docker alone.
+# Compiles jetsink and builds the image, with buildah, podman or docker. The same commit with the same Rust, C compiler and OpenSSL gives the same
+# files. Needs Debian or Ubuntu with make, pkg-config and libssl-dev; elsewhere build the Containerfile with docker alone.
 #
 #   deploy/container/build.sh [NAME]            [jetsink]
 #   deploy/container/build.sh --files FOLDER    only the files of the image

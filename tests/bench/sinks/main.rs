@@ -27,6 +27,7 @@
 )]
 mod harness;
 mod http;
+mod kafka;
 mod mqtt;
 mod nats;
 mod object_store;
@@ -87,6 +88,9 @@ fn main() {
         }
         if is_wanted("mqtt") {
             mqtt::compare(&options).await;
+        }
+        if is_wanted("kafka") {
+            kafka::compare(&options).await;
         }
         if is_wanted("object_store") {
             object_store::compare(&options).await;

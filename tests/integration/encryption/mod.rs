@@ -77,7 +77,7 @@ impl Keys {
         }
     }
 
-    async fn decrypt(&self, flags: &str, lines: impl AsRef<[u8]>) -> Ran {
+    pub(crate) async fn decrypt(&self, flags: &str, lines: impl AsRef<[u8]>) -> Ran {
         self.write("input", lines);
         self.run(&format!("decrypt {flags} input")).await
     }

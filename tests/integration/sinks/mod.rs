@@ -4,6 +4,7 @@ pub(crate) mod clickhouse;
 mod databases;
 mod file;
 pub(crate) mod http;
+mod kafka;
 pub(crate) mod mqtt;
 mod networked;
 pub(crate) mod object_store;

@@ -2,6 +2,7 @@
 
 mod clickhouse;
 mod http;
+pub(super) mod kafka;
 mod mqtt;
 mod nats;
 mod postgres;

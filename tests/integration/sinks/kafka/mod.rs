@@ -1,0 +1,132 @@
+//! The kafka sink. A broker takes long to start, so one test runs all parts that need it.
+
+#![expect(
+    clippy::future_not_send,
+    reason = "the parts share the thread of their test"
+)]
+
+mod daemon;
+mod journal;
+mod kills;
+mod records;
+mod security;
+mod settings;
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use jetsink::config::{ConfigError, Environment, Loaded, load};
+use jetsink::delivery::Sink;
+use jetsink::message::envelope::{Envelope, SourceNames};
+use jetsink::sinks::{DestinationCheck, OpenError};
+use jetsink::testing::conformance::{self, large_message, message};
+use tokio::time::Instant;
+
+use crate::harness::{Isolation, Kafka, KafkaClient, SOON, Settings, eventually};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_a_broker() {
+    let mut kafka = part("start", Kafka::start()).await;
+    let client = kafka.plain;
+    tokio::join!(
+        part("conformance", conforms(client, false)),
+        part("conformance with transactions", conforms(client, true)),
+        part("records", records::run(client)),
+        part("journal", journal::run(client)),
+        part("security", security::run(&kafka)),
+        part("daemon", daemon::run(client)),
+    );
+    for transactional in [false, true] {
+        let list = super::networked::kafka::run(&mut kafka, transactional);
+        part("the proxy's list", list).await;
+    }
+    part("kills", kills::run(&mut kafka)).await;
+}
+
+/// Keeps a part off the stack, and prints how long it took.
+fn part<'a, T>(name: &'a str, work: impl Future<Output = T> + 'a) -> impl Future<Output = T> + 'a {
+    let work = Box::pin(work);
+    async move {
+        let began = Instant::now();
+        let result = work.await;
+        println!("{name}: {:.1?}", began.elapsed());
+        result
+    }
+}
+
+/// Loads a configuration with these lines in `[sink.kafka]`.
+fn configuration(lines: &str) -> Result<Loaded, ConfigError> {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("jetsink.toml");
+    let text = format!(
+        "nats.servers = ['127.0.0.1:1']\nconsumer = {{ stream = 'ORDERS', durable = 'sink' }}\n\
+         [sink]\ntype = 'kafka'\n[sink.kafka]\n{lines}"
+    );
+    std::fs::write(&path, text).unwrap();
+    load(&path, &Environment::default())
+}
+
+/// The lines for this topic on the plain listener, and more.
+fn to_topic(client: KafkaClient, topic: &str, more: &str) -> String {
+    format!(
+        "brokers = '{}'\ntopic = '{topic}'\n{more}",
+        client.brokers()
+    )
+}
+
+async fn try_open(lines: &str, durable: &str) -> Result<Arc<dyn Sink>, OpenError> {
+    let sink = configuration(lines).unwrap().settings.sink;
+    let source = SourceNames::shared("ORDERS", durable);
+    sink.chosen().open(&source).await
+}
+
+/// Retries as the daemon does: a new topic or password takes a moment to reach the broker.
+pub(super) async fn open(lines: &str, durable: &str) -> Arc<dyn Sink> {
+    eventually(SOON, "the sink opens", async || {
+        let opened = try_open(lines, durable).await;
+        opened.map_err(|error| error.to_string())
+    })
+    .await
+}
+
+async fn check(lines: &str, durable: &str) -> DestinationCheck {
+    let sink = configuration(lines).unwrap().settings.sink;
+    let source = SourceNames::shared("ORDERS", durable);
+    sink.chosen().check_destination(&source).await
+}
+
+/// Gives a daemon this sink.
+fn with_sink(mut settings: Settings, lines: &str) -> Settings {
+    let sink = format!("[sink]\ntype = 'kafka'\n[sink.kafka]\n{lines}");
+    settings.merge(&Settings::parse(&sink));
+    settings
+}
+
+fn sorted(mut sequences: Vec<u64>) -> Vec<u64> {
+    sequences.sort_unstable();
+    sequences
+}
+
+async fn conforms(client: KafkaClient, transactional: bool) {
+    let rigs = Cell::new(0);
+    conformance::run(async || {
+        let topic = format!(
+            "conformance-{transactional}-{}",
+            rigs.replace(rigs.get() + 1)
+        );
+        client.create_topic(&topic, 1, &[]).await;
+        let lines = to_topic(client, &topic, &format!("transactional = {transactional}"));
+        conformance::Rig {
+            sink: open(&lines, &topic).await,
+            stored: Box::new(move || client.sequences(&topic, Isolation::Settled)),
+            ordered: true,
+            refused: Some(Envelope {
+                payload: vec![b'x'; 2 << 20].into(),
+                ..message(3)
+            }),
+            // Above librdkafka's default limit, and within that of the topic.
+            largest: large_message(2, 1_040_000),
+        }
+    })
+    .await;
+}

@@ -1,0 +1,161 @@
+//! What a record is made of, and topics that jetsink did not make.
+
+use jetsink::disposition::Fault;
+use jetsink::jetstream::preflight::{Code, Level};
+use jetsink::message::envelope::Envelope;
+use jetsink::testing::conformance::{large_message, message, messages, write_now};
+use rdkafka::Message as _;
+use rdkafka::message::Headers as _;
+
+use super::{check, open, sorted, to_topic};
+use crate::harness::{Isolation, KafkaClient, SOON, eventually};
+
+pub(super) async fn run(client: KafkaClient) {
+    a_record_carries_the_message(client).await;
+    a_compacted_topic_needs_a_key(client).await;
+    for transactional in [false, true] {
+        a_missing_topic_stops_no_other(client, transactional).await;
+        only_a_message_that_fails_alone_is_refused(client, transactional).await;
+    }
+}
+
+async fn a_record_carries_the_message(client: KafkaClient) {
+    client.create_topic("records", 12, &[]).await;
+    let more = "key = '{subject}'\ntombstones = true\ntimestamp = 'stored'\n\
+                omit_headers = ['x-internal']\nproperties.compression.type = 'zstd'";
+    let sink = open(&to_topic(client, "records", more), "records").await;
+    let mut first = Envelope {
+        subject: "100:48069".into(),
+        payload: b"\xff\0binary"[..].into(),
+        ..message(1)
+    };
+    for (name, value) in [
+        ("Nats-Msg-Id", "order-17"),
+        ("Tag", "a"),
+        ("Tag", "b"),
+        ("Authorization", "secret"),
+        ("X-Internal", "secret"),
+        ("jetsink-stream", "forged"),
+    ] {
+        first.headers.append(name, value);
+    }
+    let deletion = Envelope {
+        subject: first.subject.clone(),
+        payload: "".into(),
+        ..message(2)
+    };
+    assert_eq!(write_now(&*sink, vec![first.clone(), deletion]).await, []);
+    let records = client.records("records", Isolation::Uncommitted);
+    let [record, tombstone] = &records[..] else {
+        panic!("{records:?}");
+    };
+    // The Java client hashes this key to 1009543857.
+    assert_eq!(record.partition(), 1_009_543_857 % 12);
+    assert_eq!(record.key(), Some(&b"100:48069"[..]));
+    assert_eq!(record.payload(), Some(&*first.payload));
+    assert_eq!(tombstone.payload(), None);
+    let stored_at = first.stored_at;
+    assert_eq!(
+        record.timestamp().to_millis(),
+        Some(stored_at.0 / 1_000_000)
+    );
+    let headers = record.headers().unwrap().iter();
+    let headers: Vec<_> = headers
+        .map(|header| (header.key, str::from_utf8(header.value.unwrap()).unwrap()))
+        .collect();
+    let expected = [
+        ("Jetsink-Stream", "ORDERS"),
+        ("Jetsink-Stream-Sequence", "1"),
+        ("Jetsink-Timestamp", &stored_at.rfc3339()),
+        ("Jetsink-Subject", "100:48069"),
+        ("Jetsink-Message-Id", "order-17"),
+        ("Tag", "a"),
+        ("Tag", "b"),
+    ];
+    assert_eq!(headers, expected);
+}
+
+async fn a_compacted_topic_needs_a_key(client: KafkaClient) {
+    let settings = [("cleanup.policy", "compact"), ("max.message.bytes", "5000")];
+    client.create_topic("compacted", 1, &settings).await;
+    let findings = check(&to_topic(client, "compacted", ""), "c")
+        .await
+        .findings;
+    let has = |level, text: &str| {
+        let mut of_topic = findings
+            .iter()
+            .filter(|found| found.code == Code::SinkTopic);
+        of_topic.any(|found| found.level == level && found.remedy.contains(text))
+    };
+    assert!(has(Level::Refusal, "sink.kafka.key"), "{findings:?}");
+    assert!(has(Level::Warning, "three replicas"), "{findings:?}");
+    assert!(has(Level::Warning, "\"batch.size\" = 5000"), "{findings:?}");
+    assert!(format!("{findings:?}").contains("at least once"));
+
+    // The broker would create this topic for any client that allows it.
+    let allowed = "properties.'allow.auto.create.topics' = true";
+    let findings = check(&to_topic(client, "misspelt", allowed), "c")
+        .await
+        .findings;
+    assert!(
+        findings[0].seen.contains("misspelt does not exist"),
+        "{findings:?}"
+    );
+    assert!(!client.has_topic("misspelt"));
+}
+
+async fn a_missing_topic_stops_no_other(client: KafkaClient, transactional: bool) {
+    let topic = |subject: &str| format!("routed-{transactional}.{subject}");
+    client.create_topic(&topic("orders.1"), 1, &[]).await;
+    let more = format!("transactional = {transactional}");
+    let sink = open(&to_topic(client, &topic("{subject}"), &more), "routed").await;
+    let invalid = Envelope {
+        subject: "orders.\u{e4}".into(),
+        ..message(3)
+    };
+    let failed = write_now(&*sink, vec![message(1), message(2), invalid, message(4)]).await;
+    let [(2, Fault::PlaceDown { detail, .. }), (3, Fault::Refused(_))] = &failed[..] else {
+        panic!("{failed:?}");
+    };
+    assert!(detail.contains("orders.2 does not exist"), "{detail}");
+    assert_eq!(
+        client.sequences(&topic("orders.1"), Isolation::Settled),
+        [1, 4]
+    );
+    client.create_topic(&topic("orders.2"), 1, &[]).await;
+    assert_eq!(write_now(&*sink, messages([2])).await, []);
+    assert_eq!(
+        client.sequences(&topic("orders.2"), Isolation::Settled),
+        [2]
+    );
+}
+
+/// Kafka gives the error of a batch to each of its records.
+async fn only_a_message_that_fails_alone_is_refused(client: KafkaClient, transactional: bool) {
+    let topic = format!("small-{transactional}");
+    let settings = [("max.message.bytes", "5000")];
+    client.create_topic(&topic, 1, &settings).await;
+    let more = format!("transactional = {transactional}\nproperties.linger.ms = 1000");
+    let sink = open(&to_topic(client, &topic, &more), &topic).await;
+    let batch = [message(1), large_message(2, 6000), message(3)];
+    let failed = write_now(&*sink, batch.to_vec()).await;
+    for (sequence, fault) in &failed {
+        assert!(
+            *sequence == 2 || matches!(fault, Fault::RefusedSomewhere(_)),
+            "{failed:?}"
+        );
+    }
+    let failed = write_now(&*sink, vec![batch[1].clone()]).await;
+    assert!(matches!(failed[..], [(2, Fault::Refused(_))]), "{failed:?}");
+    eventually(SOON, "the others are stored", async || {
+        let failed = write_now(&*sink, messages([1, 3])).await;
+        failed
+            .is_empty()
+            .then_some(())
+            .ok_or_else(|| format!("{failed:?}"))
+    })
+    .await;
+    let mut stored = sorted(client.sequences(&topic, Isolation::Settled));
+    stored.dedup();
+    assert_eq!(stored, [1, 3]);
+}

@@ -1,0 +1,61 @@
+//! TLS and SASL.
+
+use jetsink::testing::conformance::{messages, write_now};
+
+use super::{open, try_open};
+use crate::harness::{Isolation, Kafka, PLAIN_PASSWORD};
+
+pub(super) async fn run(kafka: &Kafka) {
+    let client = kafka.plain;
+    client.create_topic("secure", 1, &[]).await;
+    client.set_scram_password("scram", 512, "scram-CANARY");
+    let login = |user: &str, password: &str| {
+        let file = kafka.file(password.split('-').next().unwrap());
+        std::fs::write(&file, format!("{password}\n")).unwrap();
+        format!("user = '{user}'\npassword_file = {file:?}\n")
+    };
+    let at =
+        |host: &str, port| format!("brokers = '{host}:{port}'\ntopic = 'secure'\ntls = true\n");
+    let sasl = at("localhost", kafka.sasl_tls_port);
+    let mutual = at("localhost", kafka.mutual_tls_port);
+    let (certificate, key) = (kafka.file("certificate.pem"), kafka.file("key.pem"));
+    let ca = format!("ca_file = {certificate:?}\n");
+    let plain = login("jetsink", PLAIN_PASSWORD);
+    let scram = login("scram", "scram-CANARY") + "sasl_mechanism = 'scram-sha-512'\n";
+    let accepted = [
+        format!("{sasl}{ca}{plain}"),
+        format!("{sasl}{ca}{scram}transactional = true"),
+        format!("{mutual}{ca}certificate_file = {certificate:?}\nkey_file = {key:?}"),
+    ];
+    for (lines, sequence) in accepted.iter().zip(1..) {
+        let sink = open(lines, "secure").await;
+        assert_eq!(write_now(&*sink, messages([sequence])).await, []);
+    }
+    assert_eq!(client.sequences("secure", Isolation::Settled), [1, 2, 3]);
+
+    let wrong = login("jetsink", "wrong-CANARY");
+    let other_name = at("127.0.0.1", kafka.sasl_tls_port);
+    let missing = "properties.'ssl.crl.location' = '/CANARY'";
+    let refused = [
+        (format!("{sasl}{ca}{wrong}"), "Invalid username or password"),
+        (format!("{sasl}{plain}"), "certificate verify failed"),
+        (
+            format!("{other_name}{ca}{plain}"),
+            "certificate verify failed",
+        ),
+        (format!("{mutual}{ca}"), "cannot reach Kafka"),
+        (
+            format!("{mutual}ca_file = '/missing.pem'"),
+            "sink.kafka.ca_file",
+        ),
+        (format!("{mutual}{ca}{missing}"), "ssl.crl.location"),
+    ];
+    let tries = refused.iter().map(async |(lines, cause)| {
+        let error = try_open(lines, "secure").await.unwrap_err().to_string();
+        assert!(
+            error.contains(cause) && !error.contains("CANARY"),
+            "{error}"
+        );
+    });
+    futures_util::future::join_all(tries).await;
+}
