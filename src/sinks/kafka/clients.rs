@@ -100,10 +100,12 @@ impl Clients {
         if let Some(id) = transactional_id {
             // The open transaction of a killed daemon hides later records from readers this long.
             defaults.push(("transaction.timeout.ms", "30000"));
-            // The end of the journal must include open transactions.
             fixed.extend([
                 ("transactional.id", id),
+                // The end of the journal must include open transactions.
                 ("isolation.level", "read_uncommitted"),
+                // The journal must not get the broker's default retention.
+                ("allow.auto.create.topics", "false"),
             ]);
         } else if self.settings.transactional {
             // This one only reads metadata, and needs no producer id.
@@ -128,6 +130,7 @@ impl Clients {
             ("enable.auto.commit", "false"),
             ("enable.partition.eof", "true"),
             ("auto.offset.reset", "earliest"),
+            ("allow.auto.create.topics", "false"),
             ("check.crcs", "true"),
             ("fetch.wait.max.ms", "10"),
             ("fetch.queue.backoff.ms", "10"),

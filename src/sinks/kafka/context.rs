@@ -9,7 +9,6 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientContext, Message as _};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 use tracing::debug;
 
 use super::error::KafkaSinkError;
@@ -20,7 +19,8 @@ use crate::base::secret::{REDACTED, Secret};
 pub(super) struct Context {
     /// Values that librdkafka may quote, and that must not be shown.
     secrets: Arc<[Secret]>,
-    last_error: Arc<Mutex<Option<(Instant, String)>>>,
+    /// The last error since a broker has responded. librdkafka does not repeat an error soon.
+    last_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Context {
@@ -39,10 +39,12 @@ impl Context {
         })
     }
 
-    /// The last connection error, if there was one since this time.
-    pub(super) fn error_since(&self, since: Instant) -> Option<String> {
-        let (at, reason) = self.last_error.lock().clone()?;
-        (at >= since).then_some(reason)
+    pub(super) fn last_error(&self) -> Option<String> {
+        self.last_error.lock().clone()
+    }
+
+    pub(super) fn note_response(&self) {
+        *self.last_error.lock() = None;
     }
 
     /// The error of a request. librdkafka mostly reports a timeout, and tells the cause separately.
@@ -58,8 +60,8 @@ impl Context {
     }
 
     pub(super) fn with_last_error(&self, cause: String) -> String {
-        match &*self.last_error.lock() {
-            Some((_, reason)) => format!("{cause}; the client's last error: {reason}"),
+        match self.last_error() {
+            Some(reason) => format!("{cause}; the client's last error: {reason}"),
             None => cause,
         }
     }
@@ -80,7 +82,7 @@ impl ClientContext for Context {
         }
         // The timings at the end would make each repetition a new line in the log.
         let (reason, _timings) = reason.split_once(" (after ").unwrap_or((reason, ""));
-        *self.last_error.lock() = Some((Instant::now(), self.redact(reason)));
+        *self.last_error.lock() = Some(self.redact(reason));
     }
 }
 

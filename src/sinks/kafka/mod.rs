@@ -187,14 +187,10 @@ impl Sink for KafkaSink {
         stored_at: RangeInclusive<Timestamp>,
     ) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
-            let Some(transactions) = &self.transactions else {
-                return Some(0);
-            };
-            let lease = self.producer.lease().await.ok()?;
-            let count = transactions.count(Arc::clone(lease.producer()), sequences, stored_at);
-            let count = count.await.ok()?;
-            lease.keep();
-            Some(count)
+            match &self.transactions {
+                Some(transactions) => transactions.count(sequences, stored_at).await.ok(),
+                None => Some(0),
+            }
         })
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::metadata::Metadata;
 use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig, ThreadedProducer};
 use tokio::time::{Instant, timeout};
 
@@ -55,15 +56,16 @@ impl Producer {
 
     /// The number of brokers. Blocks.
     pub(super) fn brokers(&self) -> Result<usize, KafkaSinkError> {
-        // Without a topic the response would list all of them. This one need not be readable.
-        let metadata = self.metadata("__consumer_offsets")?;
+        // Without a topic the response lists all of them.
+        let topic = self.known_topics.lock().iter().next().cloned();
+        let metadata = self.metadata(topic.as_deref())?;
         Ok(metadata.brokers().len())
     }
 
     /// The fewest replicas that a partition of this topic has. Blocks.
     pub(super) fn replicas(&self, topic: &str) -> Result<usize, KafkaSinkError> {
         self.known_topics.lock().remove(topic);
-        let metadata = self.metadata(topic)?;
+        let metadata = self.metadata(Some(topic))?;
         let unusable = |code| KafkaSinkError::Topic {
             topic: topic.to_owned(),
             code,
@@ -79,11 +81,11 @@ impl Producer {
         Ok(replicas.min().unwrap_or_default())
     }
 
-    fn metadata(&self, topic: &str) -> Result<rdkafka::metadata::Metadata, KafkaSinkError> {
-        let client = self.client.client();
-        client
-            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-            .map_err(|error| self.context().failed("reach Kafka", &error))
+    fn metadata(&self, topic: Option<&str>) -> Result<Metadata, KafkaSinkError> {
+        let fetched = self.client.client().fetch_metadata(topic, REQUEST_TIMEOUT);
+        let metadata = fetched.map_err(|error| self.context().failed("reach Kafka", &error))?;
+        self.context().note_response();
+        Ok(metadata)
     }
 
     /// Queues a record. Its ticket gets a report in any case.
@@ -109,6 +111,9 @@ impl Producer {
             if !arrived.is_empty() {
                 progress_at = Instant::now();
             }
+            if arrived.last().is_some_and(|(_, delivery)| delivery.is_ok()) {
+                self.context().note_response();
+            }
             for (position, delivery) in arrived {
                 match delivery {
                     Ok(offset) => stored(position, offset),
@@ -121,7 +126,7 @@ impl Producer {
             }
             let stalled_for = progress_at.elapsed();
             if stalled_for >= RECOVERY_TIMEOUT.min(limit)
-                && let Some(cause) = self.context().error_since(progress_at)
+                && let Some(cause) = self.context().last_error()
             {
                 return Err(KafkaSinkError::Unconfirmed(cause));
             }

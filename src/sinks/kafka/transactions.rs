@@ -98,14 +98,13 @@ impl Transactions {
     /// How many of these messages the journal lists. Fences nobody.
     pub(super) async fn count(
         &self,
-        producer: Arc<Producer>,
         sequences: RangeInclusive<u64>,
         stored_at: RangeInclusive<Timestamp>,
     ) -> Result<u64, KafkaSinkError> {
         let mut state = Arc::clone(&self.state).lock_owned().await;
         let (topic, clients) = (Arc::clone(&self.topic), Arc::clone(&self.clients));
         off_runtime(move || {
-            topic.read_committed(&clients, &producer, &mut state.journal)?;
+            topic.read_committed(&clients, &mut state.journal)?;
             Ok(state.journal.count(&sequences, &stored_at))
         })
         .await

@@ -157,10 +157,10 @@ impl JournalTopic {
     pub(in crate::sinks::kafka) fn read_committed(
         &self,
         clients: &Clients,
-        producer: &Producer,
         journal: &mut Journal,
     ) -> Result<(), KafkaSinkError> {
-        if !self.exists(producer)? {
+        let producer = Producer::new(clients, Some(&self.names.transactional_id))?;
+        if !self.exists(&producer)? {
             return Ok(());
         }
         self.read(&*clients.consumer(&self.names.transactional_id)?, journal)
