@@ -13,7 +13,7 @@ JETSINK_SOAK_SECONDS=${1:-1800} JETSINK_SOAK_SEED=${2:-1} long --test stress soa
 JETSINK_OUTAGE_SECONDS=600 long --test stress outage
 JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long --test failpoints
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
-JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::kafka
+JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::kafka::with
 JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_KILLS=100 long --test integration guides::table_recipes::kills
 JETSINK_KILLS=100 long --test integration encryption::kills

@@ -13,10 +13,10 @@ use rdkafka::producer::ThreadedProducer;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
-use super::context::Context;
+use super::context::{Context, TLS_FILES};
 use super::error::KafkaSinkError;
 use super::settings::KafkaSettings;
-use crate::base::secret::Secret;
+use crate::base::secret::{Secret, SecretSource};
 
 /// The deadline of a request for metadata, including the connection and the login.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -195,17 +195,16 @@ impl Clients {
         if settings.tls && !has_other_trust {
             config.set("ssl.ca.location", "probe");
         }
-        for (property, file) in [
-            ("ssl.ca.location", &settings.tls_files.ca_file),
-            (
-                "ssl.certificate.location",
-                &settings.tls_files.certificate_file,
-            ),
-            ("ssl.key.location", &settings.tls_files.key_file),
-        ] {
-            if let Some(file) = file {
-                config.set(property, file.to_string_lossy());
-            }
+        let files = &settings.tls_files;
+        let files = [&files.ca_file, &files.certificate_file, &files.key_file];
+        for ((property, key), file) in TLS_FILES.into_iter().zip(files) {
+            let Some(file) = file else { continue };
+            // OpenSSL's own error for a missing file does not say so.
+            std::fs::File::open(file).map_err(|error| {
+                let place = SecretSource::File(file.clone()).place();
+                KafkaSinkError::Client(format!("{key}: {place} cannot be read: {error}"))
+            })?;
+            config.set(property, file.to_string_lossy());
         }
         let (Some(user), Some(password)) = (&settings.user, settings.password.source()) else {
             return Ok(None);
@@ -241,11 +240,7 @@ fn creation_failed(error: &KafkaError, context: &Context) -> KafkaSinkError {
     let cause = if let KafkaError::ClientConfig(_, _, property, _value) = error {
         format!("librdkafka refuses the value of {property}")
     } else if let KafkaError::ClientCreation(cause) = error {
-        context
-            .redact(cause)
-            .replace("ssl.ca.location", "sink.kafka.ca_file")
-            .replace("ssl.certificate.location", "sink.kafka.certificate_file")
-            .replace("ssl.key.location", "sink.kafka.key_file")
+        context.redact(cause)
     } else {
         context.redact(&error.to_string())
     };

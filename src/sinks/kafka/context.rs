@@ -14,13 +14,23 @@ use tracing::debug;
 use super::error::KafkaSinkError;
 use crate::base::secret::{REDACTED, Secret};
 
+/// librdkafka's property and the sink's key for the CAs, the client certificate and its key.
+pub(super) const TLS_FILES: [(&str, &str); 3] = [
+    ("ssl.ca.location", "sink.kafka.ca_file"),
+    ("ssl.certificate.location", "sink.kafka.certificate_file"),
+    ("ssl.key.location", "sink.kafka.key_file"),
+];
+
+/// A code, and librdkafka's explanation.
+type ClientError = (Option<Code>, String);
+
 /// The callbacks of one client.
 #[derive(Clone)]
 pub(super) struct Context {
     /// Values that librdkafka may quote, and that must not be shown.
     secrets: Arc<[Secret]>,
     /// The last error since a broker has responded. librdkafka does not repeat an error soon.
-    last_error: Arc<Mutex<Option<String>>>,
+    last_error: Arc<Mutex<Option<ClientError>>>,
 }
 
 impl Context {
@@ -31,16 +41,26 @@ impl Context {
         }
     }
 
-    /// A text of librdkafka without the secrets.
+    /// A text of librdkafka without the secrets, and with the sink's names for its TLS files.
     pub(super) fn redact(&self, text: &str) -> String {
-        let secrets = self.secrets.iter();
-        secrets.fold(text.to_owned(), |text, secret| {
-            text.replace(secret.expose(), REDACTED)
-        })
+        let secrets = self
+            .secrets
+            .iter()
+            .map(|secret| (secret.expose(), REDACTED));
+        let replacements = secrets.chain(TLS_FILES);
+        replacements.fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
     }
 
     pub(super) fn last_error(&self) -> Option<String> {
-        self.last_error.lock().clone()
+        self.last_error.lock().clone().map(|(_, reason)| reason)
+    }
+
+    /// Whether the last error is a refused login, which librdkafka's retries will not mend.
+    pub(super) fn is_login_refused(&self) -> bool {
+        matches!(
+            *self.last_error.lock(),
+            Some((Some(Code::Authentication), _))
+        )
     }
 
     pub(super) fn note_response(&self) {
@@ -71,6 +91,10 @@ impl ClientContext for Context {
     /// librdkafka logs every failed connection attempt. Faults report the cause once.
     fn log(&self, _level: RDKafkaLogLevel, facility: &str, message: &str) {
         debug!(facility, "librdkafka: {}", self.redact(message));
+        // Only the log says why a transaction has dropped its records.
+        if facility == "TXNERR" {
+            *self.last_error.lock() = Some((None, self.redact(message)));
+        }
     }
 
     fn stats_raw(&self, _statistics: &[u8]) {}
@@ -82,7 +106,7 @@ impl ClientContext for Context {
         }
         // The timings at the end would make each repetition a new line in the log.
         let (reason, _timings) = reason.split_once(" (after ").unwrap_or((reason, ""));
-        *self.last_error.lock() = Some(self.redact(reason));
+        *self.last_error.lock() = Some((error.rdkafka_error_code(), self.redact(reason)));
     }
 }
 
@@ -136,7 +160,7 @@ impl Reports {
         (std::mem::take(&mut state.arrived), state.outstanding == 0)
     }
 
-    /// Returns when every ticket so far has come back. It can also return early.
+    /// Returns when a record has failed, or every ticket so far has come back. It can return early.
     pub(super) async fn completed(&self) {
         self.complete.notified().await;
     }
@@ -147,7 +171,7 @@ impl Ticket {
         let mut state = self.reports.state.lock();
         state.arrived.push((self.position, delivery));
         state.outstanding -= 1;
-        if state.outstanding == 0 {
+        if state.outstanding == 0 || delivery.is_err() {
             self.reports.complete.notify_one();
         }
     }

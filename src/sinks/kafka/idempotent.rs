@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::producer::Lease;
+use super::producer::{Lease, Until};
 use super::request::{Request, shared_fault};
 use crate::disposition::Fault;
 
@@ -10,7 +10,9 @@ pub(super) async fn store(request: &mut Request<'_>, lease: Lease<'_>) -> Result
     let (producer, reports) = (lease.producer(), Arc::default());
     request.send(request.pending(), producer, &reports);
     let stored = |position, _offset| request.report_stored(position);
-    let mut failures = producer.wait_for(&reports, request.limit, stored).await?;
+    let mut failures = producer
+        .wait_for(&reports, Until::Complete, request.limit, stored)
+        .await?;
     request.retain(failures.iter().map(|(position, _)| *position).collect());
     request.leave_out_culprits(&failures)?;
     failures.retain(|(position, _)| request.pending().binary_search(position).is_ok());

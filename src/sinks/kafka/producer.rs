@@ -19,9 +19,19 @@ const PROGRESS_CHECK: Duration = Duration::from_millis(250);
 /// How long librdkafka may take to recover from a lost connection. Its own retries make no
 /// duplicates, and those of a new producer can.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request waits for another broker when one has refused the login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A record with its ticket.
 pub(super) type Outgoing<'a> = BaseRecord<'a, [u8], [u8], Box<Ticket>>;
+
+/// When a wait for reports ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Until {
+    Complete,
+    /// Or complete. After a failure, a transaction's other records may get no report until its abort.
+    FirstFailure,
+}
 
 /// One producer of librdkafka.
 pub(super) struct Producer {
@@ -82,7 +92,11 @@ impl Producer {
     }
 
     fn metadata(&self, topic: Option<&str>) -> Result<Metadata, KafkaSinkError> {
-        let fetched = self.client.client().fetch_metadata(topic, REQUEST_TIMEOUT);
+        let fetch = |limit: Duration| self.client.client().fetch_metadata(topic, limit);
+        let mut fetched = fetch(LOGIN_TIMEOUT);
+        if fetched.is_err() && !self.context().is_login_refused() {
+            fetched = fetch(REQUEST_TIMEOUT - LOGIN_TIMEOUT);
+        }
         let metadata = fetched.map_err(|error| self.context().failed("reach Kafka", &error))?;
         self.context().note_response();
         Ok(metadata)
@@ -96,11 +110,12 @@ impl Producer {
         }
     }
 
-    /// Waits for all reports, as long as one comes within `limit` of the previous. Passes position
+    /// Waits for reports, as long as one comes within `limit` of the previous. Passes position
     /// and offset of each stored record to `stored`, and returns the positions that failed.
     pub(super) async fn wait_for(
         &self,
         reports: &Reports,
+        until: Until,
         limit: Duration,
         mut stored: impl FnMut(usize, i64) + Send,
     ) -> Result<Vec<(usize, Code)>, KafkaSinkError> {
@@ -120,12 +135,17 @@ impl Producer {
                     Err(code) => failures.push((position, code)),
                 }
             }
-            if is_complete {
+            if is_complete || (until == Until::FirstFailure && !failures.is_empty()) {
                 failures.sort_unstable_by_key(|(position, _)| *position);
                 return Ok(failures);
             }
             let stalled_for = progress_at.elapsed();
-            if stalled_for >= RECOVERY_TIMEOUT.min(limit)
+            let recovery = if self.context().is_login_refused() {
+                LOGIN_TIMEOUT
+            } else {
+                RECOVERY_TIMEOUT
+            };
+            if stalled_for >= recovery.min(limit)
                 && let Some(cause) = self.context().last_error()
             {
                 return Err(KafkaSinkError::Unconfirmed(cause));

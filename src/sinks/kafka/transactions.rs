@@ -20,7 +20,7 @@ use super::clients::{Clients, REQUEST_TIMEOUT, off_runtime};
 use super::context::Reports;
 use super::error::{KafkaSinkError, is_fenced};
 use super::journal::{Entry, Journal, JournalTopic};
-use super::producer::{Outgoing, Producer};
+use super::producer::{Outgoing, Producer, Until};
 use super::request::{Request, shared_fault};
 use super::settings::KafkaSettings;
 use crate::base::clock::Timestamp;
@@ -224,17 +224,23 @@ impl Transactions {
                 entry_offset = offset;
             }
         };
-        let mut failures = producer.wait_for(&reports, request.limit, stored).await?;
+        let mut failures = producer
+            .wait_for(&reports, Until::FirstFailure, request.limit, stored)
+            .await?;
         if failures.is_empty() {
             return Ok(entry_offset);
         }
-        // No message is to blame for the journal's record.
-        let of_journal = failures.pop_if(|(position, _)| *position == JOURNAL_POSITION);
-        let fault = shared_fault(&failures, producer);
         let aborting = Arc::clone(producer);
         // If this fails, the next producer or the transaction's timeout aborts it.
         off_runtime(move || Ok(aborting.client().abort_transaction(REQUEST_TIMEOUT).is_ok()))
             .await?;
+        // Who is to blame shows only in all reports together.
+        let rest = producer.wait_for(&reports, Until::Complete, REQUEST_TIMEOUT, |_, _| ());
+        failures.extend(rest.await?);
+        failures.sort_unstable_by_key(|(position, _)| *position);
+        // No message is to blame for the journal's record.
+        let of_journal = failures.pop_if(|(position, _)| *position == JOURNAL_POSITION);
+        let fault = shared_fault(&failures, producer);
         match of_journal.and_then(|(_, code)| self.topic.refusal(code)) {
             Some(error) => Err(error.into()),
             None => Err(Failure::Records { failures, fault }),

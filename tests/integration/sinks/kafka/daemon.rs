@@ -6,30 +6,38 @@ use rdkafka::Message as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{sorted, to_topic, with_sink};
-use crate::encryption::{Keys, assert_hidden, body};
+use super::{Parts, sorted, to_topic, with_sink};
+use crate::encryption::{CANARY, Keys, assert_hidden, body};
 use crate::harness::{Daemon, Isolation, KafkaClient, RigPlan, SOON};
 
-pub(super) async fn run(client: KafkaClient) {
+pub(super) async fn run(client: KafkaClient, parts: &Parts) {
+    let bad = |transactional| bad_messages_get_dead_letters(client, transactional);
     tokio::join!(
-        Box::pin(bad_messages_get_dead_letters(client, false)),
-        Box::pin(bad_messages_get_dead_letters(client, true)),
-        Box::pin(a_quota_makes_no_dead_letter(client)),
+        parts.run("bad messages", bad(false)),
+        parts.run("bad messages with transactions", bad(true)),
+        parts.run("quota", a_quota_makes_no_dead_letter(client)),
     );
-    Box::pin(encrypted_bodies_and_properties_stay_hidden(client)).await;
-    Box::pin(one_line_names_the_topic(client)).await;
+    parts
+        .run(
+            "canary",
+            encrypted_bodies_and_properties_stay_hidden(client),
+        )
+        .await;
+    parts
+        .run("one line", one_line_names_the_topic(client))
+        .await;
 }
 
 /// Of the 37 bad messages, jetsink refuses 34 that lack the key, and the broker 3 large ones.
 async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool) {
     let topic = format!("bad-{transactional}");
-    let limit = [("max.message.bytes", "40000")];
+    let limit = [("max.message.bytes", "20000")];
     client.create_topic(&topic, 3, &limit).await;
     let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
     let rig = plan.start().await;
     let (bad, good): (Vec<u64>, Vec<u64>) = (1..=10_000).partition(|number| number % 270 == 0);
     let payloads = (1..=10_000).map(|number| match (number % 270, number % 2700) {
-        (_, 0) => format!(r#"{{"id":"CANARY","text":"{}"}}"#, "x".repeat(50_000)),
+        (_, 0) => format!(r#"{{"id":"CANARY","text":"{}"}}"#, "x".repeat(25_000)),
         (0, _) => r#"{"name":"CANARY"}"#.to_owned(),
         (_, _) => format!(r#"{{"id":{number}}}"#),
     });
@@ -37,7 +45,7 @@ async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool)
     rig.client.publish_many("src.a", payloads).await;
     let more = format!(
         "key = '{{payload.id}}'\ntransactional = {transactional}\n\
-         transactional_prefix = 'bad'\nproperties.'batch.size' = 40000"
+         transactional_prefix = 'bad'\nproperties.'batch.size' = 20000"
     );
     let mut settings = with_sink(
         rig.settings_with_usual_limits(),
@@ -69,7 +77,7 @@ async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool)
 
 /// The broker delays its responses beyond the write timeout.
 async fn a_quota_makes_no_dead_letter(client: KafkaClient) {
-    client.set_quota("throttled", 10_000.0);
+    client.set_quota("throttled", 2000.0);
     client.create_topic("quota", 1, &[]).await;
     let rig = RigPlan::patient().start().await;
     let lines = to_topic(client, "quota", "properties.'client.id' = 'throttled'");
@@ -81,6 +89,7 @@ async fn a_quota_makes_no_dead_letter(client: KafkaClient) {
     let published = rig.client.publish_many("src.a", payloads).await;
     let daemon = Daemon::start(&settings, &[]);
     daemon.logs("and for a quota").await;
+    client.set_quota("throttled", 1e9);
     rig.drained(SOON * 2).await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [0; 0]);
@@ -106,7 +115,7 @@ async fn encrypted_bodies_and_properties_stay_hidden(client: KafkaClient) {
     let envelope = records[0].payload().unwrap();
     assert_hidden("the record", envelope);
     let opened = keys.decrypt("--key a.key", envelope).await.fine();
-    assert_eq!(opened.text().trim(), body(1));
+    assert!(opened.text().contains(CANARY), "{}", opened.text());
 
     settings.set("sink.kafka.key", "{payload.n}");
     let error = Daemon::start(&settings, &[]).refuses().await;

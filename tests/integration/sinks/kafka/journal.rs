@@ -6,16 +6,25 @@ use jetsink::testing::conformance::{message, messages, write_now};
 use rdkafka::Message as _;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 
-use super::{check, open, sorted, to_topic};
+use super::{Parts, check, open, sorted, to_topic};
 use crate::harness::{Isolation, KafkaClient, SOON};
 
 const TRANSACTIONAL: &str = "transactional = true";
 
-pub(super) async fn run(client: KafkaClient) {
-    only_a_batch_fences(client).await;
-    two_daemons_store_each_message_once(client).await;
-    the_journal_is_bounded(client).await;
-    a_journal_that_jetsink_did_not_make(client).await;
+pub(super) async fn run(client: KafkaClient, parts: &Parts) {
+    parts.run("fencing", only_a_batch_fences(client)).await;
+    parts
+        .run("two daemons", two_daemons_store_each_message_once(client))
+        .await;
+    parts
+        .run("bounded journal", the_journal_is_bounded(client))
+        .await;
+    parts
+        .run(
+            "foreign journal",
+            a_journal_that_jetsink_did_not_make(client),
+        )
+        .await;
 }
 
 async fn only_a_batch_fences(client: KafkaClient) {
@@ -61,15 +70,6 @@ async fn two_daemons_store_each_message_once(client: KafkaClient) {
     let durable = "zw\u{e9}i";
     let (first, second) = (open(&lines, durable).await, open(&lines, durable).await);
     assert_eq!(write_now(&*first, messages([9, 2, 300])).await, []);
-    let [stored, skipped] = [9, 5].map(|sequence| message(sequence).identity());
-    assert_eq!(second.remembers(stored).await, Some(true));
-    assert_eq!(second.remembers(skipped).await, Some(false));
-    assert_eq!(write_now(&*second, messages([2, 5, 300, 301])).await, []);
-    // The first one does not know yet that it is fenced, or that 5 is stored.
-    assert_eq!(write_now(&*first, messages([1, 5])).await, []);
-    let stored = sorted(client.sequences("two", Isolation::Settled));
-    assert_eq!(stored, [1, 2, 5, 9, 300, 301]);
-
     // Name and entries are stored formats.
     let journal = client.records(
         "jetsink.ORDERS.zwi-341857728cbe6704.journal",
@@ -80,6 +80,15 @@ async fn two_daemons_store_each_message_once(client: KafkaClient) {
         journal[0].payload().unwrap(),
         b"\x01\x02\xb8\xdc\x88\x83\x8d\xe6\xf9\xec\x31\x07\xe0\xdc\x2a\xa3\x02\xe0\x8f\xf0\x0d"
     );
+
+    let [stored, skipped] = [9, 5].map(|sequence| message(sequence).identity());
+    assert_eq!(second.remembers(stored).await, Some(true));
+    assert_eq!(second.remembers(skipped).await, Some(false));
+    assert_eq!(write_now(&*second, messages([2, 5, 300, 301])).await, []);
+    // The first one does not know yet that it is fenced, or that 5 is stored.
+    assert_eq!(write_now(&*first, messages([1, 5])).await, []);
+    let stored = sorted(client.sequences("two", Isolation::Settled));
+    assert_eq!(stored, [1, 2, 5, 9, 300, 301]);
 
     // What went to one topic is not stored in another.
     client.create_topic("two-moved", 1, &[]).await;
@@ -99,6 +108,8 @@ async fn the_journal_is_bounded(client: KafkaClient) {
     for start in [0, 6000, 12_000] {
         assert_eq!(write_now(&*sink, messages(start..start + 6000)).await, []);
     }
+    let entries = client.records("jetsink.ORDERS.bounded.journal", Isolation::Settled);
+    assert_eq!(entries.len(), 3);
     for sink in [sink, open(&lines, "bounded").await] {
         assert_eq!(sink.remembers(message(5999).identity()).await, Some(false));
         assert_eq!(sink.remembers(message(6000).identity()).await, Some(true));

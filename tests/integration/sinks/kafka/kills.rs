@@ -55,7 +55,8 @@ pub(super) async fn run(kafka: &mut Kafka) {
             daemons[index] = start(&all_settings[index]);
         }
     }
-    for (mode, daemon) in MODES.into_iter().zip(daemons) {
+    for (mode, mut daemon) in MODES.into_iter().zip(daemons) {
+        daemon.ready().await;
         rig.settled("SRC", mode, SOON * 2).await;
         daemon.stop().await;
         let mut stored = sorted(client.sequences(mode, Isolation::Settled));

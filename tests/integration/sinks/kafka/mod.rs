@@ -12,9 +12,12 @@ mod records;
 mod security;
 mod settings;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
 use jetsink::config::{ConfigError, Environment, Loaded, load};
 use jetsink::delivery::Sink;
 use jetsink::message::envelope::{Envelope, SourceNames};
@@ -26,31 +29,48 @@ use crate::harness::{Isolation, Kafka, KafkaClient, SOON, Settings, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_a_broker() {
-    let mut kafka = part("start", Kafka::start()).await;
-    let client = kafka.plain;
+    let mut kafka = Box::pin(Kafka::start()).await;
+    let (client, parts) = (kafka.plain, &Parts::default());
     tokio::join!(
-        part("conformance", conforms(client, false)),
-        part("conformance with transactions", conforms(client, true)),
-        part("records", records::run(client)),
-        part("journal", journal::run(client)),
-        part("security", security::run(&kafka)),
-        part("daemon", daemon::run(client)),
+        parts.run("conformance", conforms(client, false)),
+        parts.run("conformance with transactions", conforms(client, true)),
+        records::run(client, parts),
+        journal::run(client, parts),
+        parts.run("security", security::run(&kafka)),
+        daemon::run(client, parts),
     );
-    for transactional in [false, true] {
+    for (name, transactional) in [("proxy", false), ("proxy with transactions", true)] {
         let list = super::networked::kafka::run(&mut kafka, transactional);
-        part("the proxy's list", list).await;
+        parts.run(name, list).await;
     }
-    part("kills", kills::run(&mut kafka)).await;
+    parts.run("kills", kills::run(&mut kafka)).await;
+    let outcomes = parts.outcomes.borrow();
+    let has_passed = !outcomes.is_empty() && outcomes.iter().all(|(_, passed)| *passed);
+    assert!(has_passed, "{outcomes:#?}");
 }
 
-/// Keeps a part off the stack, and prints how long it took.
-fn part<'a, T>(name: &'a str, work: impl Future<Output = T> + 'a) -> impl Future<Output = T> + 'a {
-    let work = Box::pin(work);
-    async move {
-        let began = Instant::now();
-        let result = work.await;
-        println!("{name}: {:.1?}", began.elapsed());
-        result
+/// Runs named parts like tests: one that fails does not end the others. If `JETSINK_PART` is set,
+/// only those run whose name contains it.
+#[derive(Default)]
+struct Parts {
+    outcomes: RefCell<Vec<(&'static str, bool)>>,
+}
+
+impl Parts {
+    fn run<'a>(
+        &'a self,
+        name: &'static str,
+        part: impl Future<Output = ()> + 'a,
+    ) -> LocalBoxFuture<'a, ()> {
+        let part = AssertUnwindSafe(part.boxed_local());
+        Box::pin(async move {
+            if name.contains(&std::env::var("JETSINK_PART").unwrap_or_default()) {
+                let began = Instant::now();
+                let passed = part.catch_unwind().await.is_ok();
+                println!("{name}: passed = {passed}, {:.1?}", began.elapsed());
+                self.outcomes.borrow_mut().push((name, passed));
+            }
+        })
     }
 }
 

@@ -7,20 +7,28 @@ use jetsink::testing::conformance::{large_message, message, messages, write_now}
 use rdkafka::Message as _;
 use rdkafka::message::Headers as _;
 
-use super::{check, open, sorted, to_topic};
+use super::{Parts, check, open, sorted, to_topic};
 use crate::harness::{Isolation, KafkaClient, SOON, eventually};
 
-pub(super) async fn run(client: KafkaClient) {
-    a_record_carries_the_message(client).await;
-    a_compacted_topic_needs_a_key(client).await;
+pub(super) async fn run(client: KafkaClient, parts: &Parts) {
+    parts
+        .run("record", a_record_carries_the_message(client))
+        .await;
+    parts
+        .run("compacted topic", a_compacted_topic_needs_a_key(client))
+        .await;
     for transactional in [false, true] {
-        a_missing_topic_stops_no_other(client, transactional).await;
-        only_a_message_that_fails_alone_is_refused(client, transactional).await;
+        let missing = a_missing_topic_stops_no_other(client, transactional);
+        parts.run("missing topic", missing).await;
+        let refused = only_a_message_that_fails_alone_is_refused(client, transactional);
+        parts.run("refused batch", refused).await;
     }
 }
 
 async fn a_record_carries_the_message(client: KafkaClient) {
-    client.create_topic("records", 12, &[]).await;
+    client
+        .create_topic("records", 12, &[("retention.ms", "-1")])
+        .await;
     let more = "key = '{subject}'\ntombstones = true\ntimestamp = 'stored'\n\
                 omit_headers = ['x-internal']\nproperties.compression.type = 'zstd'";
     let sink = open(&to_topic(client, "records", more), "records").await;

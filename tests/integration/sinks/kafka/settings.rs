@@ -27,7 +27,7 @@ fn mistakes_are_refused_with_their_remedy() {
             "properties.'delivery.report.only.error' = true",
             "confirmations",
         ),
-        ("properties.'sasl.jaas.config' = 'CANARY'", "not a property"),
+        ("properties.'max.request.size' = 'CANARY'", "not a property"),
         (
             "properties.'compression.type' = 'CANARY'",
             "librdkafka refuses",
