@@ -68,7 +68,6 @@ impl Destination for OnKafka<'_> {
     }
 }
 
-#[expect(clippy::future_not_send, reason = "each test has a thread of its own")]
 pub(crate) async fn run(kafka: &mut Kafka, transactional: bool) {
     let name = format!("networked-{transactional}");
     kafka.plain.create_topic(&name, 1, &[]).await;
