@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::producer::Producer as _;
 use tokio::time::timeout;
 
 use super::clients::off_runtime;
@@ -192,17 +193,16 @@ fn refused_because(code: Code) -> String {
 pub(super) fn shared_fault(failures: &[(usize, Code)], producer: &Producer) -> Fault {
     let codes = || failures.iter().map(|(_, code)| *code);
     let with_cause = |cause| codes().filter(move |code| Cause::of(*code) == cause);
-    let fatal = rdkafka::producer::Producer::client(producer.client()).fatal_error();
-    if let Some((code, reason)) = fatal {
-        return if is_fenced(code) {
-            KafkaSinkError::Fenced.into()
-        } else {
-            KafkaSinkError::Unconfirmed(producer.context().redact(&reason)).into()
-        };
-    }
+    let fatal = producer.client().client().fatal_error();
     // With at least two suspects, jetsink splits the batch and gives up on nobody yet.
     if let Some(code) = with_cause(Cause::Record).nth(1) {
         Fault::RefusedSomewhere(refusal(refused_because(code)))
+    } else if let Some((code, reason)) = fatal {
+        if is_fenced(code) {
+            KafkaSinkError::Fenced.into()
+        } else {
+            KafkaSinkError::Unconfirmed(producer.context().redact(&reason)).into()
+        }
     } else if let Some(code) = with_cause(Cause::Throttling).next() {
         Fault::throttled(format!("Kafka asks to slow down: {code}"))
     } else if let Some(code) = with_cause(Cause::Unknown).next() {

@@ -230,6 +230,7 @@ impl Transactions {
         if failures.is_empty() {
             return Ok(entry_offset);
         }
+        let first_fault = shared_fault(&failures, producer);
         let aborting = Arc::clone(producer);
         // If this fails, the next producer or the transaction's timeout aborts it.
         off_runtime(move || Ok(aborting.client().abort_transaction(REQUEST_TIMEOUT).is_ok()))
@@ -240,7 +241,11 @@ impl Transactions {
         failures.sort_unstable_by_key(|(position, _)| *position);
         // No message is to blame for the journal's record.
         let of_journal = failures.pop_if(|(position, _)| *position == JOURNAL_POSITION);
-        let fault = shared_fault(&failures, producer);
+        let mut fault = shared_fault(&failures, producer);
+        // An abort can fail too, and its error would hide the cause.
+        if let (Fault::SinkDown { .. }, Fault::SinkDown { .. }) = (&first_fault, &fault) {
+            fault = first_fault;
+        }
         match of_journal.and_then(|(_, code)| self.topic.refusal(code)) {
             Some(error) => Err(error.into()),
             None => Err(Failure::Records { failures, fault }),
