@@ -147,7 +147,9 @@ closed_set! {
         SinkTable = "sink_table",
         /// The index of a search cluster is missing, can lose writes, or has a mapping that can fill up.
         SinkIndex = "sink_index",
-        /// Whether the bucket gets each message once, or at least once.
+        /// A topic of the kafka sink can lose records, or would refuse them.
+        SinkTopic = "sink_topic",
+        /// Whether the destination gets each message once, or at least once.
         SinkGuarantee = "sink_guarantee",
         /// A message can come again after the destination has forgotten that it was stored.
         SinkForgetsSoon = "sink_forgets_soon",

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `driver` | every sink | the write loop: requests, order, pacing, timeouts |
 //! | `disk` | sinks that write files | the locked directory, file names, syncs |
+//! | `forwarding` | brokers | which headers are passed on |
 //! | `ndjson` | sinks that write NDJSON | reading the identities of records back |
 //! | `table` | databases | columns, rows, SQL, the sink around a connection |
 //! | `url` | network sinks | the `url` setting and its secret forms |
@@ -12,6 +13,8 @@
 
 pub(super) mod disk;
 pub(super) mod driver;
+#[cfg(any(feature = "kafka", feature = "mqtt"))]
+pub(super) mod forwarding;
 pub(super) mod ndjson;
 #[cfg(any(
     feature = "clickhouse",
@@ -24,6 +27,7 @@ pub mod table;
     feature = "clickhouse",
     feature = "elasticsearch",
     feature = "http",
+    feature = "kafka",
     feature = "mqtt",
     feature = "mysql",
     feature = "object_store",

@@ -19,8 +19,8 @@
     reason = "answers of the server are read by field name"
 )]
 
-mod exec;
 mod elasticsearch;
+mod exec;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -29,6 +29,7 @@ mod elasticsearch;
 )]
 mod harness;
 mod http;
+mod kafka;
 mod mqtt;
 mod mysql;
 mod nats;
@@ -93,6 +94,9 @@ fn main() {
         }
         if is_wanted("mqtt") {
             mqtt::compare(&options).await;
+        }
+        if is_wanted("kafka") {
+            kafka::compare(&options).await;
         }
         if is_wanted("object_store") {
             object_store::compare(&options).await;

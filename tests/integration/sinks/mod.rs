@@ -2,10 +2,11 @@
 
 pub(crate) mod clickhouse;
 mod databases;
-pub(crate) mod exec;
 pub(crate) mod elasticsearch;
+pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
+mod kafka;
 pub(crate) mod mqtt;
 pub(crate) mod mysql;
 mod networked;

@@ -3,6 +3,7 @@
 mod clickhouse;
 pub(super) mod elasticsearch;
 mod http;
+pub(super) mod kafka;
 mod mqtt;
 mod mysql;
 mod nats;
