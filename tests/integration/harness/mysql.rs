@@ -159,11 +159,11 @@ impl Mysql {
         }
     }
 
-    /// Changes the password of the user `sink` to the one in [`url`](Self::url), or to another.
-    pub(crate) async fn accept_password(&self, accepted: bool) {
-        let password = if accepted { PASSWORD } else { "changed" };
-        self.sql(&format!("ALTER USER sink IDENTIFIED BY '{password}'"))
-            .await;
+    /// Unlocks or locks the user `sink`. A changed password would not do: MySQL can go on accepting
+    /// the old one from its cache.
+    pub(crate) async fn accept_user(&self, accepted: bool) {
+        let change = if accepted { "UNLOCK" } else { "LOCK" };
+        self.sql(&format!("ALTER USER sink ACCOUNT {change}")).await;
         self.disconnect_sink().await;
     }
 

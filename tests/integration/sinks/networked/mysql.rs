@@ -28,7 +28,7 @@ impl Destination for Networked {
     }
 
     async fn accept_sign_in(&mut self, accepted: bool) {
-        self.server.accept_password(accepted).await;
+        self.server.accept_user(accepted).await;
     }
 
     async fn stored(&mut self) -> Vec<u64> {
