@@ -571,7 +571,9 @@ fn sink(sections: &Sections, instance: Option<&str>, run: &mut Run<'_>) -> SinkT
     if !run.findings.is_bad("sink.type") {
         let section = format!("sink.{name}");
         // The placeholder stays in the sink that stands for all partitions.
-        let partition = sections.consumer.partitions.count.map(|_| "{partition}");
+        let has_partitions = sections.consumer.partitions.count.is_some()
+            || run.findings.is_bad("consumer.partitions");
+        let partition = has_partitions.then_some("{partition}");
         let mut checks = run.sink_checks(&section, sections, instance, partition);
         sink.chosen_mut().check_values(&mut checks);
         run.report(checks);
