@@ -11,11 +11,18 @@ long() { printf '\n=== %s ===\n' "$*"; cargo test "$@" -- --nocapture; }
 
 JETSINK_SOAK_SECONDS=${1:-1800} JETSINK_SOAK_SEED=${2:-1} long --test stress soak
 JETSINK_OUTAGE_SECONDS=600 long --test stress outage
+JETSINK_KILLS=30 JETSINK_PARTITION_MESSAGES=200000 long --test stress partitions
 JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long --test failpoints
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
+JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::kafka::with
 JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_KILLS=100 long --test integration guides::table_recipes::kills
 JETSINK_KILLS=100 long --test integration encryption::kills
+JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::exec::kills::kills
+JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::elasticsearch::at_opensearch
+JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration once_in_mysql
+tests/tools.sh mysqld
+JETSINK_MYSQL=mysql long --test integration mysql
 JETSINK_AUDIT_MESSAGES=100000 JETSINK_KILLS=20 long --test integration audit::damage
 JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh

@@ -3,9 +3,10 @@
 #
 #   tests/tools.sh                 everything the tests need
 #   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto nginx postgresql
-#                                  pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+#                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
 #                                  shellcheck ruff mypy actionlint
+#                                  mariadb mysqld kafka kafka-build
 #
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
@@ -14,11 +15,18 @@
 # nats-server-2.9   Debian's nats-server, unpacked and not installed
 # nats              the command-line client, built with go; skipped when go is not installed
 # mosquitto         Debian's MQTT broker with its libraries, unpacked and not installed
+# kafka             the broker 4.4.0, from Maven Central; Java and Maven are installed with apt-get
+#                   when they are missing; target/tools/kafka runs one of its classes
+# kafka-build       what the Cargo feature kafka needs to compile, and so every test build: make,
+#                   pkg-config and the headers of OpenSSL, installed the same way
 # nginx             Debian's web server, the same way
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
 # pgbouncer         a pooler for PostgreSQL, the same way
+# mariadb           Debian's database server, the same way
+# mysqld            MySQL 9.6.0, from conda-forge; the tests use it instead of MariaDB with JETSINK_MYSQL=mysql
 # clickhouse        its engine (530 MB), from the Python package chdb-core, pinned by hash; target/tools/clickhouse runs a
 #                   Python program that uses it
+# opensearch        2.19.6, its jars from Maven Central (45 MB); needs mvn and a JDK 17 or newer
 # versitygw         an S3 server on a folder, built with go
 # moto              another S3 server, from Python packages of fixed versions
 # azurite           Microsoft's server for tests with Azure, from npm; skipped when npm is not installed
@@ -207,6 +215,48 @@ RUN
     say "mosquitto: $("$tools/mosquitto" -h | head -n 1)"
 }
 
+bring_kafka_build() {
+    have make || install_debian make
+    have pkg-config || install_debian pkg-config
+    pkg-config --exists openssl || install_debian libssl-dev
+}
+
+bring_kafka() {
+    local version=4.4.0
+    have java || install_debian default-jdk-headless
+    have mvn || install_debian maven
+    suitable java 17 any -version >/dev/null || fail "kafka needs Java 17 or newer on PATH"
+    cat >"$work/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>jetsink</groupId><artifactId>broker</artifactId><version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$version</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>
+POM
+    mvn --batch-mode --quiet --strict-checksums --file "$work/pom.xml" \
+        org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies \
+        -DoutputDirectory="$work/kafka-files" >"$work/maven.log" 2>&1 ||
+        { cat "$work/maven.log" >&2; fail "kafka could not be fetched"; }
+    rm -rf "$tools/kafka-files"
+    mv "$work/kafka-files" "$tools/"
+    # The options trade peak speed for a quick start and little memory.
+    cat >"$work/run-kafka" <<'RUN'
+#!/bin/sh
+exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx512m \
+    -cp "$(dirname "$(readlink -f "$0")")/kafka-files/*" "$@"
+RUN
+    chmod 755 "$work/run-kafka"
+    mv "$work/run-kafka" "$tools/kafka"
+    say "kafka: $version"
+}
+
 bring_nginx() {
     bring_server nginx nginx <<'RUN'
 export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/usr/sbin"
@@ -238,6 +288,23 @@ RUN
     say "pgbouncer: $("$tools/pgbouncer" --version | head -n 1)"
 }
 
+# The script takes the arguments of MySQL's mysqld. `--initialize-insecure` must come first. It
+# creates only the system tables: mariadb-install-db needs more packages, and takes seconds.
+bring_mariadb() {
+    bring_server mariadb mariadb-server-core <<'RUN'
+export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)"
+[ -x "$files/sbin/mariadbd" ] || files=/usr
+[ "$1" = --no-defaults ] && shift
+[ "$1" = --initialize-insecure ] || exec "$files/sbin/mariadbd" --no-defaults --basedir="$files" "$@"
+shift
+{
+    printf '%s;\n' 'CREATE DATABASE mysql' 'USE mysql' 'SET @auth_root_socket = NULL'
+    cat "$files"/share/m*/m*_system_tables.sql "$files"/share/m*/m*_system_tables_data.sql
+} | "$files/sbin/mariadbd" --no-defaults --basedir="$files" --bootstrap "$@"
+RUN
+    say "mariadb: $("$tools/mariadb" --version)"
+}
+
 bring_clickhouse() {
     unpack_python clickhouse <<'PINS'
 chdb-core==26.9.0 \
@@ -253,6 +320,38 @@ RUN
     chmod 755 "$work/run-clickhouse"
     mv "$work/run-clickhouse" "$tools/clickhouse"
     say "clickhouse: $("$tools/clickhouse" -c 'import chdb; print(chdb.engine_version)')"
+}
+
+# The jars have no program that starts a node, so tests/integration/harness/OpenSearchNode.java is that.
+bring_opensearch() {
+    local files=$work/opensearch-files version=2.19.6
+    { have mvn && have java; } || fail "opensearch needs mvn and a JDK 17 or newer: install them"
+    mkdir "$files"
+    cat >"$files/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>jetsink</groupId><artifactId>opensearch</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>org.opensearch</groupId><artifactId>opensearch</artifactId><version>$version</version></dependency>
+    <dependency><groupId>org.opensearch.plugin</groupId><artifactId>transport-netty4-client</artifactId><version>$version</version></dependency>
+    <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-core</artifactId><version>2.25.4</version></dependency>
+  </dependencies>
+</project>
+POM
+    {
+        mvn --quiet --batch-mode --file "$files/pom.xml" dependency:copy-dependencies -DoutputDirectory=lib &&
+            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/integration/harness/OpenSearchNode.java"
+    } >"$work/opensearch.log" 2>&1 || { cat "$work/opensearch.log" >&2; fail "opensearch could not be fetched"; }
+    rm -rf "$tools/opensearch-files"
+    mv "$files" "$tools/"
+    cat >"$work/run-opensearch" <<'RUN'
+#!/bin/sh
+files=$(dirname "$(readlink -f "$0")")/opensearch-files
+exec java -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp "$files:$files/lib/*" OpenSearchNode "$@"
+RUN
+    chmod 755 "$work/run-opensearch"
+    mv "$work/run-opensearch" "$tools/opensearch"
+    say "opensearch: $version"
 }
 
 bring_versitygw() {
@@ -499,10 +598,15 @@ bring() {
         nats-server-2.9) [ -x "$tools/$1" ] || bring_nats_server_old ;;
         nats) [ -x "$tools/$1" ] || bring_nats ;;
         mosquitto) [ -x "$tools/$1" ] || bring_mosquitto ;;
+        kafka) [ -x "$tools/$1" ] || bring_kafka ;;
+        kafka-build) bring_kafka_build ;;
         nginx) [ -x "$tools/$1" ] || bring_nginx ;;
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
+        opensearch) [ -x "$tools/$1" ] || bring_opensearch ;;
         pgbouncer) [ -x "$tools/$1" ] || bring_pgbouncer ;;
         postgresql) [ -x "$tools/$1" ] || bring_postgresql ;;
+        mariadb) [ -x "$tools/$1" ] || bring_mariadb ;;
+        mysqld) [ -x "$tools/$1" ] || bring_from_conda mysqld mysql-server 9.6.0 ;;
         versitygw) [ -x "$tools/$1" ] || bring_versitygw ;;
         moto) [ -x "$tools/$1" ] || bring_moto ;;
         azurite) [ -x "$tools/$1" ] || bring_azurite ;;
@@ -528,7 +632,7 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer clickhouse versitygw moto azurite duckdb faketime rotel promtool strace chromium
+[ $# -gt 0 ] || set -- kafka-build kafka nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer mariadb clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 for tool in "$@"; do
     bring "$tool"
 done

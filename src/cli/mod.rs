@@ -22,6 +22,7 @@ mod message;
 mod output;
 mod partition;
 mod permissions;
+mod plugin;
 pub(crate) mod progress;
 mod run;
 mod show_config;
@@ -106,6 +107,9 @@ enum Command {
     /// Translate the configuration of another program
     #[command(subcommand)]
     Config(config_import::Command),
+    /// Test a plug-in for the exec sink
+    #[command(subcommand)]
+    Plugin(plugin::Command),
     /// Print shell completions
     Completions(completions::Arguments),
 }
@@ -170,6 +174,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Dlq(command) => dlq::run(command),
         Command::Consumer(command) => consumer::run(command),
         Command::Config(command) => config_import::run(command),
+        Command::Plugin(command) => plugin::run(command),
         Command::Completions(arguments) => completions::print(arguments),
     }
 }

@@ -5,10 +5,13 @@
 
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
+#[cfg(feature = "elasticsearch")]
+pub mod elasticsearch;
 /// The sink that docs/guides/writing-a-sink.md builds.
 #[cfg(test)]
 #[path = "../../tests/example_sink.rs"]
 pub mod example_sink;
+pub mod exec;
 pub mod file;
 pub mod files;
 #[cfg(test)]
@@ -16,9 +19,13 @@ pub mod files;
 mod frozen_sinks;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 pub mod kit;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
@@ -33,6 +40,7 @@ pub mod sqlite;
 pub mod stdout;
 mod version_0_1;
 
+pub(crate) use exec::tester as plugin_tester;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
@@ -51,11 +59,18 @@ registry::sinks! {
     file: file::FileSettings,
     #[cfg(feature = "clickhouse")]
     clickhouse: clickhouse::ClickhouseSettings,
+    #[cfg(feature = "elasticsearch")]
+    elasticsearch: elasticsearch::ElasticsearchSettings,
+    exec: exec::ExecSettings,
     files: files::FilesSettings,
     #[cfg(feature = "http")]
     http: http::HttpSettings,
+    #[cfg(feature = "kafka")]
+    kafka: kafka::KafkaSettings,
     #[cfg(feature = "mqtt")]
     mqtt: mqtt::MqttSettings,
+    #[cfg(feature = "mysql")]
+    mysql: mysql::MysqlSettings,
     nats: nats::NatsSettings,
     #[cfg(feature = "object_store")]
     object_store: object_store::ObjectStoreSettings,

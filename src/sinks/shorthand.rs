@@ -36,6 +36,7 @@ pub struct Address<'a> {
 pub struct Destination {
     identity: String,
     keys: Vec<(&'static str, String)>,
+    lists: Vec<(&'static str, Vec<String>)>,
     secret: Option<UrlSecret>,
 }
 
@@ -60,6 +61,7 @@ impl Destination {
         Self {
             identity,
             keys: Vec::new(),
+            lists: Vec::new(),
             secret: None,
         }
     }
@@ -69,6 +71,17 @@ impl Destination {
     pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.keys.push((key, value.into()));
         self
+    }
+
+    /// Sets a key that takes a list.
+    #[must_use]
+    pub(crate) fn with_list(mut self, key: &'static str, items: Vec<String>) -> Self {
+        self.lists.push((key, items));
+        self
+    }
+
+    pub(crate) fn lists(&self) -> &[(&'static str, Vec<String>)] {
+        &self.lists
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.
@@ -132,10 +145,15 @@ impl<'a> Address<'a> {
             .find(|(_, shorthand)| shorthand.schemes.contains(&scheme));
         let Some((name, shorthand)) = chosen else {
             let forms: Vec<_> = shorthands.iter().map(|(_, sink)| sink.form).collect();
-            let remedy = format!(
-                "write one of {}; begin a folder with ./ if its name has a colon or an equals sign",
-                forms.join(", ")
-            );
+            // The scheme for TLS ends with an s.
+            let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
+            let left_out = names.into_iter().find_map(SinkTable::remedy_if_left_out);
+            let remedy = left_out.unwrap_or_else(|| {
+                format!(
+                    "write one of {}; begin a folder with ./ if its name has a colon or an equals sign",
+                    forms.join(", ")
+                )
+            });
             return Err(Wrong::new("names no destination of this build", remedy));
         };
         Ok((name, (shorthand.read)(self)?))

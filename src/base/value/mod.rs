@@ -15,13 +15,18 @@ use std::path::Path;
 
 pub use checks::{Checks, Mistake};
 pub(crate) use data_type::DataType;
-#[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+#[cfg(any(
+    feature = "clickhouse",
+    feature = "mysql",
+    feature = "postgres",
+    feature = "sqlite"
+))]
 pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;
 pub use duration::Span;
 pub use form::{
     Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name,
-    Server, TextOrNothing, VariableName, Wrong,
+    SecretText, Server, TextOrNothing, VariableName, Wrong,
 };
 pub use secret::Password;
 pub use size::ByteSize;

@@ -19,6 +19,8 @@
     reason = "answers of the server are read by field name"
 )]
 
+mod elasticsearch;
+mod exec;
 #[path = "../../integration/harness/mod.rs"]
 #[expect(
     dead_code,
@@ -27,7 +29,9 @@
 )]
 mod harness;
 mod http;
+mod kafka;
 mod mqtt;
+mod mysql;
 mod nats;
 mod object_store;
 mod postgres;
@@ -85,8 +89,14 @@ fn main() {
         if is_wanted("nats") {
             nats::compare(&options).await;
         }
+        if is_wanted("exec") {
+            exec::compare(&options).await;
+        }
         if is_wanted("mqtt") {
             mqtt::compare(&options).await;
+        }
+        if is_wanted("kafka") {
+            kafka::compare(&options).await;
         }
         if is_wanted("object_store") {
             object_store::compare(&options).await;
@@ -97,8 +107,14 @@ fn main() {
         if is_wanted("postgres_typed") {
             postgres_typed::compare(&options).await;
         }
+        if is_wanted("mysql") {
+            mysql::compare(&options).await;
+        }
         if is_wanted("sqlite") {
             sqlite::compare(&options).await;
+        }
+        if is_wanted("elasticsearch") {
+            elasticsearch::compare(&options).await;
         }
         if is_wanted("http") {
             http::compare(&options).await;

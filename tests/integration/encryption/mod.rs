@@ -4,7 +4,7 @@ mod commands;
 mod dead_letters;
 mod kills;
 mod reload;
-mod sinks;
+pub(crate) mod sinks;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -77,7 +77,7 @@ impl Keys {
         }
     }
 
-    async fn decrypt(&self, flags: &str, lines: impl AsRef<[u8]>) -> Ran {
+    pub(crate) async fn decrypt(&self, flags: &str, lines: impl AsRef<[u8]>) -> Ran {
         self.write("input", lines);
         self.run(&format!("decrypt {flags} input")).await
     }

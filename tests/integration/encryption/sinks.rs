@@ -137,6 +137,17 @@ async fn files_sqlite_and_standard_output_have_only_envelopes() {
 }
 
 #[tokio::test]
+async fn a_plug_in_gets_only_envelopes() {
+    let (bench, plugin) = (Bench::start().await, crate::sinks::exec::Plugin::new());
+    let command = plugin.example();
+    let sink = format!("sink = {{ type = 'exec', exec = {{ command = {command:?} }} }}");
+    bench.run("exec", &sink).await;
+    bench
+        .assert_opens("exec", plugin.records().join("\n"))
+        .await;
+}
+
+#[tokio::test]
 async fn http_nats_and_mqtt_get_only_envelopes() {
     let bench = Bench::start().await;
     let endpoint = Endpoint::start();
@@ -190,6 +201,20 @@ async fn postgres_has_only_envelopes() {
 }
 
 #[tokio::test]
+async fn mysql_has_only_envelopes() {
+    let (bench, mysql) = (Bench::start().await, crate::harness::Mysql::start().await);
+    let url = mysql.url();
+    let sink = format!("sink = {{ type = 'mysql', mysql = {{ url = {url:?}, table = 't' }} }}");
+    bench.run("mysql", &sink).await;
+    let columns = "'stream', stream, 'stream_sequence', stream_sequence, 'subject', subject, 'payload', payload";
+    let rows = mysql
+        .sql(&format!("SELECT JSON_OBJECT({columns}) FROM t"))
+        .await;
+    bench.assert_opens("mysql", rows.join("\n")).await;
+    assert_hidden("the log of the server", mysql.log());
+}
+
+#[tokio::test]
 async fn clickhouse_has_only_envelopes() {
     let (bench, clickhouse) = (Bench::start().await, Clickhouse::start().await);
     clickhouse.set_password("right");
@@ -199,6 +224,17 @@ async fn clickhouse_has_only_envelopes() {
     bench.run("clickhouse", &sink).await;
     let rows = clickhouse.sql("SELECT * FROM t FORMAT JSONEachRow").await;
     bench.assert_opens("clickhouse", rows.join("\n")).await;
+}
+
+/// A part of the test that starts OpenSearch.
+pub(crate) async fn elasticsearch_has_only_envelopes(api: &crate::sinks::elasticsearch::api::Api) {
+    let bench = Bench::start().await;
+    let keys = format!("url = {:?}, index = 'encrypted'", api.url);
+    let sink = format!("sink = {{ type = 'elasticsearch', elasticsearch = {{ {keys} }} }}");
+    bench.run("elasticsearch", &sink).await;
+    let documents = api.documents("encrypted").await;
+    let lines: Vec<_> = documents.values().map(ToString::to_string).collect();
+    bench.assert_opens("elasticsearch", lines.join("\n")).await;
 }
 
 #[tokio::test]

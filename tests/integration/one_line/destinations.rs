@@ -55,7 +55,7 @@ async fn sqlite_and_a_stream_get_every_message() {
 #[tokio::test]
 async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
     let shell = Shell::new(ServerKind::New).await;
-    let names: [(&str, &[&str]); 11] = [
+    let names: [(&str, &[&str]); 12] = [
         ("stdout-c534b20d69ab", &["-"]),
         (
             "file-ccbf4ec596dc",
@@ -85,6 +85,13 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
             ],
         ),
         (
+            "elasticsearch-a9b231cccfc3",
+            &[
+                "elasticsearch://a:hunter2@db/orders",
+                "opensearch+https://db:9200",
+            ],
+        ),
+        (
             "object_store-48c34696bbb3",
             &["s3://events/orders", "s3://events/orders/"],
         ),
@@ -101,7 +108,14 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
             &["mqtt://broker", "mqtt://broker:1883"],
         ),
     ];
-    for (name, spellings) in names {
+    let mysql = (
+        "mysql-cf95acbc4c44",
+        &[
+            "mysql://a:hunter2@db/shop",
+            "'mariadb://b@DB:3306/shop?ssl-mode=REQUIRED'",
+        ][..],
+    );
+    for (name, spellings) in names.into_iter().chain([mysql]) {
         for to in spellings {
             let line = format!("jetsink init -o - --stream ORDERS --to {to}");
             let file = shell.run(&line).await.fine().text();

@@ -2,9 +2,13 @@
 
 pub(crate) mod clickhouse;
 mod databases;
+pub(crate) mod elasticsearch;
+pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
+mod kafka;
 pub(crate) mod mqtt;
+pub(crate) mod mysql;
 mod networked;
 pub(crate) mod object_store;
 pub(crate) mod postgres;

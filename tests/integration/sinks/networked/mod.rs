@@ -1,8 +1,11 @@
 //! What every sink on a network must survive. A test for a new sink implements [`Destination`] and calls [`run`].
 
 mod clickhouse;
+pub(super) mod elasticsearch;
 mod http;
+pub(super) mod kafka;
 mod mqtt;
+mod mysql;
 mod nats;
 mod postgres;
 
