@@ -77,8 +77,9 @@ fn has_variable(text: &str, form: Form, is_destination: bool) -> bool {
 fn is_literal(name: &str, text: &str, form: Form) -> bool {
     matches!(form, Form::Name | Form::Subject | Form::FilePath)
         || form == Form::Line && !WITH_PLACEHOLDERS.contains(&name)
-        // The URL of a webhook is a template. That of a bucket or a database is not.
-        || form == Form::Url && !text.starts_with("http")
+        // The URL of a webhook is a template. That of a bucket or a database is not, but a bucket's
+        // can have `{partition}`.
+        || form == Form::Url && !text.starts_with("http") && !text.contains("{partition}")
 }
 
 /// Whether the text has `opening`, then a word, and later a closing brace.

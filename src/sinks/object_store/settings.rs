@@ -199,7 +199,10 @@ impl ObjectStoreSettings {
                 "sink.object_store.url has no {partition}, so each write downloads the recent objects of the other partitions: \
                  add a folder such as /partition={partition}",
             ),
-            (None, _) => {}
+            (None, true) => checks.warn(
+                "sink.object_store.url: without consumer.partitions, {partition} is part of the folder's name",
+            ),
+            (None, false) => {}
         }
     }
 
