@@ -1,4 +1,5 @@
-//! Numbered messages for many keys: their publisher, and the endpoint's view of them.
+//! Numbered messages for many keys: their publisher, and the endpoint's view of them. Message `n`
+//! has the key `n % keys`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,14 +16,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::harness::Endpoint;
 
 pub(super) const PARTITIONS: usize = 12;
-/// Message `n` has the key `n % KEYS`.
-const KEYS: usize = 1_000;
 /// Messages that are published at once. They have different keys, so each key keeps its order.
-const WAVE: usize = 50;
+pub(super) const WAVE: usize = 50;
 
-/// The partition that the server's `partition()` gives a message: FNV-1a of its key.
-fn partition(message: usize) -> usize {
-    let key = (message % KEYS).to_string();
+/// The partition that the server's `partition()` gives a key: its FNV-1a hash.
+fn partition(key: usize) -> usize {
+    let key = key.to_string();
     let hash = key.bytes().fold(0x811C_9DC5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
@@ -38,7 +37,7 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    pub(super) async fn start(urls: Vec<String>, per_message: Duration) -> Self {
+    pub(super) async fn start(urls: Vec<String>, keys: usize, per_message: Duration) -> Self {
         let options = ConnectOptions::new()
             .request_timeout(Some(Duration::from_secs(1)))
             .reconnect_delay_callback(|_| Duration::from_millis(100));
@@ -52,7 +51,10 @@ impl Publisher {
             let mut first = 0;
             while first < end.load(Ordering::Acquire) {
                 tick.tick().await;
-                join_all((first..first + WAVE).map(|message| publish(&client, message))).await;
+                join_all(
+                    (first..first + WAVE).map(|message| publish(&client, message % keys, message)),
+                )
+                .await;
                 first += WAVE;
                 count.store(first, Ordering::Release);
             }
@@ -77,14 +79,14 @@ impl Publisher {
     }
 }
 
-async fn publish(client: &async_nats::Client, message: usize) {
+async fn publish(client: &async_nats::Client, key: usize, message: usize) {
     let mut retry = interval(Duration::from_millis(100));
     retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         retry.tick().await;
         let mut headers = HeaderMap::new();
         headers.insert("Nats-Msg-Id", message.to_string());
-        let (subject, body) = (format!("src.{}", message % KEYS), message.to_string());
+        let (subject, body) = (format!("src.{key}"), message.to_string());
         let response = client.request_with_headers(subject, headers, body.into());
         if let Ok(response) = response.await
             && let Ok(ack) = serde_json::from_slice::<Value>(&response.payload)
@@ -110,26 +112,26 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    pub(super) fn record_at(endpoint: &Endpoint) -> Arc<Mutex<Self>> {
+    pub(super) fn record_at(endpoint: &Endpoint, keys: usize) -> Arc<Mutex<Self>> {
         let arrivals = Arc::new(Mutex::new(Self::default()));
         let shared = Arc::clone(&arrivals);
         endpoint.answer(move |request| {
             let message = serde_json::from_slice(&request.body).unwrap();
-            shared.lock().unwrap().note(message);
+            shared.lock().unwrap().note(message, keys);
             StatusCode::NO_CONTENT.into_response()
         });
         arrivals
     }
 
-    fn note(&mut self, message: usize) {
+    fn note(&mut self, message: usize, keys: usize) {
         self.seen.resize(self.seen.len().max(message + 1), false);
         if std::mem::replace(&mut self.seen[message], true) {
             self.duplicates += 1;
             return;
         }
         self.distinct += 1;
-        let partition = partition(message);
-        if message >= KEYS && !self.seen[message - KEYS] {
+        let partition = partition(message % keys);
+        if message >= keys && !self.seen[message - keys] {
             self.too_early
                 .push(format!("{message} in partition {partition}"));
         }

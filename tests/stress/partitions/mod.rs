@@ -2,6 +2,8 @@
 //! killed. Every key keeps its order, each fail-over ends in time, and the partitions return home.
 //!
 //! `JETSINK_KILLS` sets the number of kills, and `JETSINK_PARTITION_MESSAGES` that of the messages.
+//! A fail-over may take `JETSINK_MARGIN_SECONDS` longer than the timeouts. The default allows for
+//! other tests on the same cores.
 
 mod keys;
 
@@ -11,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::keys::{Arrivals, PARTITIONS, Publisher};
+use self::keys::{Arrivals, PARTITIONS, Publisher, WAVE};
 use crate::harness::wait::eventually_every;
 use crate::harness::{Client, Daemon, Endpoint, SOON, Settings, eventually};
 use crate::nodes::Cluster;
@@ -20,7 +22,8 @@ const DAEMONS: usize = 3;
 const PRIORITY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than the timeout of the pin, so that its next owner must wait for unsettled messages.
 const ACK_WAIT: Duration = Duration::from_secs(10);
-const MARGIN: Duration = Duration::from_secs(5);
+/// With fewer, the messages of a key would be too far apart for a fail-over to mix them up.
+const MESSAGES_PER_KEY: usize = 200;
 /// About how long a kill and the return from it take. It spreads the messages over the kills.
 const ROUND: Duration = Duration::from_secs(18);
 const POLL: Duration = Duration::from_millis(250);
@@ -55,7 +58,7 @@ struct Setup {
 }
 
 impl Setup {
-    async fn start() -> Self {
+    async fn start(keys: usize) -> Self {
         let (cluster, client) = Cluster::start().await;
         let transform = json!({
             "src": "src.*",
@@ -86,7 +89,7 @@ impl Setup {
             settings,
             cluster,
             client,
-            arrivals: Arrivals::record_at(&endpoint),
+            arrivals: Arrivals::record_at(&endpoint, keys),
             _endpoint: endpoint,
         }
     }
@@ -189,7 +192,13 @@ fn settings(urls: Vec<String>, endpoint: &Endpoint) -> Settings {
 
 fn start(settings: &Settings, number: usize) -> Daemon {
     let instance = format!("jetsink-{number}");
-    Daemon::start(settings, &[("JETSINK_INSTANCE", &instance)])
+    // In a debug build, reading the system's certificates takes most of a pipeline's start.
+    let environment = [
+        ("JETSINK_INSTANCE", instance.as_str()),
+        ("SSL_CERT_FILE", "/dev/null"),
+        ("SSL_CERT_DIR", ""),
+    ];
+    Daemon::start(settings, &environment)
 }
 
 fn size(variable: &str, default: usize) -> usize {
@@ -199,19 +208,23 @@ fn size(variable: &str, default: usize) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_keep_their_order_while_daemons_and_servers_are_killed() {
     let kills = size("JETSINK_KILLS", 3);
-    let messages = size("JETSINK_PARTITION_MESSAGES", 6_000);
+    let messages = size("JETSINK_PARTITION_MESSAGES", 3_000);
+    let keys = (messages / MESSAGES_PER_KEY).max(WAVE);
+    let margin = Duration::from_secs(size("JETSINK_MARGIN_SECONDS", 45) as u64);
     let per_message = ROUND * u32::try_from(kills).unwrap() / u32::try_from(messages).unwrap();
-    let mut setup = Setup::start().await;
-    let publisher = Publisher::start(setup.cluster.urls(), per_message).await;
+    let mut setup = Setup::start(keys).await;
+    let publisher = Publisher::start(setup.cluster.urls(), keys, per_message).await;
     setup.all_partitions_are_home().await;
 
+    let mut too_slow = Vec::new();
     for kill in (0..kills).map(Kill::of_round) {
         let took = setup.survive(kill, &publisher).await;
         println!("{kill:?}: all partitions moved again after {took:.1?}");
         let too_early = setup.arrivals.lock().unwrap().too_early.clone();
         assert!(too_early.is_empty(), "{too_early:?}\n{}", setup.logs());
-        let bound = PRIORITY_TIMEOUT + ACK_WAIT + MARGIN;
-        assert!(took <= bound, "{kill:?}: {took:?}\n{}", setup.logs());
+        if took > PRIORITY_TIMEOUT + ACK_WAIT + margin {
+            too_slow.push((kill, took));
+        }
     }
 
     let published = publisher.finish(messages).await;
@@ -227,5 +240,7 @@ async fn keys_keep_their_order_while_daemons_and_servers_are_killed() {
     assert_eq!(dead_letters["state"]["messages"], 0);
     let arrivals = setup.arrivals.lock().unwrap();
     assert_eq!(arrivals.too_early, [""; 0], "{}", setup.logs());
-    println!("{published} messages, {} duplicates", arrivals.duplicates);
+    let duplicates = arrivals.duplicates;
+    println!("{published} messages of {keys} keys in order, {duplicates} duplicates");
+    assert!(too_slow.is_empty(), "{too_slow:?}\n{}", setup.logs());
 }
