@@ -67,7 +67,8 @@ pub struct ConsumerSettings {
     /// How many messages may be delivered and not yet settled; -1 is no limit. Not set: a new
     /// durable gets four thirds of `batch_size × max_in_flight_batches`, at least 1000, with room
     /// for `delivery.max_parked` if that is set, and no more than the server, the account and the
-    /// stream allow. Example: `1000`.
+    /// stream allow. A pinned durable that keeps an order gets five quarters, which is what fits
+    /// in memory. Example: `1000`.
     pub max_ack_pending: Option<i64>,
     /// The ack waits of the first, second, … delivery; no more of them than `max_deliver`. The
     /// first replaces `ack_wait`, so set only one of the two keys.

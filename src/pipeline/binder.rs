@@ -201,7 +201,7 @@ impl<'a> Binder<'a> {
             last: self.last_bound.clone(),
             bound_before: self.last_bound.as_ref().map(BoundConsumer::stream_created),
             fed_by: destination.past.fed_by(),
-            wanted_ack_pending: wanted_ack_pending(&self.settings.delivery),
+            wanted_ack_pending: wanted_ack_pending(self.settings),
             quarantine: Arc::clone(&self.quarantine),
         };
         let mut bound = bind(connection, &self.settings.consumer, plan).await?;

@@ -18,7 +18,7 @@ pub(crate) async fn create_durable(
     Box::pin(check_before_binding(connection, settings, &past)).await?;
     let plan = BindPlan {
         fed_by: past.fed_by(),
-        wanted_ack_pending: wanted_ack_pending(&settings.delivery),
+        wanted_ack_pending: wanted_ack_pending(settings),
         ..BindPlan::default()
     };
     let bound = Box::pin(bind(connection, &settings.consumer, plan)).await?;

@@ -13,7 +13,7 @@ use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
     advisory_durable,
 };
-use crate::runner::DeliverySettings;
+use crate::runner::Order;
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -24,7 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for
 /// parked messages. It gives way to the limits of server, account and stream.
-pub(crate) fn wanted_ack_pending(delivery: &DeliverySettings) -> usize {
+pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
+    let delivery = &settings.delivery;
     let wanted = delivery
         .batch_size
         .saturating_mul(delivery.max_in_flight_batches);
@@ -32,6 +33,11 @@ pub(crate) fn wanted_ack_pending(delivery: &DeliverySettings) -> usize {
     let with_parked = delivery
         .max_parked
         .map_or(0, |parked| parked.saturating_add(parked.max(wanted)));
+    if settings.consumer.priority_group.is_some() && delivery.order != Order::Any {
+        // No more than one daemon has in memory, so that it can sort all unsettled messages.
+        let parked = delivery.max_parked.unwrap_or(wanted / 4).max(1);
+        return wanted.saturating_add(parked).max(with_parked);
+    }
     wanted
         .saturating_mul(4)
         .div_ceil(3)
@@ -85,7 +91,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         sink_memory: None,
         sink_subjects: sink_of(settings).chosen().publishes_to(),
         filters: consumer.filter_subjects.clone(),
-        wanted_ack_pending: wanted_ack_pending(delivery),
+        wanted_ack_pending: wanted_ack_pending(settings),
         in_hand: in_flight,
         // `runner/limits.rs` computes this share too: both must agree.
         max_parked: delivery.max_parked.unwrap_or(in_flight / 4).max(1),

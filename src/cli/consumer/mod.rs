@@ -95,7 +95,7 @@ async fn connected(
         reconciler: Reconciler::new(
             &connection,
             &settings.consumer,
-            wanted_ack_pending(&settings.delivery),
+            wanted_ack_pending(&settings),
         ),
         settings,
     };

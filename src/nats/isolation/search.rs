@@ -13,7 +13,6 @@ use super::quarantine::Quarantine;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::Headers;
-use crate::nats::client::api::in_memory;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, IN_PROGRESS};
@@ -26,6 +25,8 @@ const WINDOW: u64 = 10_000;
 const NEWEST: u64 = 2_000;
 /// Messages that are read at a time.
 const AT_ONCE: usize = 16;
+/// For a partition, the sequences that one chain of requests covers.
+const PIECE: u16 = 64;
 /// Deadline for counting the malformed messages that come next. The next pull waits for it.
 const COUNTING: Duration = Duration::from_secs(1);
 
@@ -60,7 +61,7 @@ impl Search {
         floor: u64,
         delivered: u64,
     ) -> BoxStream<'static, Result<Malformed, ApiError>> {
-        let (search, known) = (self.clone(), Arc::clone(&self.bound.quarantine));
+        let known = Arc::clone(&self.bound.quarantine);
         let is_short = delivered.saturating_sub(floor) <= WINDOW;
         let middle = if is_short {
             floor
@@ -75,8 +76,7 @@ impl Search {
             .into_iter()
             .flat_map(|range| self.not_received(range))
             .collect();
-        let read = stream::iter(ranges)
-            .flat_map(move |range| search.check(search.in_any_order(range), Arc::clone(&known)));
+        let read = self.check(self.in_any_order(ranges), known);
         let bound = self.bound.clone();
         let leased = read
             .try_filter_map(|malformed| async move { Ok(malformed) })
@@ -125,23 +125,23 @@ impl Search {
         if is_next && spares_others { count } else { 0 }
     }
 
-    /// The messages of a range. For a partition the server leaves out those of the other partitions,
+    /// The messages of the ranges. For a partition the server leaves out those of the other partitions,
     /// since a fail-over waits for the search.
     fn in_any_order(
         &self,
-        range: RangeInclusive<u64>,
+        ranges: Vec<RangeInclusive<u64>>,
     ) -> BoxStream<'static, Result<StreamMessage, ApiError>> {
+        let reader = self.reader.clone();
         if !self.bound.is_partition() {
-            return self.reader.range(range, AT_ONCE).boxed();
+            let read = move |range| reader.range(range, AT_ONCE);
+            return stream::iter(ranges).flat_map(read).boxed();
         }
-        let (first, last) = range.into_inner();
-        let length = (in_memory(last.saturating_sub(first)) / AT_ONCE + 1).max(AT_ONCE);
-        let pieces = (first..=last).step_by(length).map(|from| {
-            let to = last.min(from.saturating_add(length as u64 - 1));
-            let filters = self.bound.info.config.filters();
-            self.reader.matching(filters, from..=to).boxed()
-        });
-        stream::select_all(pieces).boxed()
+        let filters = self.bound.info.config.filters();
+        let pieces: Vec<_> = ranges.into_iter().flat_map(pieces).collect();
+        let read = move |piece| reader.matching(filters.clone(), piece).boxed();
+        stream::iter(pieces)
+            .flat_map_unordered(AT_ONCE, read)
+            .boxed()
     }
 
     /// Checks those of the messages that the durable delivers, except those in `known`. Returns what is wrong with each malformed
@@ -167,6 +167,14 @@ impl Search {
             }
         })
     }
+}
+
+/// Divides a range, so that its pieces can be read at the same time.
+fn pieces(range: RangeInclusive<u64>) -> impl Iterator<Item = RangeInclusive<u64>> {
+    let last = *range.end();
+    range
+        .step_by(PIECE.into())
+        .map(move |from| from..=last.min(from.saturating_add(u64::from(PIECE) - 1)))
 }
 
 /// Why the client cannot read a message, without data of the message; `None` when it can.

@@ -116,8 +116,10 @@ impl Arrivals {
         let arrivals = Arc::new(Mutex::new(Self::default()));
         let shared = Arc::clone(&arrivals);
         endpoint.answer(move |request| {
-            let message = serde_json::from_slice(&request.body).unwrap();
-            shared.lock().unwrap().note(message, keys);
+            let mut arrivals = shared.lock().unwrap();
+            for line in std::str::from_utf8(&request.body).unwrap().lines() {
+                arrivals.note(line.parse().unwrap(), keys);
+            }
             StatusCode::NO_CONTENT.into_response()
         });
         arrivals

@@ -182,6 +182,7 @@ fn settings(urls: Vec<String>, endpoint: &Endpoint) -> Settings {
         stream = "DLQ"
         [sink]
         type = "http"
+        http.batch = "ndjson"
         "#
     ));
     settings
