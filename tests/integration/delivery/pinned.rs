@@ -473,7 +473,7 @@ async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
         let info = rig.client.consumer_info("SRC", "w").await;
         (info["num_waiting"] == 0)
             .then_some(())
-            .ok_or(info.to_string())
+            .ok_or_else(|| info.to_string())
     })
     .await;
     let group = json!({ "group": "jetsink" });

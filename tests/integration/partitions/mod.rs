@@ -23,8 +23,10 @@ fn stream(count: u32) -> Value {
 }
 
 async fn rig(count: u32) -> Rig {
-    let mut plan = RigPlan::default();
-    plan.source = stream(count);
+    let plan = RigPlan {
+        source: stream(count),
+        ..RigPlan::default()
+    };
     plan.start().await
 }
 

@@ -123,14 +123,18 @@ impl Setup {
         let first = publisher.first_unsent();
         eventually(SOON, "the stream confirms messages", async || {
             let has_moved = publisher.first_unsent() > first;
-            has_moved.then_some(()).ok_or(format!("none after {first}"))
+            has_moved
+                .then_some(())
+                .ok_or_else(|| format!("none after {first}"))
         })
         .await;
         let began = Instant::now();
         eventually(SOON, "every partition has a new message", async || {
             let newest = self.arrivals.lock().unwrap().newest;
             let has_all = newest.iter().all(|newest| *newest >= first);
-            has_all.then_some(()).ok_or(format!("{newest:?} < {first}"))
+            has_all
+                .then_some(())
+                .ok_or_else(|| format!("{newest:?} < {first}"))
         })
         .await;
         began.elapsed()
@@ -234,7 +238,7 @@ async fn keys_keep_their_order_while_daemons_and_servers_are_killed() {
         let has_all = distinct == published;
         has_all
             .then_some(())
-            .ok_or(format!("{distinct} of {published}"))
+            .ok_or_else(|| format!("{distinct} of {published}"))
     })
     .await;
     let dead_letters = setup.client.stream_info("DLQ").await;

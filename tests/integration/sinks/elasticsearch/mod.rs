@@ -56,9 +56,9 @@ fn daemon_settings(rig: &Rig, url: &str, keys: &str) -> Settings {
     settings
 }
 
-fn with_body(sequence: u64, body: impl ToString) -> Envelope {
+fn with_body(sequence: u64, body: impl std::fmt::Display) -> Envelope {
     Envelope {
-        payload: body.to_string().into(),
+        payload: format!("{body}").into(),
         ..message(sequence)
     }
 }

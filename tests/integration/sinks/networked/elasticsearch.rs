@@ -40,7 +40,6 @@ impl Destination for Networked<'_> {
     }
 }
 
-#[expect(clippy::future_not_send, reason = "the test has a thread of its own")]
 pub(crate) async fn survives_its_network(server: &mut OpenSearch, api: &Api) {
     let gateway = Gateway::start(api).await;
     let proxy = Proxy::start(gateway.port).await;
