@@ -157,13 +157,8 @@ fn secrets_in_server_urls_that_are_refused() {
 }
 
 /// Sink, key, and a valid URL with a secret.
-const URLS: [(&str, &str, &str); 19] = [
-    (
-        "mysql",
-        "url",
-        "mysql://CANARY:CANARY@db/app?password=CANARY",
-    ),
-    ("mysql", "url", "mysql://me:12/CANARY@db/app"),
+const URLS: [(&str, &str, &str); 18] = [
+    ("mysql", "url", "mysql://CANARY:CANARY@db/app"),
     ("http", "url", "https://hooks.example/services/T0/B0/CANARY"),
     (
         "http",
@@ -264,6 +259,17 @@ fn secrets_in_the_urls_of_sinks() {
             &environment,
         ));
         assert!(!shown.contains(CANARY), "{shown}");
+    }
+}
+
+#[test]
+fn secrets_in_mysql_urls_that_are_refused() {
+    for url in [
+        "mysql://me@db/app?password=CANARY",
+        "mysql://me:12/CANARY@db/app",
+    ] {
+        let text = with_sink("mysql", &format!("url = {url:?}"));
+        assert_silent(&text, &Environment::default(), false);
     }
 }
 

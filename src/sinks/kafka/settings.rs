@@ -164,7 +164,7 @@ impl KafkaSettings {
         );
         let has_password = self.password.source().is_some();
         checks.require(
-            self.user.is_some() || !(has_password || checks.is_written("sasl_mechanism")),
+            self.user.is_some() || !(has_password || self.sasl_mechanism != SaslMechanism::Plain),
             &[
                 "password_file",
                 "password_env",
