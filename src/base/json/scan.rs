@@ -1,4 +1,4 @@
-//! Recognises usual strict JSON with less than half the instructions that serde_json needs, since it
+//! Recognises usual strict JSON with about half the instructions that serde_json needs, since it
 //! converts neither numbers nor strings.
 //!
 //! It only ever accepts. What is rare, such as an escape in a key or a surrogate pair, is left to
