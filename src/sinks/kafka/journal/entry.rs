@@ -81,3 +81,24 @@ fn next_identity(rest: &mut &[u8], previous: Identity) -> Option<Identity> {
         stored_at: Timestamp(previous.stored_at.0.wrapping_add(elapsed)),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_keeps_its_bytes() {
+        // The second message was stored one nanosecond before the first.
+        let identities = [(300, 5), (302, 4)].map(|(sequence, time)| Identity {
+            sequence,
+            stored_at: Timestamp(time),
+        });
+        let bytes = [1, 0xAC, 0x02, 10, 2, 1];
+        assert_eq!(
+            Entry::listing(identities.into_iter()).unwrap().bytes(),
+            bytes
+        );
+        assert!(Entry::parse(&bytes).unwrap().identities().eq(identities));
+        assert!(Entry::parse(&[2, 1, 2]).is_none(), "a later version");
+    }
+}

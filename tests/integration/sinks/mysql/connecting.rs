@@ -30,8 +30,9 @@ async fn assert_stores(url: &str, lines: &str, sequence: u64) {
 #[tokio::test]
 async fn each_setting_of_the_connection_has_its_effect() {
     let folder = tempfile::tempdir().unwrap();
-    let [own, foreign] = ["own", "foreign"].map(|name| certificate(folder.path(), name, |_| {}));
-    let key = own.with_extension("key");
+    let [trusted, foreign] =
+        ["trusted", "foreign"].map(|name| certificate(folder.path(), name, |_| {}));
+    let key = trusted.with_extension("key");
     let mut server = Mysql::start().await;
     let (by_address, by_name) = (server.url(), server.url().replace("127.0.0.1", "localhost"));
     let [unverified, verified] =
@@ -51,7 +52,7 @@ async fn each_setting_of_the_connection_has_its_effect() {
         "has an option other than",
     )
     .await;
-    assert_refused(&unverified, &trusting(&own), "would not check").await;
+    assert_refused(&unverified, &trusting(&trusted), "would not check").await;
     assert_refused(
         &by_name.replace("/shop", "/other"),
         "",
@@ -69,16 +70,16 @@ async fn each_setting_of_the_connection_has_its_effect() {
         assert_refused(&unverified, "", "the server has no TLS").await;
     }
 
-    let options = [("ca", &own), ("cert", &own), ("key", &key)];
+    let options = [("ca", &trusted), ("cert", &trusted), ("key", &key)];
     let options = options.map(|(name, file)| format!("--ssl-{name}={}", file.display()));
     server.restart_with(options.into()).await;
     server.sql("ALTER USER sink REQUIRE SSL").await;
     assert_refused(&by_name, "", "refuses the user").await;
     assert_refused(&verified, "", "certificate").await;
     assert_refused(&by_name, &trusting(&foreign), "certificate").await;
-    assert_refused(&by_address, &trusting(&own), "not valid for name").await;
+    assert_refused(&by_address, &trusting(&trusted), "not valid for name").await;
     assert_refused(&by_name, &trusting(&key), "sink.mysql.ca_file").await;
-    assert_stores(&by_name, &trusting(&own), 2).await;
+    assert_stores(&by_name, &trusting(&trusted), 2).await;
     assert_stores(&unverified, "", 3).await;
 
     // The system's roots are trusted, and a new password is read at the next connect.
@@ -92,7 +93,7 @@ async fn each_setting_of_the_connection_has_its_effect() {
         .set("sink.mysql.url", verified.replace(":of-the-tests", ""))
         .set("sink.mysql.password_file", password.to_str().unwrap())
         .set("sink.mysql.table", "daemon");
-    let mut daemon = Daemon::start(&settings, &[("SSL_CERT_FILE", own.to_str().unwrap())]);
+    let mut daemon = Daemon::start(&settings, &[("SSL_CERT_FILE", trusted.to_str().unwrap())]);
     daemon
         .not_ready_because("refuses the user or the password", SOON)
         .await;
@@ -103,8 +104,8 @@ async fn each_setting_of_the_connection_has_its_effect() {
     assert_eq!(stored(&server, "daemon").await, [1]);
 
     server.sql("ALTER USER sink REQUIRE X509").await;
-    assert_refused(&by_name, &trusting(&own), "refuses the user").await;
-    let identity = format!("certificate_file = {own:?}\nkey_file = {key:?}");
-    assert_stores(&by_name, &format!("{}\n{identity}", trusting(&own)), 4).await;
+    assert_refused(&by_name, &trusting(&trusted), "refuses the user").await;
+    let identity = format!("certificate_file = {trusted:?}\nkey_file = {key:?}");
+    assert_stores(&by_name, &format!("{}\n{identity}", trusting(&trusted)), 4).await;
     assert_eq!(stored(&server, "orders").await, [1, 2, 3, 4]);
 }
