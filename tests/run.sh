@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # The test command: brings the tools, then runs all tests but those of tests/soak.sh. Exit 0 only if all of them passed and no process is left.
 #
-#   tests/run.sh            everything; about ten minutes on two cores, once it is built
+#   tests/run.sh            everything; about half an hour on two cores, once it is built
 #   tests/run.sh NAME…      the stages of these names only: tools manifests tests
 set -uo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 
-LIMIT=40m
+LIMIT=60m
 # Some tests mount a small file system. A user who is not root may do so in a new namespace (unshare).
 mounter=()
 [ "$(id -u)" != 0 ] && unshare -rm true 2>/dev/null && mounter=(unshare -rm)

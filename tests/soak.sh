@@ -14,12 +14,12 @@ JETSINK_OUTAGE_SECONDS=600 long --test stress outage
 JETSINK_KILLS=30 JETSINK_PARTITION_MESSAGES=200000 JETSINK_MARGIN_SECONDS=5 long --test stress partitions
 JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long --test failpoints
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
-JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::kafka::with
+JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration at_slow_servers::kafka
 JETSINK_KILLS=200 long --test integration delivery::ack_all::a_daemon_that_is_killed
 JETSINK_KILLS=100 long --test integration guides::table_recipes::kills
 JETSINK_KILLS=100 long --test integration encryption::kills
 JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::exec::kills::kills
-JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration sinks::elasticsearch::at_opensearch
+JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration at_slow_servers::opensearch
 JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration once_in_mysql
 tests/tools.sh mysqld
 JETSINK_MYSQL=mysql long --test integration mysql

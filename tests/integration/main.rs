@@ -2,6 +2,8 @@
 //! file for each behaviour.
 
 #[cfg(test)]
+mod at_slow_servers;
+#[cfg(test)]
 mod audit;
 #[cfg(test)]
 mod authentication;

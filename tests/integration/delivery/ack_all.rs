@@ -134,7 +134,8 @@ async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
     daemon.stop().await;
 
     rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({})).await;
-    let daemon = Daemon::start(&settings, &[]);
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
     rig.drained(SOON).await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), [1]);

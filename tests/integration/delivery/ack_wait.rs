@@ -133,7 +133,21 @@ async fn after_a_kill_what_was_in_hand_comes_back_within_the_ack_wait() {
     daemon.kill();
     let mut daemon = rig.daemon();
     // The durable's ack wait is two seconds. Without it, the server would take its default of 30.
-    rig.drained(Duration::from_secs(25)).await;
+    eventually(
+        Duration::from_secs(25),
+        "the redeliveries have begun",
+        async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let has_redelivered = info["delivered"]["consumer_seq"].as_u64()
+                > info["delivered"]["stream_seq"].as_u64();
+            has_redelivered
+                .then_some(())
+                .ok_or_else(|| info.to_string())
+        },
+    )
+    .await;
+    // After a crash each message is pulled and synced alone, which takes long on a busy disk.
+    rig.drained(SOON * 4).await;
     daemon.ready().await;
     rig.sink_holds(&(1..=300).collect::<Vec<_>>(), SOON).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);

@@ -104,8 +104,11 @@ async fn run(parts: Vec<Part<'_>>) -> Vec<&'static str> {
     join_all(running).await.into_iter().flatten().collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn at_opensearch() {
+#[allow(
+    clippy::future_not_send,
+    reason = "the parts share the thread of their test"
+)]
+pub(crate) async fn at_opensearch() {
     let mut server = OpenSearch::start().await;
     let api = &Api::new(server.url());
     // These block the thread while they read the index, so they run without the others.

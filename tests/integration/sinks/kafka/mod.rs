@@ -27,8 +27,7 @@ use tokio::time::Instant;
 
 use crate::harness::{Isolation, Kafka, KafkaClient, SOON, Settings, eventually};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_a_broker() {
+pub(crate) async fn with_a_broker() {
     let mut kafka = Box::pin(Kafka::start()).await;
     let (client, parts) = (kafka.plain, &Parts::default());
     tokio::join!(
