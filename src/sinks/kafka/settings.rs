@@ -218,8 +218,16 @@ impl KafkaSettings {
             "is out of range",
             "write a size from \"64 KiB\" to \"1 GiB\"",
         );
-        for key in ["transactional_prefix", "journal_size"] {
-            if !self.transactional && checks.is_written(key) {
+        // By value, since `show-config` writes the defaults too.
+        let default = Self::default();
+        for (key, is_changed) in [
+            (
+                "transactional_prefix",
+                self.transactional_prefix != default.transactional_prefix,
+            ),
+            ("journal_size", self.journal_size != default.journal_size),
+        ] {
+            if !self.transactional && is_changed {
                 checks.warn(format!(
                     "sink.kafka.{key} has no effect without sink.kafka.transactional = true"
                 ));

@@ -48,16 +48,16 @@ impl Audience {
         let Some(consumers) = self.unnamed.get_mut(stream) else {
             return;
         };
-        let own = letter
+        let origin = letter
             .consumer
             .as_ref()
             .filter(|_| letter.stream.as_deref() == Some(stream));
         // The message returns to its partition, where the partitions of other pipelines get it too.
-        let partition = own.and_then(|own| own.rsplit_once('-')?.1.parse::<u32>().ok());
+        let partition = origin.and_then(|durable| super::partition_of_durable(durable));
         let stored = partition.map(|partition| format!("{partition}.{subject}"));
         let is_reached = |consumer: &mut ConsumerInfo| {
             let mut subjects = stored.as_deref().into_iter().chain([subject]);
-            Some(&consumer.name) != own && subjects.any(|one| consumer.config.delivers(one))
+            Some(&consumer.name) != origin && subjects.any(|one| consumer.config.delivers(one))
         };
         let mut names: Vec<_> = consumers
             .extract_if(.., is_reached)

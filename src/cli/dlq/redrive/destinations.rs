@@ -404,8 +404,7 @@ impl Sight {
 /// published.
 fn lacks_partition(original: &Summary, transform: SubjectTransform<'_>) -> bool {
     let durable = original.consumer.as_deref().unwrap_or_default();
-    let partition = durable.rsplit_once('-').map(|(_, number)| number.parse());
-    let Some(Ok(partition)) = partition else {
+    let Some(partition) = super::partition_of_durable(durable) else {
         return false;
     };
     transform.only_adds_partition()

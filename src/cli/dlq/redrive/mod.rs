@@ -341,3 +341,8 @@ impl Options {
         Ok(())
     }
 }
+
+/// The partition that a durable of this name would have (`ConsumerSettings::durable_of`).
+fn partition_of_durable(name: &str) -> Option<u32> {
+    name.rsplit_once('-')?.1.parse().ok()
+}
