@@ -127,6 +127,8 @@ closed_set! {
         SinkRefused = "sink_refused",
         /// The record failed at least `delivery.max_attempts` times while other messages were stored.
         AttemptsExhausted = "attempts_exhausted",
+        /// The message or its destination kept failing for `delivery.give_up_after` while other messages were stored.
+        DestinationFailed = "destination_failed",
         /// The record failed, and the operator listed it in `delivery.dead_letter_sequences`.
         Abandoned = "abandoned",
         /// The message was delivered `delivery.crash_limit` times and never settled.

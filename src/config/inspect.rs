@@ -248,10 +248,12 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
             range,
             *range.end() >= f64::MAX,
         ),
-        (Kind::Text(Form::Duration), Value::Number(number)) => Err(Wrong::new(
-            "takes a duration as text, found a number",
-            format!("the unit is missing: write \"{number}s\" if seconds are meant"),
-        )),
+        (Kind::Text(Form::Duration | Form::DurationOrNever), Value::Number(number)) => {
+            Err(Wrong::new(
+                "takes a duration as text, found a number",
+                format!("the unit is missing: write \"{number}s\" if seconds are meant"),
+            ))
+        }
         (Kind::Text(Form::Size), Value::Number(number)) => {
             let meant = number
                 .as_u64()
@@ -324,7 +326,9 @@ const fn takes(kind: &Kind) -> (&'static str, &'static str) {
             "an expression as text",
             "text such as \"payload.total\" or \"2\"",
         ),
-        Kind::Text(Form::Duration) => ("a duration", "text such as \"30s\""),
+        Kind::Text(Form::Duration | Form::DurationOrNever) => {
+            ("a duration", "text such as \"30s\"")
+        }
         Kind::Text(Form::Size) => ("a size", "text such as \"8 MiB\""),
         Kind::Text(_) | Kind::Choice(_) => ("text", "text in quotes"),
         Kind::Boolean => ("true or false", "true or false"),

@@ -48,7 +48,7 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         )
     } else if form == Form::Subject && text.contains(',') {
         Some("the comma is part of the subject and does not separate subjects")
-    } else if form == Form::Duration && has_decimal_comma(text) {
+    } else if matches!(form, Form::Duration | Form::DurationOrNever) && has_decimal_comma(text) {
         Some(
             "the comma is a decimal point, so 1,000ms is one millisecond; write the number without it",
         )

@@ -96,6 +96,11 @@ pub(super) fn validate(
     } = sections;
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
+    delivery.partial_outages = sink.chosen().partial_outages();
+    // A file that limits the attempts, and not the time, asks for the dead letter after them.
+    if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {
+        delivery.partial_outages.looks_like_bad_messages = false;
+    }
     let metadata = MetadataSettings {
         security_labels,
         ..message_metadata

@@ -6,7 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::batch::{BatchOrder, Circumstances, Slot, WriteBatch, WriteReport};
+use super::batch::{BatchOrder, Circumstances, Origin, Slot, WriteBatch, WriteReport};
+use super::in_flight::InFlight;
 use super::ports::{Gate, Sink};
 use super::received::Received;
 use super::rejected::{Rejected, Rejection};
@@ -122,6 +123,14 @@ impl Admitted {
             .is_some_and(|failure| failure.1.is_individual)
     }
 
+    /// Where the failure of the last write came from.
+    pub(crate) fn failure_origin(&self) -> Origin {
+        self.last_failure
+            .as_ref()
+            .map(|failure| failure.1.origin)
+            .unwrap_or_default()
+    }
+
     /// Asks the sink whether it has the record although its writes failed: the response to one of them can have been lost.
     pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> Recollection {
         match timeout(deadline, sink.remembers(self.handle.identity)).await {
@@ -168,9 +177,11 @@ pub(crate) enum Recollection {
 #[must_use = "an unacknowledged delivery comes back after the ack wait"]
 pub struct Committed {
     handle: Handle,
-    /// Where the write stored the record. `None` for a message that the sink may have had before, since such a write can be a
-    /// replay that proves nothing about the destination.
-    stored_anew_at: Option<Destination>,
+    /// Where the write stored the record.
+    destination: Destination,
+    /// False for a message that the sink may have had before, since such a write can be a replay
+    /// that proves nothing about the destination.
+    is_new: bool,
 }
 
 impl Committed {
@@ -178,13 +189,19 @@ impl Committed {
     pub(super) const fn remembered(handle: Handle) -> Self {
         Self {
             handle,
-            stored_anew_at: None,
+            destination: Destination::UNNAMED,
+            is_new: false,
         }
     }
 
     /// Where the write stored the record, unless the message was delivered before.
-    pub(crate) const fn stored_anew_at(&self) -> Option<Destination> {
-        self.stored_anew_at
+    pub(crate) fn stored_anew_at(&self) -> Option<Destination> {
+        self.is_new.then_some(self.destination)
+    }
+
+    /// Where the write stored the record.
+    pub(crate) const fn destination(&self) -> Destination {
+        self.destination
     }
 
     /// Acknowledges the message.
@@ -222,7 +239,8 @@ impl CommitProof {
         if other.identity() == self.identity {
             Ok(Committed {
                 handle: other.into_handle(),
-                stored_anew_at: None,
+                destination: Destination::UNNAMED,
+                is_new: false,
             })
         } else {
             Err(Box::new(other))
@@ -243,6 +261,35 @@ pub struct WriteOutcome {
     pub committed: Vec<Committed>,
     /// The records that failed, each with its fault. A record without an answer has a transient fault.
     pub failed: Vec<(Admitted, Fault)>,
+}
+
+impl WriteOutcome {
+    /// Call this only right after the sink has reported the record as stored.
+    pub(super) fn add_committed(&mut self, record: Admitted, destination: Destination) {
+        self.committed.push(Committed {
+            is_new: record.envelope().delivery_count <= 1,
+            handle: record.handle,
+            destination,
+        });
+    }
+
+    pub(super) fn add_failed(
+        &mut self,
+        mut record: Admitted,
+        destination: Destination,
+        fault: Fault,
+        circumstances: Circumstances,
+    ) {
+        match &mut record.last_failure {
+            // The record was not sent, so the explanation of its last failure still holds.
+            Some(last) if fault == Fault::Deferred => {
+                last.0 = last.0.max(destination);
+                last.1.origin = circumstances.origin;
+            }
+            last => *last = Some(Box::new((destination, circumstances))),
+        }
+        self.failed.push((record, fault));
+    }
 }
 
 /// Writes the deliveries as one batch, and matches the report of the sink to them by index.
@@ -270,7 +317,9 @@ async fn write_with(
 ) -> WriteOutcome {
     let pacing = Arc::new(pacing);
     let end = pacing.write_deadline(pacing.request_timeout);
-    write_paced(records, sink, turn, end, order, Arc::clone(&pacing)).await
+    let (outcome, _none_in_flight) =
+        write_paced(records, sink, turn, end, order, Arc::clone(&pacing)).await;
+    outcome
 }
 
 /// Writes the records until the future `end` gives a reason to stop.
@@ -282,18 +331,13 @@ pub async fn write_until(
     order: BatchOrder,
 ) -> WriteOutcome {
     const A_YEAR: Duration = Duration::from_secs(365 * 86_400);
-    write_paced(
-        records,
-        sink,
-        turn,
-        end,
-        order,
-        Arc::new(Pacing::standalone(A_YEAR)),
-    )
-    .await
+    let pacing = Arc::new(Pacing::standalone(A_YEAR));
+    let (outcome, _none_in_flight) = write_paced(records, sink, turn, end, order, pacing).await;
+    outcome
 }
 
 /// Writes the records under the limits of `pacing`, until the future `end` gives a reason to stop.
+/// Also returns the records whose requests outlast the write, if `pacing` allows that.
 pub(crate) async fn write_paced(
     records: Vec<Admitted>,
     sink: &dyn Sink,
@@ -301,35 +345,34 @@ pub(crate) async fn write_paced(
     end: impl Future<Output = String> + Send,
     order: BatchOrder,
     pacing: Arc<Pacing>,
-) -> WriteOutcome {
+) -> (WriteOutcome, Vec<InFlight>) {
     let batch = WriteBatch::new(records, order, pacing);
-    let report = tokio::select! {
+    let mut report = tokio::select! {
         biased;
         report = sink.write(&batch, turn) => report,
         why = end => WriteReport::all(&batch, &Fault::transient(format!("{why}; its outcome is unknown"))),
     };
+    let mut requests = report.take_in_flight();
     let slots = report.into_slots(batch.len());
     let mut outcome = WriteOutcome {
         committed: Vec::with_capacity(batch.len()),
         failed: Vec::new(),
     };
-    for (mut record, (slot, destination)) in batch.into_records().into_iter().zip(slots) {
-        match slot {
-            Slot::Committed => {
-                let stored_anew_at = (record.envelope().delivery_count <= 1).then_some(destination);
-                outcome.committed.push(Committed {
-                    handle: record.handle,
-                    stored_anew_at,
-                });
-            }
-            Slot::Failed(failure) => {
-                let (fault, circumstances) = *failure;
-                if fault != Fault::Deferred {
-                    record.last_failure = Some(Box::new((destination, circumstances)));
-                }
-                outcome.failed.push((record, fault));
-            }
+    let mut in_flight = Vec::new();
+    let results = batch.into_records().into_iter().zip(slots);
+    for (index, (record, (slot, destination))) in results.enumerate() {
+        let Slot::Failed(failure) = slot else {
+            outcome.add_committed(record, destination);
+            continue;
+        };
+        match requests.pop_if(|(of_request, _)| *of_request == index) {
+            Some((_, request)) => in_flight.push(InFlight {
+                record,
+                destination,
+                request,
+            }),
+            None => outcome.add_failed(record, destination, failure.0, failure.1),
         }
     }
-    outcome
+    (outcome, in_flight)
 }

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use tokio_util::task::AbortOnDropHandle;
+
 use super::admitted::Admitted;
-use crate::disposition::backpressure::Pacing;
+use super::in_flight::LateResult;
+use crate::disposition::backpressure::{Hindrance, Pacing};
 use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
@@ -111,6 +114,30 @@ pub(crate) struct Circumstances {
     /// The failure is of this record alone, and not one that it shares with others of its batch.
     pub(crate) is_individual: bool,
     pub(crate) quote: Option<Quote>,
+    pub(crate) origin: Origin,
+}
+
+/// Where a failure comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The destination, or the lack of its response.
+    #[default]
+    Response,
+    /// A lock that one or more records of the request need.
+    Lock,
+    /// The record cannot be encoded, whatever the state of the destination.
+    Encoding,
+    /// The record was not sent, and must wait.
+    HeldBack(Hindrance),
+}
+
+impl From<Origin> for Circumstances {
+    fn from(origin: Origin) -> Self {
+        Self {
+            origin,
+            ..Self::default()
+        }
+    }
 }
 
 /// What a sink reports about each record of a batch. Each record begins as *transient*. So jetsink writes a record
@@ -121,6 +148,8 @@ pub struct WriteReport {
     slots: Vec<Option<Slot>>,
     /// Empty if the sink has a single destination.
     destinations: Vec<Destination>,
+    /// The requests that outlast the write, each with the index of its record.
+    in_flight: Vec<(usize, AbortOnDropHandle<LateResult>)>,
 }
 
 impl WriteReport {
@@ -129,6 +158,7 @@ impl WriteReport {
         Self {
             slots: vec![None; batch.len()],
             destinations: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
@@ -138,6 +168,7 @@ impl WriteReport {
         Self {
             slots: vec![Some(slot); batch.len()],
             destinations: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
@@ -166,6 +197,7 @@ impl WriteReport {
                 Circumstances {
                     is_individual: true,
                     quote,
+                    origin: Origin::Response,
                 },
             ),
         );
@@ -180,6 +212,33 @@ impl WriteReport {
         if let Some(entry) = self.destinations.get_mut(index) {
             *entry = destination;
         }
+    }
+
+    /// What [`set_destination`](Self::set_destination) has said about record `index`.
+    pub(crate) fn destination(&self, index: usize) -> Destination {
+        self.destinations.get(index).copied().unwrap_or_default()
+    }
+
+    /// As [`refuse`](Self::refuse), for a record that cannot be encoded.
+    pub(crate) fn refuse_unsent(&mut self, index: usize, refusal: Refusal) {
+        self.fail_in(index, Fault::Refused(refusal), Origin::Encoding.into());
+    }
+
+    /// Record `index` is not stored.
+    pub(crate) fn fail_in(&mut self, index: usize, fault: Fault, circumstances: Circumstances) {
+        self.set(index, Slot::failed(fault, circumstances));
+    }
+
+    /// The result of record `index` will be that of this task.
+    pub(crate) fn leave_in_flight(&mut self, index: usize, request: AbortOnDropHandle<LateResult>) {
+        self.in_flight.push((index, request));
+    }
+
+    /// Takes the requests that outlast the write, the last record's first.
+    pub(super) fn take_in_flight(&mut self) -> Vec<(usize, AbortOnDropHandle<LateResult>)> {
+        let mut in_flight = std::mem::take(&mut self.in_flight);
+        in_flight.sort_unstable_by_key(|(index, _)| std::cmp::Reverse(*index));
+        in_flight
     }
 
     fn set(&mut self, index: usize, slot: Slot) {

@@ -21,6 +21,7 @@
 
 mod admitted;
 mod batch;
+mod in_flight;
 mod ports;
 mod received;
 mod rejected;
@@ -31,6 +32,8 @@ mod turn;
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
 pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
+pub(crate) use batch::{Circumstances, Origin};
+pub(crate) use in_flight::{InFlight, LateResult};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
     DeadLetterPublisher, Effect, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled,

@@ -362,6 +362,12 @@ pub trait DeadLetterPublisher: Send + Sync {
         rejection: &'a Rejection,
         failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>>;
+
+    /// Whether every message can still be redriven after its dead letter: the letter has the body,
+    /// or the stream keeps the original. jetsink gives up on a destination only if so.
+    fn preserves_messages(&self) -> bool {
+        true
+    }
 }
 
 /// The confirmation of the dead-letter stream.

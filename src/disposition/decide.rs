@@ -1,7 +1,7 @@
-//! The one decision about a failed record (docs/internals/guarantees.md#blame).
+//! What each kind of fault means for a record, for users of the library.
 //!
-//! Only two things make a dead letter: the destination names the record, or the record keeps failing with an unclear error while
-//! others are stored. A destination that is down or busy never does.
+//! The runner decides with `next_step.rs`, which also weighs chance, destinations and
+//! `delivery.give_up_after`.
 
 use super::fault::{Fault, Refusal};
 
@@ -31,8 +31,9 @@ pub struct Failure {
     pub false_alarms: u32,
 }
 
+#[cfg(test)]
 impl Failure {
-    pub(crate) const fn new(fault: Fault, attempts: u32, witness: Witness) -> Self {
+    const fn new(fault: Fault, attempts: u32, witness: Witness) -> Self {
         Self {
             fault,
             attempts,

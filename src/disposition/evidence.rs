@@ -70,6 +70,13 @@ impl FirstTries {
             self.destinations.push((destination, is_stored));
         }
     }
+
+    /// The destination of each failed try, with the weight of that try.
+    pub(super) fn failures(&self) -> impl Iterator<Item = (Destination, f64)> {
+        let weight = 1.0 / f64::from(self.stored + self.failed).max(1.0);
+        let failed = self.destinations.iter().filter(|(_, is_stored)| !is_stored);
+        failed.map(move |(destination, _)| (*destination, weight))
+    }
 }
 
 impl Tally {
@@ -182,6 +189,14 @@ impl Case {
         self.counted
     }
 
+    /// Leaves a failed first try of this weight out of the comparison with the whole sink.
+    pub(super) fn leave_out(&mut self, weight: f64) {
+        if let Some((_, whole)) = &mut self.baseline {
+            // A little less, so that rounding never makes the rest negative.
+            whole.failed += weight * 0.999;
+        }
+    }
+
     /// Whether chance cannot explain these failures.
     pub(crate) fn is_conclusive(&self) -> bool {
         self.chance() < CONCLUSIVE
@@ -196,6 +211,19 @@ impl Case {
             .map(f64::from)
             .map(|before| (failed + before + 1.0) / (tries + before + 2.0))
             .product()
+    }
+}
+
+#[cfg(test)]
+impl Case {
+    /// This many counted failures, each after one stored write.
+    pub(super) const fn with_counted(counted: u32) -> Self {
+        Self {
+            baseline: None,
+            counted,
+            weight: 1.0,
+            odds: 0.0,
+        }
     }
 }
 

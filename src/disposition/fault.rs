@@ -142,6 +142,9 @@ pub struct Refusal {
 pub struct Destination(u64);
 
 impl Destination {
+    /// The default, for constant functions.
+    pub(crate) const UNNAMED: Self = Self(0);
+
     /// The destination of this name. Only a hash is kept, since the name can contain values of the message.
     #[must_use]
     pub fn named(name: &str) -> Self {

@@ -1,17 +1,26 @@
 //! Decides how to react to a failed write: retry, wait for the sink, slow down or dead-letter.
 //!
-//! [`decide`] does no I/O and reads no clock; the runner carries its decisions out. `backpressure`
-//! paces the requests to a destination that throttles, for example with HTTP 429.
+//! The decision (`next_step.rs`) does no I/O and reads no clock; the runner carries it out.
+//! `backpressure` paces the requests to a destination that throttles, for example with HTTP 429.
 
 pub(crate) mod backpressure;
 mod decide;
+mod destinations;
 mod evidence;
 mod fault;
+mod give_up;
+mod history;
 mod left_behind;
+mod next_step;
 mod retry;
 
 pub use decide::{Disposition, Failure, Witness, decide};
-pub(crate) use evidence::{Case, Evidence, FirstTries};
+pub(crate) use destinations::{DestinationState, Destinations, Symptom};
+pub(crate) use evidence::{Evidence, FirstTries};
 pub use fault::{Destination, Fault, Quote, Refusal};
+pub(crate) use give_up::{Exemption, WaitLimits};
+pub use give_up::{GiveUpAfter, PartialOutages};
+pub(crate) use history::{Awaits, Cause, History, Standing};
 pub use left_behind::{Death, LeftBehind};
+pub(crate) use next_step::{Company, Observation, Rules, Step, next_step, step_after_hold_back};
 pub use retry::{Backoff, Rng};

@@ -232,7 +232,9 @@ impl Runner {
         }
         let now = Instant::now();
         self.intake.route_undecided(&mut self.output, now);
-        self.output.start_rounds(self.round_limits(), now);
+        let limits = self.round_limits();
+        self.output.end_waits(limits, now);
+        self.output.start_rounds(limits, now);
     }
 
     fn round_limits(&self) -> RoundLimits {
@@ -241,6 +243,7 @@ impl Runner {
         RoundLimits {
             is_breaker_open: self.dead_letters.is_breaker_open(),
             intake_cap: if has_all { 0 } else { self.intake.cap() },
+            is_end_of_backfill: has_all,
         }
     }
 

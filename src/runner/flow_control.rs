@@ -9,7 +9,7 @@ use super::dead_letters::{DeadLetters, TRIAL};
 use super::in_hand::InHand;
 use super::intake::Intake;
 use super::monitor::Monitor;
-use super::output::Output;
+use super::output::{Output, Witnesses};
 use super::settlement::Settler;
 use crate::delivery::Budget;
 use crate::telemetry::{Health, Metrics, NotReady, Pause};
@@ -156,8 +156,15 @@ impl FlowControl {
     /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
     /// up, and only another message can show who is to blame.
     fn uses_reserve(&self, view: &View<'_>, free: Budget) -> bool {
-        let is_needed = || view.output.needs_witness() || view.intake.catch_up().is_waiting();
-        self.is_full(free) && is_needed() && view.in_hand.has_reserve()
+        if !self.is_full(free) {
+            return false;
+        }
+        match view.output.wanted_witnesses() {
+            _ if view.intake.catch_up().is_waiting() => view.in_hand.has_reserve(),
+            Witnesses::None => false,
+            Witnesses::Useful => view.in_hand.has_half_the_reserve(),
+            Witnesses::Needed => view.in_hand.has_reserve(),
+        }
     }
 
     /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].

@@ -367,9 +367,7 @@ impl InHand {
             (false, more) => write!(text, "; the same for {} and {more} more", others.join(", ")),
         };
         if contents.usage.batches.messages >= contents.bounds.batches.messages {
-            text.push_str(
-                "; the limit of messages in memory is reached: pulling stops until they can be written",
-            );
+            text.push_str("; the limit of messages in memory is reached");
         }
         Some(text)
     }
@@ -430,6 +428,16 @@ impl InHand {
     /// Whether one more message fits if it uses the room for parked ones.
     pub(super) fn has_reserve(&self) -> bool {
         self.room_with_reserve() > 0
+    }
+
+    /// Whether more than half of the room for parked messages is free.
+    pub(super) fn has_half_the_reserve(&self) -> bool {
+        let contents = self.lock();
+        let Contents { usage, bounds, .. } = &*contents;
+        let most_messages = bounds.batches.messages + bounds.parked.messages / 2;
+        let most_bytes = bounds.batches.bytes.saturating_add(bounds.parked.bytes / 2);
+        usage.batches.messages + usage.parked.messages < most_messages
+            && usage.batches.bytes + usage.parked.bytes < most_bytes
     }
 
     /// How many more messages fit if they use the room for parked ones. None once the bytes are

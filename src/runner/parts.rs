@@ -65,7 +65,7 @@ impl Parts {
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
         let checker = Checker::new(gate, max_bytes, &in_hand, &settler, &parking, metrics);
         let rounds = Rounds::new(checker, settings, writer, blame, &settler, &parking);
-        let output = Output::new(rounds, settings, &in_hand, &delays, metrics);
+        let output = Output::new(rounds, settings, &in_hand, &delays, clock, metrics);
 
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
         let catch_up = CatchUp::new(settings, &binding, &in_hand, metrics);

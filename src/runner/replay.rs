@@ -5,12 +5,12 @@
 //! published: the caller gets the proofs and the rejections. A command must end, so a replay does
 //! not wait for a sink that fails, as the loop would.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::attempts::Cause;
 use super::dead_letters::DeadLetters;
 use super::in_hand::InHand;
 use super::output::Rounds;
@@ -19,7 +19,8 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::Tried;
 use crate::delivery::{Admitted, Committed, Recalled, Received, Rejected, Sink};
-use crate::message::envelope::Envelope;
+use crate::disposition::{Cause, Destination};
+use crate::message::envelope::{Envelope, Identity};
 use crate::telemetry::Metrics;
 
 const BATCH_SIZE: usize = 200;
@@ -29,6 +30,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 const RECALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a throttled record is sent again. The pause grows by a second each time.
 const THROTTLED_RETRIES: u64 = 8;
+/// With more destinations that fail, the whole sink counts as down.
+const MOST_FAILING_DESTINATIONS: usize = 100;
 
 /// Checks messages, and writes them in batches.
 pub(crate) struct Replay {
@@ -39,6 +42,9 @@ pub(crate) struct Replay {
     rounds: Arc<Rounds>,
     dead_letters: DeadLetters,
     in_hand: Arc<InHand>,
+    /// The destinations that have failed, with their errors. `None`: the first failure ends the
+    /// replay.
+    failing: Option<BTreeMap<Destination, Arc<str>>>,
 }
 
 /// What [`Replay::add`] has done with a message.
@@ -54,11 +60,13 @@ pub(crate) enum Added {
     Rejected(Box<Rejected>),
 }
 
-/// What has become of the records of a batch. Those in neither list are not stored.
+/// What has become of the records of a batch. Those in no list are not stored.
 #[derive(Debug, Default)]
 pub(crate) struct Flushed {
     pub(crate) stored: Vec<Committed>,
     pub(crate) refused: Vec<Rejected>,
+    /// The records whose destination fails while the replay goes on, with its error.
+    pub(crate) left_out: Vec<(Identity, Arc<str>)>,
     /// Why the rest was given up.
     pub(crate) error: Option<WriteError>,
 }
@@ -95,7 +103,14 @@ impl Replay {
             rounds: parts.output.into_rounds(),
             dead_letters: parts.dead_letters,
             in_hand: parts.in_hand,
+            failing: None,
         }
+    }
+
+    /// Lets the replay go on if one destination of several fails.
+    pub(crate) fn passing_over_failing_destinations(mut self) -> Self {
+        self.failing = Some(BTreeMap::new());
+        self
     }
 
     /// Whether the batch can take this message. It cannot have the same message twice.
@@ -138,10 +153,25 @@ impl Replay {
         self.bytes = 0;
         let mut flushed = Flushed::default();
         for (tried, _) in self.round(batch, &mut flushed).await {
-            if let Err(error) = self.retry_alone(tried.record, &mut flushed).await {
+            let identity = tried.record.identity();
+            let destination = tried.record.destination();
+            let known = self.failing.as_ref().and_then(|all| all.get(&destination));
+            if let Some(detail) = known {
+                flushed.left_out.push((identity, Arc::clone(detail)));
+                continue;
+            }
+            let Err(error) = self.retry_alone(tried.record, &mut flushed).await else {
+                continue;
+            };
+            let failing = self.failing.as_mut().filter(|all| {
+                destination != Destination::default() && all.len() < MOST_FAILING_DESTINATIONS
+            });
+            let Some(failing) = failing else {
                 flushed.error = Some(error);
                 break;
-            }
+            };
+            failing.insert(destination, Arc::clone(&error.detail));
+            flushed.left_out.push((identity, error.detail));
         }
         flushed
     }

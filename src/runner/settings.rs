@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::value::{ByteSize, Checks, Span};
 pub use crate::delivery::Order;
-use crate::disposition::Backoff;
+use crate::disposition::{Backoff, GiveUpAfter, PartialOutages};
 
 /// Batches, order, retries, stop.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
@@ -34,6 +34,11 @@ pub struct DeliverySettings {
     /// See docs/internals/guarantees.md#blame.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
+    /// How long messages wait for a destination that fails while others are stored, before they
+    /// become dead letters. Not set: 10 minutes after unclear errors such as 404 or 502, and no
+    /// limit after "down" or "slow down". See docs/internals/guarantees.md#giving-up.
+    /// Example: `"30m"`.
+    pub give_up_after: Option<GiveUpAfter>,
     /// Stream sequences of waiting messages that become dead letters without further attempts.
     /// SIGHUP applies a change. See docs/guides/troubleshooting.md#a-message-waits.
     pub dead_letter_sequences: Vec<u64>,
@@ -93,6 +98,9 @@ pub struct DeliverySettings {
     /// Copied from [`RejectionSettings`].
     #[serde(skip)]
     pub breaker: Option<BreakerSettings>,
+    /// What the settings of the sink say.
+    #[serde(skip)]
+    pub partial_outages: PartialOutages,
 }
 
 /// Confirmation of acknowledgements.
@@ -148,6 +156,7 @@ impl Default for DeliverySettings {
             linger: Duration::ZERO,
             max_in_flight_batches: 4,
             max_attempts: 5,
+            give_up_after: None,
             dead_letter_sequences: Vec::new(),
             rate_limit: None,
             crash_limit: 10,
@@ -165,6 +174,7 @@ impl Default for DeliverySettings {
             parked_bytes: 8 << 20,
             ack_term_after_publish: false,
             breaker: None,
+            partial_outages: PartialOutages::default(),
         }
     }
 }
@@ -213,6 +223,9 @@ impl DeliverySettings {
             "jetsink would stop sending in-progress for a message while its write may still run",
             "make delivery.in_progress_cap as long as delivery.write_timeout, or longer",
         );
+        if let Some(GiveUpAfter::Limit(limit)) = self.give_up_after {
+            checks.at_least("give_up_after", limit, Duration::from_secs(1));
+        }
         self.check_order(checks);
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::attempts::{Cause, History};
+use crate::disposition::{Cause, History};
 use crate::message::envelope::Identity;
 
 /// A message that has waited this long is named. Most failures pass sooner.
@@ -21,6 +21,10 @@ pub(super) struct Wait {
     error: Arc<str>,
     cause: Option<Cause>,
     failures: u32,
+    /// The message has failed without another message having a part in that.
+    has_failed_alone: bool,
+    /// Its destination stores nothing.
+    is_for_destination: bool,
     is_logged: bool,
 }
 
@@ -35,8 +39,19 @@ pub(super) struct Summary {
     pub(super) oldest: Option<Instant>,
     /// The text for readiness.
     pub(super) text: Option<String>,
-    /// The stream sequences and errors that the log has not named yet.
-    pub(super) unlogged: Vec<(u64, Arc<str>)>,
+    /// Whether messages wait for a partition, which readiness names by itself.
+    pub(super) has_partition_down: bool,
+    /// The messages that the log has not named yet.
+    pub(super) unlogged: Vec<Named>,
+}
+
+/// A waiting message, for the log.
+#[derive(Debug)]
+pub(super) struct Named {
+    pub(super) sequence: u64,
+    pub(super) error: Arc<str>,
+    /// The message itself can be the cause, and not only its batch or its destination.
+    pub(super) may_be_bad: bool,
 }
 
 impl Wait {
@@ -47,13 +62,26 @@ impl Wait {
             error,
             cause: history.cause(),
             failures: history.failures,
+            has_failed_alone: history.has_failed_alone,
+            is_for_destination: false,
             is_logged: false,
         }
+    }
+
+    /// Says whether the message waits because its destination stores nothing.
+    pub(super) const fn for_destination(mut self, is_for_destination: bool) -> Self {
+        self.is_for_destination = is_for_destination;
+        self
     }
 
     /// Whether an operator should know about the message.
     fn is_notable(&self, is_paused: bool, now: Instant) -> bool {
         let keeps_failing = match self.cause {
+            Some(Cause::Unclear | Cause::SinkDown | Cause::Throttled)
+                if self.is_for_destination =>
+            {
+                true
+            }
             Some(Cause::Unclear | Cause::SinkDown) => self.failures >= 2,
             // At a rate limit a few messages are always throttled.
             Some(Cause::Throttled) => self.failures >= 3 || is_paused,
@@ -66,11 +94,19 @@ impl Wait {
 
 impl Waiting {
     pub(super) fn insert(&mut self, identity: Identity, wait: Wait) {
-        let is_logged = self
-            .0
-            .get(&identity)
-            .is_some_and(|earlier| earlier.is_logged);
+        // The advice in the log changes once the message has failed alone.
+        let is_logged = self.0.get(&identity).is_some_and(|earlier| {
+            earlier.is_logged && earlier.has_failed_alone == wait.has_failed_alone
+        });
         self.0.insert(identity, Wait { is_logged, ..wait });
+    }
+
+    /// As [`insert`](Self::insert), for a message that was not sent. An earlier error stays.
+    pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: Wait) {
+        if let Some(earlier) = self.0.get(&identity).filter(|wait| wait.failures > 0) {
+            wait.error = Arc::clone(&earlier.error);
+        }
+        self.insert(identity, wait);
     }
 
     pub(super) fn remove(&mut self, identity: &Identity) {
@@ -79,9 +115,11 @@ impl Waiting {
         }
     }
 
-    /// Whether the message has failed more than once.
+    /// Whether the message has failed more than once, or waits for a destination that fails.
     pub(super) fn has_failed_again(&self, identity: &Identity) -> bool {
-        self.0.get(identity).is_some_and(|wait| wait.failures >= 2)
+        self.0
+            .get(identity)
+            .is_some_and(|wait| wait.failures >= 2 || wait.is_for_destination)
     }
 
     /// The last error of a message.
@@ -111,7 +149,11 @@ impl Waiting {
             sequences.push(identity.sequence.to_string());
             first_error.get_or_insert_with(|| Arc::clone(&wait.error));
             if !std::mem::replace(&mut wait.is_logged, true) {
-                unlogged.push((identity.sequence, Arc::clone(&wait.error)));
+                unlogged.push(Named {
+                    sequence: identity.sequence,
+                    error: Arc::clone(&wait.error),
+                    may_be_bad: wait.has_failed_alone && !wait.is_for_destination,
+                });
             }
         }
         let more = if count > MOST_NAMED {
@@ -129,6 +171,10 @@ impl Waiting {
         Summary {
             oldest: self.0.values().map(|wait| wait.since).min(),
             text,
+            has_partition_down: self
+                .0
+                .values()
+                .any(|wait| wait.cause == Some(Cause::PartitionDown)),
             unlogged,
         }
     }

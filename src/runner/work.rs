@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::attempts::History;
 use crate::delivery::{Admitted, Received, Settlement};
+use crate::disposition::History;
 use crate::message::envelope::Envelope;
 
 /// A record on its way to the sink.
@@ -14,7 +14,8 @@ pub(super) enum Work {
     /// The checks have not seen this message yet.
     New(Received),
     /// The message passed the checks, and an earlier round did not store it.
-    Again(Tried),
+    /// Boxed, since the queues move far more new messages.
+    Again(Box<Tried>),
 }
 
 /// A record that waits for its next try.
@@ -26,6 +27,21 @@ pub(super) struct Tried {
     pub(super) due: Instant,
 }
 
+impl Tried {
+    /// When the record last failed; `None` if it has only failed together with others.
+    pub(super) fn tried_alone_at(&self) -> Option<Instant> {
+        let history = &self.history;
+        let was_alone = history.largest_batch == 1 || history.has_failed_alone;
+        history.last.filter(|_| was_alone).map(|last| last.at)
+    }
+}
+
+impl From<Tried> for Work {
+    fn from(tried: Tried) -> Self {
+        Self::Again(Box::new(tried))
+    }
+}
+
 impl Work {
     pub(super) const fn envelope(&self) -> &Envelope {
         match self {
@@ -35,7 +51,7 @@ impl Work {
     }
 
     /// The record, if it has been in a round before.
-    pub(super) const fn tried(&self) -> Option<&Tried> {
+    pub(super) fn tried(&self) -> Option<&Tried> {
         match self {
             Self::New(_) => None,
             Self::Again(tried) => Some(tried),
@@ -46,7 +62,7 @@ impl Work {
     pub(super) fn into_tried(self) -> Option<Tried> {
         match self {
             Self::New(_) => None,
-            Self::Again(tried) => Some(tried),
+            Self::Again(tried) => Some(*tried),
         }
     }
 

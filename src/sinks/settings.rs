@@ -11,7 +11,7 @@ use super::read_back::{ReadBack, ReadBackError};
 use super::shorthand::Shorthand;
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -35,6 +35,11 @@ pub trait SinkSettings: Send + Sync {
     /// Defaults of `[delivery]` that suit this sink. Written values win.
     fn batch_defaults(&self) -> BatchDefaults {
         BatchDefaults::default()
+    }
+
+    /// How the sink can fail for a part of the messages. `delivery.give_up_after` follows this.
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::default()
     }
 
     /// Whether the open sink has [`Guarantee::OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter). jetsink then warns

@@ -133,6 +133,7 @@ fn string_type(format: Option<&str>) -> &'static str {
     match format {
         Some("jetsink-address") => "address",
         Some("jetsink-duration") => "duration",
+        Some("jetsink-duration-or-never") => "duration or `never`",
         Some("jetsink-expression" | "jetsink-row-expression") => "[expression](expressions.md)",
         Some("jetsink-field-path") => "[field path](field-paths.md)",
         Some("jetsink-file") => "path",

@@ -9,6 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The longest duration. NATS sends durations as a signed 64-bit number of nanoseconds.
 const LONGEST: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
+/// The word for a limit that never ends.
+pub(crate) const NEVER: &str = "never";
+
 /// A duration as a setting: text such as `1h30m` in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span(pub Duration);

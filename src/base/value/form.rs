@@ -29,6 +29,8 @@ closed_set! {
         JsonTexts = "jetsink-json-texts",
         /// `1h30m`
         Duration = "jetsink-duration",
+        /// A duration, or `never`.
+        DurationOrNever = "jetsink-duration-or-never",
         /// `8 MiB`
         Size = "jetsink-size",
         /// A time of RFC 3339.
@@ -134,6 +136,13 @@ impl Form {
                     .map(|error| quantity(text, &error)),
                 "write it as \"30s\", \"500ms\" or \"1h30m\"",
             ),
+            Self::DurationOrNever => (
+                duration::parse(text)
+                    .err()
+                    .filter(|_| text != duration::NEVER)
+                    .map(|error| quantity(text, &error)),
+                "write it as \"30s\", \"1h30m\" or \"never\"",
+            ),
             Self::Size => (
                 size::parse(text).err().map(|error| quantity(text, &error)),
                 "write it as \"512 B\", \"64 KiB\" or \"8 MiB\"",
@@ -187,7 +196,7 @@ impl Form {
         wrong.map_or(Ok(()), |what: String| Err(Wrong::new(what, remedy)))
     }
 
-    fn schema(self) -> Schema {
+    pub(crate) fn schema(self) -> Schema {
         let mut schema = json_schema!({ "type": "string", "format": self.as_str() });
         if self == Self::Duration {
             schema.insert(

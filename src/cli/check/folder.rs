@@ -58,6 +58,7 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
     )];
     let warnings = settings.warnings.iter();
     lines.extend(warnings.map(|warning| format!("warning: {warning}")));
+    lines.extend(super::hints(settings).lines().map(str::to_owned));
     let keys = faults.keys.iter().filter(|_| !connect);
     lines.extend(keys.map(|key| format!("warning: the pipeline would not start here: {key}")));
     lines

@@ -78,13 +78,30 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         return Err(fail(EXIT_CONFIG, &faults));
     }
     let partitions = partitions::describe(&loaded.settings);
-    let text = format!("configuration is valid\n{partitions}{text}");
+    let hints = hints(&loaded.settings);
+    let text = format!("configuration is valid\n{partitions}{text}{hints}");
     if arguments.connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&text);
         return connected(&loaded.settings, keys, arguments.format);
     }
     Ok(output::to_stdout(&text))
+}
+
+/// Lines about settings that the file may lack.
+fn hints(settings: &Settings) -> &'static str {
+    let delivery = &settings.delivery;
+    let lacks_limit = delivery.partial_outages.has_template
+        && delivery.give_up_after.is_none()
+        && !delivery.strict
+        && settings.dead_letter.is_some();
+    if lacks_limit {
+        "hint: messages go to several destinations. If one of them stays down or busy, its messages \
+         wait until they fill the memory and pause the others; set delivery.give_up_after to limit \
+         that wait, or to \"never\"\n"
+    } else {
+        ""
+    }
 }
 
 /// What is wrong with the files that the checks and the transform name.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::disposition::Standing;
+
 /// Requests per second below which jetsink does not go by itself. Slower destinations send `Retry-After`, or the backoff of
 /// the failed messages applies.
 const LOWEST_RATE: f64 = 1.0;
@@ -29,6 +31,13 @@ const MEMORY: Duration = Duration::from_secs(30);
 const BURST: Duration = Duration::from_millis(20);
 /// Timers are late by about this much. Without catching up, rates above 1,000/s could not be reached.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
+/// The share of throttled retries is an average over about this many of them.
+const RETRIES: f64 = 4.0;
+/// At a rate limit, retries pass as often as first tries. If more than this share of them is
+/// throttled again, their messages are the cause.
+const STUCK: f64 = 0.75;
+/// How long that finding holds after the last retry.
+const STUCK_MEMORY: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// How the destination responded to the requests of one call.
@@ -38,6 +47,8 @@ pub(crate) struct Feedback {
     pub(crate) throttled: usize,
     /// The pause that the destination asked for.
     pub(crate) retry_after: Option<Duration>,
+    /// The call was one request with several messages, any of which can have caused the response.
+    pub(crate) is_batch: bool,
 }
 
 /// Whether a call can begin.
@@ -51,7 +62,7 @@ pub(super) enum Admission {
     WhenFree,
 }
 
-/// The limits of one sink.
+/// The limits of a sink, or of one of its destinations.
 #[derive(Debug)]
 pub(super) struct Limits {
     /// `delivery.rate_limit`.
@@ -65,6 +76,9 @@ pub(super) struct Limits {
     epoch: u64,
     sent: Meter,
     throttled_share: f64,
+    /// The share of the retries that were throttled again, and when the last retry ended.
+    stuck: (f64, Instant),
+    last_accepted: Option<Instant>,
 }
 
 /// Limits that follow the responses of the destination.
@@ -97,6 +111,8 @@ impl Limits {
                 previous: 0.0,
             },
             throttled_share: 0.0,
+            stuck: (0.0, now),
+            last_accepted: None,
         }
     }
 
@@ -113,6 +129,21 @@ impl Limits {
         self.paused_until
     }
 
+    pub(super) const fn in_flight(&self) -> usize {
+        self.in_flight
+    }
+
+    /// The most calls in flight that the responses so far allow.
+    pub(super) fn concurrency(&self) -> usize {
+        self.adapted
+            .map_or(usize::MAX, |adapted| to_count(adapted.concurrency))
+    }
+
+    /// Whether a large share of the recent requests was throttled.
+    pub(super) fn is_far_above(&self) -> bool {
+        self.throttled_share > FAR_ABOVE
+    }
+
     /// Begins a call of at most `wanted` requests, if the limits allow it. `concurrency` is the limit of the sink itself.
     pub(super) fn admit(&mut self, wanted: usize, concurrency: usize, now: Instant) -> Admission {
         self.forget_unused_limits(now);
@@ -120,10 +151,7 @@ impl Limits {
         if earliest > now {
             return Admission::At(earliest);
         }
-        let adapted = self
-            .adapted
-            .map_or(usize::MAX, |adapted| to_count(adapted.concurrency));
-        if self.in_flight >= concurrency.min(adapted).max(1) {
+        if self.in_flight >= concurrency.min(self.concurrency()).max(1) {
             return Admission::WhenFree;
         }
         let mut requests = wanted;
@@ -132,12 +160,15 @@ impl Limits {
             let slot = earliest.max(now.checked_sub(TIMER_SLACK).unwrap_or(now));
             self.next_request = slot + Duration::from_secs_f64(to_float(requests) / rate);
         }
+        let epoch = self.begin(requests, now);
+        Admission::Now { requests, epoch }
+    }
+
+    /// Counts a call that begins. Returns the epoch for [`adapt`](Self::adapt).
+    pub(super) fn begin(&mut self, requests: usize, now: Instant) -> u64 {
         self.in_flight += 1;
         self.sent.add(to_float(requests), now);
-        Admission::Now {
-            requests,
-            epoch: self.epoch,
-        }
+        self.epoch
     }
 
     /// A call has ended, with or without a response.
@@ -146,12 +177,31 @@ impl Limits {
     }
 
     /// Adapts the limits to the responses of a call that began in `epoch`.
-    pub(super) fn adapt(&mut self, feedback: Feedback, epoch: u64, now: Instant) {
-        let responses = to_float(feedback.accepted + feedback.throttled);
-        if responses > 0.0 {
-            let share = to_float(feedback.throttled) / responses;
-            self.throttled_share +=
-                (share - self.throttled_share) * (responses / RESPONSES).min(1.0);
+    pub(super) fn adapt(
+        &mut self,
+        mut feedback: Feedback,
+        standing: Standing,
+        epoch: u64,
+        now: Instant,
+    ) {
+        if feedback.accepted > 0 {
+            self.last_accepted = Some(now);
+        }
+        if standing == Standing::Repeated {
+            self.note_retry(feedback, now);
+        }
+        let are_messages_stuck = self.are_messages_stuck(now);
+        let is_explained = standing == Standing::Persistent
+            || (are_messages_stuck && (standing == Standing::Repeated || feedback.is_batch));
+        if !is_explained {
+            self.throttled_share = average(self.throttled_share, feedback, RESPONSES);
+        }
+        if are_messages_stuck && !self.is_far_above() {
+            self.adapted = None;
+        }
+        if is_explained || (are_messages_stuck && !self.is_far_above()) {
+            feedback.throttled = 0;
+            feedback.retry_after = None;
         }
         if let Some(pause) = feedback.retry_after {
             self.paused_until = self.paused_until.max(now + pause.min(LONGEST_PAUSE));
@@ -168,8 +218,23 @@ impl Limits {
         }
     }
 
+    /// Notes the responses to messages that have failed before, while others were stored.
+    pub(super) fn note_retry(&mut self, feedback: Feedback, now: Instant) {
+        self.stuck = (average(self.stuck.0, feedback, RETRIES), now);
+    }
+
+    /// Whether certain messages are throttled at every try while others pass. A lower rate would
+    /// not help them.
+    fn are_messages_stuck(&self, now: Instant) -> bool {
+        let (share, last_retry) = self.stuck;
+        let others_pass = self
+            .last_accepted
+            .is_some_and(|accepted| now.duration_since(accepted) < 2 * SECOND);
+        share > STUCK && now.duration_since(last_retry) < STUCK_MEMORY && others_pass
+    }
+
     fn decrease(&mut self, is_costly: bool, now: Instant) {
-        let is_far_above = self.throttled_share > FAR_ABOVE;
+        let is_far_above = self.is_far_above();
         let factor = if is_far_above {
             LARGE_DECREASE
         } else {
@@ -202,7 +267,7 @@ impl Limits {
         });
     }
 
-    fn forget_unused_limits(&mut self, now: Instant) {
+    pub(super) fn forget_unused_limits(&mut self, now: Instant) {
         let sent = &mut self.sent;
         self.adapted.take_if(|adapted| {
             now.duration_since(adapted.since) > MEMORY
@@ -262,6 +327,16 @@ impl Meter {
             };
         }
     }
+}
+
+/// Moves the average share of throttled requests, which spans about `length` responses.
+fn average(share: f64, feedback: Feedback, length: f64) -> f64 {
+    let responses = to_float(feedback.accepted + feedback.throttled);
+    if responses == 0.0 {
+        return share;
+    }
+    let latest = to_float(feedback.throttled) / responses;
+    share + (latest - share) * (responses / length).min(1.0)
 }
 
 fn to_float(count: usize) -> f64 {

@@ -3,13 +3,18 @@
 
 mod limits;
 mod pacer;
+mod shares;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub(crate) use limits::Feedback;
-pub(crate) use pacer::Pacer;
+pub(crate) use pacer::{Pacer, Permit};
+pub(crate) use shares::{Hindrance, Route};
+
+use super::{Destination, Standing};
 
 /// The conditions under which a sink sends the requests of one write.
 #[derive(Debug)]
@@ -20,28 +25,41 @@ pub(crate) struct Pacing {
     /// After this time the write begins no more requests, and reports the rest as deferred. So the messages of a slow
     /// destination are acknowledged as they are stored. `None`: the caller cannot continue a write.
     pub(crate) slice: Option<Duration>,
-    /// Whether a throttled request slows the whole sink down. It must not if the messages are throttled while others pass.
-    pub(crate) adapts: bool,
+    pub(crate) isolation: Isolation,
     has_request_deadlines: AtomicBool,
+}
+
+/// How a write keeps the messages that fail from delaying the others.
+#[derive(Debug, Default)]
+pub(crate) struct Isolation {
+    /// Of each record of the batch; empty if all are new.
+    pub(crate) standings: Vec<Standing>,
+    /// Destinations that store nothing. Their responses say nothing about the rate of the sink.
+    pub(crate) failing: Option<Arc<BTreeSet<Destination>>>,
+    /// A request can be held back while later ones are sent.
+    pub(crate) may_hold_back: bool,
+    /// The write can end while slow requests are still in flight.
+    pub(crate) may_leave_requests: bool,
 }
 
 impl Pacing {
     /// For a write that shares its limits with no other.
     pub(crate) fn standalone(request_timeout: Duration) -> Self {
-        Self::new(Arc::new(Pacer::new(None)), request_timeout, None, true)
+        let pacer = Arc::new(Pacer::new(None));
+        Self::new(pacer, request_timeout, None, Isolation::default())
     }
 
     pub(crate) const fn new(
         pacer: Arc<Pacer>,
         request_timeout: Duration,
         slice: Option<Duration>,
-        adapts: bool,
+        isolation: Isolation,
     ) -> Self {
         Self {
             pacer,
             request_timeout,
             slice,
-            adapts,
+            isolation,
             has_request_deadlines: AtomicBool::new(false),
         }
     }

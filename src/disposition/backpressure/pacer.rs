@@ -1,27 +1,38 @@
 //! Makes requests wait until the limits allow them.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::limits::{Admission, Feedback, Limits, to_count};
+use super::limits::{Feedback, to_count};
+use super::shares::{Hindrance, Route, Shares, Slot, Ticket};
+
+/// How long a call waits for a slot of its share before it is held back.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often it checks meanwhile, since the end of a call wakes only one waiter.
+const SLOT_CHECK: Duration = Duration::from_millis(50);
 
 /// Shared by all writes of one sink.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    limits: Mutex<Limits>,
+    shares: Mutex<Shares>,
     /// Requests begin in the order in which they asked, since this mutex is fair.
     queue: tokio::sync::Mutex<()>,
+    /// Wakes the first in the queue.
     call_ended: Notify,
+    /// Wakes a call that has left the queue, because its share of the slots was used up.
+    share_freed: Notify,
     last_accepted: Mutex<Instant>,
 }
 
 /// The right to make one call to the destination. Dropping it ends the call.
 #[derive(Debug)]
-pub(crate) struct Permit<'a> {
-    pacer: &'a Pacer,
-    requests: usize,
-    epoch: u64,
+pub(crate) struct Permit {
+    pacer: Arc<Pacer>,
+    ticket: Ticket,
 }
 
 impl Pacer {
@@ -29,48 +40,94 @@ impl Pacer {
     pub(crate) fn new(ceiling: Option<f64>) -> Self {
         let now = Instant::now();
         Self {
-            limits: Mutex::new(Limits::new(ceiling, now)),
+            shares: Mutex::new(Shares::new(ceiling, now)),
             queue: tokio::sync::Mutex::default(),
             call_ended: Notify::new(),
+            share_freed: Notify::new(),
             last_accepted: Mutex::new(now),
         }
     }
 
-    /// Waits until a call with up to `wanted` requests can begin. `concurrency` is the limit of the sink itself. Cancel-safe.
-    pub(crate) async fn acquire(&self, wanted: usize, concurrency: usize) -> Permit<'_> {
+    /// Waits until a call with up to `wanted` requests can begin. `concurrency` is the limit of the
+    /// sink itself. Cancel-safe.
+    ///
+    /// # Errors
+    /// The call would have to wait long for its share, and its batch with it.
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        route: Route,
+        wanted: usize,
+        concurrency: usize,
+    ) -> Result<Permit, Hindrance> {
+        let now = Instant::now();
+        let start = self.shares.lock().reserve(route, now)?;
+        if start > now {
+            sleep_until(start).await;
+        }
+        let mut waiting_since = None;
+        loop {
+            if let Some(ticket) = self.pass_queue(route, wanted, concurrency).await? {
+                if waiting_since.is_some() {
+                    self.share_freed.notify_one();
+                }
+                let pacer = Arc::clone(self);
+                return Ok(Permit { pacer, ticket });
+            }
+            if waiting_since.get_or_insert_with(Instant::now).elapsed() > SLOT_TIMEOUT {
+                return Err(Hindrance::Share(SLOT_CHECK));
+            }
+            let _timed_out = timeout(SLOT_CHECK, self.share_freed.notified()).await;
+        }
+    }
+
+    /// Waits for the limits of the whole sink. `None`: the call's share of the slots is used up,
+    /// so it lets the others in the queue pass.
+    async fn pass_queue(
+        &self,
+        route: Route,
+        wanted: usize,
+        concurrency: usize,
+    ) -> Result<Option<Ticket>, Hindrance> {
         let _first = self.queue.lock().await;
         loop {
-            let admission = self
-                .limits
-                .lock()
-                .admit(wanted, concurrency, Instant::now());
-            match admission {
-                Admission::Now { requests, epoch } => {
-                    return Permit {
-                        pacer: self,
-                        requests,
-                        epoch,
-                    };
+            let begun = {
+                let now = Instant::now();
+                let mut shares = self.shares.lock();
+                match shares.slot(route, concurrency, now) {
+                    Slot::Allowed => shares.begin(route, wanted, concurrency, now),
+                    Slot::WhenFree => return Ok(None),
+                    Slot::Denied(hindrance) => return Err(hindrance),
                 }
-                Admission::At(time) => sleep_until(time).await,
-                Admission::WhenFree => self.call_ended.notified().await,
+            };
+            match begun {
+                Ok(ticket) => return Ok(Some(ticket)),
+                Err(Some(time)) => sleep_until(time).await,
+                Err(None) => self.call_ended.notified().await,
             }
         }
     }
 
-    /// The end of the pause that the destination asked for; `None` if there is none now.
+    /// The end of the pause of the whole sink; `None` if there is none now.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
-        Some(self.limits.lock().paused_until()).filter(|until| *until > Instant::now())
+        Some(self.shares.lock().sink.paused_until()).filter(|until| *until > Instant::now())
     }
 
-    /// The requests per second that jetsink sends at most; `None` without a limit.
+    /// The requests per second that jetsink sends to the whole sink at most; `None` without a
+    /// limit.
     pub(crate) fn rate(&self) -> Option<f64> {
-        self.limits.lock().rate()
+        self.shares.lock().sink.rate()
     }
 
     /// The same, rounded up for a metric; 0 without a limit.
     pub(crate) fn whole_rate(&self) -> usize {
         self.rate().map_or(0, |rate| to_count(rate.ceil()))
+    }
+
+    /// Whether most destinations throttle, so that none of them is at fault.
+    pub(crate) fn most_destinations_throttle(&self) -> bool {
+        self.shares
+            .lock()
+            .most_destinations_throttle(Instant::now())
     }
 
     /// Notes that the destination has accepted a request.
@@ -84,27 +141,28 @@ impl Pacer {
     }
 }
 
-impl Permit<'_> {
+impl Permit {
     /// How many requests the call may send.
     pub(crate) const fn requests(&self) -> usize {
-        self.requests
+        self.ticket.requests
     }
 
-    /// Ends the call, and adapts the limits to its responses.
+    /// Ends a call that the destination has responded to, and adapts the limits.
     pub(crate) fn finish(self, feedback: Feedback) {
         if feedback.accepted > 0 {
             self.pacer.note_progress();
         }
         self.pacer
-            .limits
+            .shares
             .lock()
-            .adapt(feedback, self.epoch, Instant::now());
+            .adapt(&self.ticket, feedback, Instant::now());
     }
 }
 
-impl Drop for Permit<'_> {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.pacer.limits.lock().release();
+        self.pacer.shares.lock().release(&self.ticket);
         self.pacer.call_ended.notify_one();
+        self.pacer.share_freed.notify_one();
     }
 }

@@ -349,6 +349,13 @@ impl DeadLetterPublisher for NatsPublisher {
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(self.publish_all(envelope, rejection, failed_at))
     }
+
+    fn preserves_messages(&self) -> bool {
+        let record = &self.settings.record;
+        let source = self.bound.stream.as_ref();
+        (record.include_payload && !record.allow_body_loss)
+            || source.is_some_and(|source| source.config.keeps_what_is_settled())
+    }
 }
 
 /// Used where no dead-letter subject is configured. Rejected messages stay on their stream.
@@ -363,6 +370,10 @@ impl DeadLetterPublisher for NoDeadLetters {
         _failed_at: Timestamp,
     ) -> BoxFuture<'a, Result<PublishReceipt, DeadLetterError>> {
         Box::pin(std::future::ready(Err(DeadLetterError::NotConfigured)))
+    }
+
+    fn preserves_messages(&self) -> bool {
+        false
     }
 }
 

@@ -20,8 +20,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::delivery::{Admitted, Gate, Screened, Skipped};
+use crate::disposition::History;
 use crate::message::envelope::Identity;
-use crate::runner::attempts::History;
 use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::in_hand::InHand;
 use crate::runner::settlement::Settler;
@@ -56,7 +56,7 @@ pub(super) enum Threads {
 enum Checked {
     New(Screened),
     /// It passed them before, and is written again.
-    Again(Tried),
+    Again(Box<Tried>),
     Postponed(Work),
 }
 
@@ -132,7 +132,7 @@ impl Checker {
     fn sort(&self, admission: &mut Admission, checked: Checked) {
         match checked {
             Checked::Postponed(message) => admission.postponed.push(message),
-            Checked::Again(tried) => self.queue_again(admission, tried),
+            Checked::Again(tried) => self.queue_again(admission, *tried),
             Checked::New(Screened::Admitted(record)) => self.accept(admission, record),
             Checked::New(Screened::Skipped(skipped)) => {
                 self.parking.note_passed();
@@ -164,7 +164,7 @@ impl Checker {
     /// Takes a record that has a history, or that must not overtake a postponed message.
     fn queue(&self, admission: &mut Admission, tried: Tried) {
         if !admission.postponed.is_empty() {
-            return admission.postponed.push(Work::Again(tried));
+            return admission.postponed.push(tried.into());
         }
         self.metrics
             .retries

@@ -1,4 +1,5 @@
-//! Applies the rule of blame to the failures of one write (docs/internals/guarantees.md#blame).
+//! Gathers the evidence about the failures of one write, and carries out what
+//! [`next_step`] decides (docs/internals/guarantees.md#blame).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,13 +10,16 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::refusals::{self, Failed};
-use super::track_record::{FAILURES_OF_AN_OUTAGE, TrackRecord};
+use super::track_record::{Failure, TrackRecord};
+use super::verdicts::{Exhaustion, Verdicts};
 use super::writer::Writer;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Admitted, Committed, Recollection, Rejection};
-use crate::disposition::{Destination, Disposition, Failure, Fault, FirstTries, Witness, decide};
+use crate::delivery::{Admitted, Committed};
+use crate::disposition::backpressure::Hindrance;
+use crate::disposition::{
+    Awaits, Cause, Company, Destination, DestinationState, Exemption, Fault, FirstTries, History,
+    Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
+};
 use crate::message::envelope::Identity;
-use crate::runner::attempts::{Cause, History, LastFailure};
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
 use crate::runner::in_hand::InHand;
@@ -25,17 +29,13 @@ use crate::runner::waiting::Wait;
 use crate::runner::work::Tried;
 use crate::telemetry::Metrics;
 
-/// The longest wait that a destination can ask for.
-const LONGEST_WAIT: Duration = Duration::from_secs(600);
 /// The log has at most one line about a failed write in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// The delay of `delivery.retry` for a message that has had its attempts, while chance can still
-/// explain them. It can take hundreds of tries, and each needs another stored message anyway.
-const STEP_AFTER_ATTEMPTS: u32 = 2;
 
 /// Decides what follows from failed writes. All rounds share it.
 pub(in crate::runner) struct Blame {
-    track_record: Arc<Mutex<TrackRecord>>,
+    pub(super) track_record: Arc<Mutex<TrackRecord>>,
+    pub(super) verdicts: Verdicts,
     /// When the log last named a failed write.
     logged_at: Mutex<Option<Instant>>,
     settings: Arc<DeliverySettings>,
@@ -50,11 +50,11 @@ pub(in crate::runner) struct Blame {
 /// The records of one write.
 pub(super) struct Write<'a> {
     pub(super) histories: &'a HashMap<Identity, History>,
-    /// How many there were.
-    pub(super) size: usize,
+    /// The write had only one record.
+    pub(super) is_single: bool,
 }
 
-/// What became of the records that failed, except those that are rejected.
+/// What became of the records that are not stored, except those that are rejected.
 #[derive(Debug, Default)]
 pub(super) struct Assessment {
     pub(super) waiting: Vec<Tried>,
@@ -64,15 +64,17 @@ pub(super) struct Assessment {
     /// Why the sink cannot be reached, if it cannot.
     pub(super) hold: Option<String>,
     pub(super) has_failure: bool,
-    /// Whether a failure concerns more than one partition.
+    /// Whether a failure concerns more than one partition, or a destination that is known to fail.
     pub(super) may_be_outage: bool,
 }
 
 /// What the failures of one write have in common.
 struct Shared {
     now: Instant,
-    /// What is known about a sink that says it is down.
-    reachable: Witness,
+    rules: Rules,
+    /// The sink has stored something in this write, or its probe has not failed.
+    is_reachable: bool,
+    all_throttle: bool,
     /// How many records failed together.
     together: usize,
     /// The delay of each step. With their own jitter the records of one batch would come back as
@@ -86,12 +88,26 @@ impl Write<'_> {
         self.histories.get(&identity).copied().unwrap_or_default()
     }
 
-    fn is_first_try(&self, identity: Identity) -> bool {
-        self.histories.is_empty() || !self.history(identity).is_isolated
+    /// Whether the record's history has this property.
+    fn has(&self, identity: Identity, property: impl Fn(&History) -> bool) -> bool {
+        !self.histories.is_empty() && self.histories.get(&identity).is_some_and(property)
     }
 
     fn is_individual(&self, record: &Admitted) -> bool {
-        self.size == 1 || record.failed_individually()
+        self.is_single || record.failed_individually()
+    }
+
+    /// The first tries that the write has stored: those of records without `is_retry`.
+    fn stored(&self, committed: &[Committed], is_retry: impl Fn(&History) -> bool) -> FirstTries {
+        let mut tries = FirstTries::default();
+        for record in committed {
+            if let Some(destination) = record.stored_anew_at()
+                && !self.has(record.identity(), &is_retry)
+            {
+                tries.add(destination, true);
+            }
+        }
+        tries
     }
 }
 
@@ -106,7 +122,8 @@ impl Blame {
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
-            track_record: Arc::default(),
+            track_record: Arc::new(Mutex::new(TrackRecord::new(Instant::now()))),
+            verdicts: Verdicts::new(writer, parking, in_hand),
             logged_at: Mutex::default(),
             settings: Arc::clone(settings),
             writer: Arc::clone(writer),
@@ -118,43 +135,55 @@ impl Blame {
         }
     }
 
-    pub(super) fn track_record(&self) -> Arc<Mutex<TrackRecord>> {
-        Arc::clone(&self.track_record)
+    /// The settings of the decision, with the limits that the bound stream allows.
+    pub(super) fn rules(&self) -> Rules {
+        let settings = &self.settings;
+        let exemption = if settings.strict {
+            Some(Exemption::Strict)
+        } else {
+            (!self.settler.dead_letters_preserve_messages()).then_some(Exemption::WouldLoseBody)
+        };
+        Rules {
+            max_attempts: settings.max_attempts,
+            longest_delay: settings.retry.max,
+            strict: settings.strict,
+            limits: WaitLimits::new(settings.give_up_after, settings.partial_outages, exemption),
+        }
     }
 
-    /// Adds a write to the track record, and decides about each of its failed records.
+    /// Adds a write to the track record, and decides about each record that it has not stored.
     pub(super) async fn assess(
         &self,
         write: &Write<'_>,
         committed: &[Committed],
         failed: Failed,
+        held_back: Vec<(Admitted, Hindrance)>,
     ) -> Assessment {
         self.observe(write, committed, &failed);
         let mut assessment = Assessment::default();
-        if failed.is_empty() {
+        if failed.is_empty() && held_back.is_empty() {
             return assessment;
         }
-        assessment.has_failure = true;
-        assessment.may_be_outage = failed
-            .iter()
-            .any(|(_, fault)| cause_of(fault) != Cause::PartitionDown);
-        let mut reachable = Witness::ProbePassed;
-        if committed.is_empty() {
-            if failed
+        let general = self.general_failures(&failed);
+        assessment.has_failure = !failed.is_empty();
+        assessment.may_be_outage = !general.is_empty();
+        let mut is_reachable = true;
+        if committed.is_empty() && !general.is_empty() {
+            let says_down = general
                 .iter()
-                .any(|(_, fault)| cause_of(fault) == Cause::SinkDown)
-                && self.writer.probe().await.is_err()
-            {
-                reachable = Witness::None;
-            } else {
-                self.note_outage(write, &failed);
-                self.rehearse_if_needed(write, &failed).await;
+                .any(|(_, fault)| Cause::of(fault) == Cause::SinkDown);
+            is_reachable = !says_down || self.writer.probe().await.is_ok();
+            if is_reachable {
+                self.note_outage(write, &general);
+                self.rehearse_if_needed(write, &general).await;
             }
         }
         self.log(&failed);
         let mut shared = Shared {
             now: Instant::now(),
-            reachable,
+            rules: self.rules(),
+            is_reachable,
+            all_throttle: self.writer.pacer().most_destinations_throttle(),
             together: failed
                 .iter()
                 .filter(|(record, _)| !write.is_individual(record))
@@ -163,58 +192,87 @@ impl Blame {
             detail: Arc::default(),
         };
         for (record, fault) in failed {
-            self.assess_record(write, record, fault, &mut shared, &mut assessment)
-                .await;
+            let step = self.decide(write, &record, &fault, &mut shared);
+            self.carry_out(record, step, &fault, &mut assessment).await;
+        }
+        for (record, hindrance) in held_back {
+            let history = write.history(record.identity());
+            self.hold_back(record, history, hindrance, &mut shared, &mut assessment);
         }
         assessment
     }
 
     /// Adds the write to the track record.
     fn observe(&self, write: &Write<'_>, committed: &[Committed], failed: &Failed) {
-        let mut tries = FirstTries::default();
-        for record in committed
-            .iter()
-            .filter(|record| write.is_first_try(record.identity()))
-        {
-            if let Some(destination) = record.stored_anew_at() {
-                tries.add(destination, true);
-            }
-        }
+        let is_isolated = |history: &History| history.is_isolated;
+        let has_failed_alone = |history: &History| history.has_failed_alone;
+        let mut unclear_tries = write.stored(committed, is_isolated);
+        let is_plain = failed.is_empty() && write.histories.is_empty();
+        let mut all_tries = (!is_plain).then(|| write.stored(committed, has_failed_alone));
         for (record, fault) in failed {
-            if fault.is_unclear() && write.is_first_try(record.identity()) {
+            let identity = record.identity();
+            if fault.is_unclear() && !write.has(identity, is_isolated) {
+                unclear_tries.add(record.destination(), false);
+            }
+            let is_first =
+                record.envelope().delivery_count <= 1 && !write.has(identity, has_failed_alone);
+            if let Some(tries) = all_tries.as_mut().filter(|_| is_first) {
                 tries.add(record.destination(), false);
             }
         }
-        self.track_record.lock().add(&tries, !committed.is_empty());
+        let mut track_record = self.track_record.lock();
+        track_record.add(&unclear_tries, !committed.is_empty());
+        track_record
+            .availability
+            .observe(all_tries.as_ref().unwrap_or(&unclear_tries));
+        if let Some(tries) = &all_tries {
+            track_record.destinations.observe(tries);
+        }
+        if !track_record.destinations.is_empty() {
+            for record in committed {
+                track_record.destinations.forget(record.destination());
+            }
+        }
+    }
+
+    /// The failures that can concern the whole sink.
+    fn general_failures<'a>(&self, failed: &'a Failed) -> Vec<&'a (Admitted, Fault)> {
+        let track_record = self.track_record.lock();
+        let is_general = |(record, fault): &&(Admitted, Fault)| {
+            Cause::of(fault) != Cause::PartitionDown
+                && !track_record.destinations.is_failing(record.destination())
+        };
+        failed.iter().filter(is_general).collect()
     }
 
     /// Notes a write that stored nothing. Messages that have failed alone before say nothing about
-    /// the sink.
-    fn note_outage(&self, write: &Write<'_>, failed: &Failed) {
+    /// the sink. After a restart the server delivers those first, so a redelivered message says
+    /// nothing either if the sink has other destinations.
+    fn note_outage(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+        let now = Instant::now();
         let mut track_record = self.track_record.lock();
-        let mut weight = 0;
-        for (record, fault) in failed {
-            let history = write.history(record.identity());
-            weight = weight.max(match cause_of(fault) {
-                Cause::PartitionDown => continue,
-                _ if history.is_isolated || history.is_throttled_alone() => 0,
-                Cause::SinkDown => FAILURES_OF_AN_OUTAGE,
-                Cause::Unclear | Cause::Throttled => 1,
-            });
-        }
-        track_record.failures_in_a_row = track_record.failures_in_a_row.saturating_add(weight);
-        if let Some((_, fault)) = failed
+        let is_suspect = |history: &History| history.is_isolated || history.is_throttled_alone();
+        let has_failed_before = |record: &Admitted| {
+            let may_have_waited = record.envelope().delivery_count > 1
+                && record.destination() != Destination::default()
+                && write.is_individual(record);
+            may_have_waited || write.has(record.identity(), is_suspect)
+        };
+        let weights = failed
             .iter()
-            .find(|(_, fault)| cause_of(fault) != Cause::PartitionDown)
-        {
+            .filter(|(record, _)| !has_failed_before(record))
+            .map(|(_, fault)| track_record.weight_of(Cause::of(fault), now));
+        let weight = weights.max().unwrap_or(0);
+        track_record.add_failed_write(weight, now);
+        if let Some((_, fault)) = failed.first() {
             track_record.last_error = Some(fault.detail().into());
         }
     }
 
     /// Lets a known good record stand in for another message, if a failure would not count without
     /// one.
-    async fn rehearse_if_needed(&self, write: &Write<'_>, failed: &Failed) {
-        let lacks_witness = |(record, fault): &(Admitted, Fault)| {
+    async fn rehearse_if_needed(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+        let lacks_witness = |(record, fault): &&(Admitted, Fault)| {
             let history = write.history(record.identity());
             fault.is_unclear()
                 && history.is_isolated
@@ -247,7 +305,7 @@ impl Blame {
         let stream_sequence = record.identity().sequence;
         let count = failed.len();
         let error = fault.detail();
-        match cause_of(fault) {
+        match Cause::of(fault) {
             Cause::Throttled => {
                 let requests_per_second = self.writer.pacer().rate().map(f64::round);
                 warn!(
@@ -267,98 +325,103 @@ impl Blame {
         }
     }
 
-    async fn assess_record(
+    /// Notes a failure, and decides what follows from it.
+    fn decide(
         &self,
         write: &Write<'_>,
-        record: Admitted,
-        fault: Fault,
+        record: &Admitted,
+        fault: &Fault,
         shared: &mut Shared,
+    ) -> Step {
+        let identity = record.identity();
+        let cause = Cause::of(fault);
+        let company = match (write.is_single, record.failed_individually()) {
+            (true, _) => Company::OnlyRecord,
+            (_, true) => Company::OwnResult,
+            (_, false) => Company::Shared(shared.together),
+        };
+        let failure = Failure {
+            cause,
+            destination: record.destination(),
+            company,
+            is_reachable: shared.is_reachable || cause != Cause::SinkDown,
+            all_throttle: shared.all_throttle,
+        };
+        let mut history = write.history(identity);
+        let seen =
+            self.track_record
+                .lock()
+                .note_failure(&mut history, failure, &shared.rules, shared.now);
+        let is_attempt = seen.is_counted && cause == Cause::Unclear;
+        self.metrics.attempts_counted.add(usize::from(is_attempt));
+        self.metrics
+            .throttled
+            .add(usize::from(cause == Cause::Throttled));
+
+        if let Fault::PlaceDown { place, detail } = fault {
+            self.in_hand.wait_for_place(&identity, place, detail);
+        }
+        let is_destination_down = seen.destination != DestinationState::Unsuspected;
+        let wait = Wait::new(&history, shared.share(fault.detail()), shared.now);
+        self.in_hand
+            .note_waiting(identity, wait.for_destination(is_destination_down));
+
+        let delays = &mut shared.delays;
+        let delay_of = |step| {
+            *delays
+                .entry(step)
+                .or_insert_with(|| self.delays.retry(step))
+        };
+        next_step(history, fault, &seen, &shared.rules, delay_of)
+    }
+
+    async fn carry_out(
+        &self,
+        record: Admitted,
+        step: Step,
+        fault: &Fault,
         assessment: &mut Assessment,
     ) {
         let identity = record.identity();
-        let mut history = write.history(identity);
-        let attempts = history.case.counted();
-        let (witness, others_pass) =
-            self.note_failure(write, &record, &fault, &mut history, shared);
-        let waiting_since = history.last.map_or(shared.now, |last| last.waiting_since);
-        // The missing row may be on its way.
-        let grace = matches!(fault, Fault::MissingReference { .. })
-            .then(|| waiting_since + self.settings.retry.max);
-        let is_conclusive = witness == Witness::AnotherCommitted && history.case.is_conclusive();
-        let may_end = is_conclusive && grace.is_none_or(|grace| grace <= shared.now);
-        let failure = Failure::new(fault, attempts, witness);
-        let max_attempts = if may_end {
-            self.settings.max_attempts
-        } else {
-            u32::MAX
-        };
-        let disposition = decide(&failure, max_attempts);
-        let fault = failure.fault;
         debug!(
             stream_sequence = identity.sequence,
-            ?disposition,
             detail = fault.detail(),
             "the record is not committed"
         );
-        self.note_waiting(identity, &fault, &history, shared);
-        match disposition {
-            Disposition::Refuse(refusal) => {
-                refusals::reject(&self.parking, &self.writer, record, refusal)
-            }
-            Disposition::Exhausted => match self.writer.recall(record).await {
-                Recollection::Stored(committed) => assessment.remembered.push(committed),
-                Recollection::Absent(record) => {
-                    self.exhaust(record, history.case.counted(), &fault)
-                }
-                Recollection::NoResponse(record) => {
-                    assessment.waiting.push(Tried {
+        match step {
+            Step::Refuse(refusal) => refusals::reject(&self.parking, &self.writer, record, refusal),
+            Step::Exhausted(history) => {
+                let attempts = history.case.counted();
+                match self
+                    .verdicts
+                    .exhaust(record, attempts, fault.detail())
+                    .await
+                {
+                    Exhaustion::Rejected => {}
+                    Exhaustion::Stored(committed) => assessment.remembered.push(committed),
+                    Exhaustion::Undecided(record) => assessment.waiting.push(Tried {
                         record,
                         history,
                         due: Instant::now() + self.delays.retry(history.backoff_step),
-                    });
+                    }),
                 }
-            },
-            Disposition::Hold => {
+            }
+            Step::DestinationFailed => self.destination_failed(record),
+            Step::Hold(history) => {
                 assessment
                     .hold
                     .get_or_insert_with(|| fault.detail().to_owned());
                 assessment.waiting.push(Tried {
                     record,
                     history,
-                    due: shared.now,
+                    due: Instant::now(),
                 });
             }
-            Disposition::Retry { counted, alone } => {
-                let is_split = alone && !write.is_individual(&record);
-                if is_split || (alone && write.size == 1) {
-                    history.largest_batch = history
-                        .largest_batch
-                        .min(shared.together.div_ceil(2).max(1));
-                }
-                let has_used_attempts =
-                    counted && history.case.counted() >= self.settings.max_attempts;
-                let step = match (is_split, has_used_attempts) {
-                    // The sink works, so the search for the cause need not wait.
-                    (true, _) if others_pass => None,
-                    (true, _) => Some(1),
-                    (false, true) => Some(STEP_AFTER_ATTEMPTS),
-                    (false, false) => Some(self.next_step(&mut history, others_pass)),
-                };
-                let delay = step.map(|step| {
-                    *shared
-                        .delays
-                        .entry(step)
-                        .or_insert_with(|| self.delays.retry(step))
-                });
-                let delay = delay
-                    .max(fault.retry_after())
-                    .unwrap_or_default()
-                    .min(LONGEST_WAIT);
-                let due =
-                    (shared.now + delay).max(grace.filter(|_| is_conclusive).unwrap_or(shared.now));
+            Step::Retry { history, due } => {
                 let stays = self.settings.temporary_failure_action
                     == TemporaryFailureAction::HoldBatch
-                    || cause_of(&fault) == Cause::SinkDown
+                    || Cause::of(fault) == Cause::SinkDown
+                    || history.awaits == Awaits::Destination
                     || !self.settler.may_give_back(&identity);
                 let list = if stays {
                     &mut assessment.waiting
@@ -374,159 +437,67 @@ impl Blame {
         }
     }
 
-    /// Adds a failure to the history. Returns the witness for it, and whether the sink has stored
-    /// anything since the previous try.
-    fn note_failure(
+    /// Lets a record wait that was not sent. That is no failure of the record, but it can be one
+    /// of its destination.
+    fn hold_back(
         &self,
-        write: &Write<'_>,
-        record: &Admitted,
-        fault: &Fault,
-        history: &mut History,
-        shared: &Shared,
-    ) -> (Witness, bool) {
-        let cause = cause_of(fault);
-        let mut track_record = self.track_record.lock();
-        let others_pass = history.has_seen_success(track_record.successes);
-        history.failures = history.failures.saturating_add(1);
-        history.failures_among_successes = history
-            .failures_among_successes
-            .saturating_add(others_pass.into());
-        history.last = Some(LastFailure {
-            cause,
-            at: shared.now,
-            waiting_since: history.last.map_or(shared.now, |last| last.waiting_since),
-            successes: track_record.successes,
-        });
-        let is_individual = write.is_individual(record);
-        // A record that only met a busy or absent destination is still as good as a new one.
-        history.is_isolated |= is_individual
-            && (cause == Cause::Unclear
-                || (cause == Cause::SinkDown && shared.reachable != Witness::None));
-        let has_witness = match cause {
-            Cause::SinkDown => return (shared.reachable, others_pass),
-            Cause::Unclear => {
-                is_individual
-                    && !self.settings.strict
-                    && track_record
-                        .evidence
-                        .assess(&mut history.case, record.destination())
-            }
-            Cause::Throttled => history.is_throttled_alone(),
-            Cause::PartitionDown => false,
-        };
-        self.metrics
-            .attempts_counted
-            .add(usize::from(has_witness && cause == Cause::Unclear));
-        self.metrics
-            .throttled
-            .add(usize::from(cause == Cause::Throttled));
-        (
-            if has_witness {
-                Witness::AnotherCommitted
-            } else {
-                Witness::None
-            },
-            others_pass,
-        )
-    }
-
-    /// The next step of the backoff. While nothing succeeds the trials have the backoff, so that
-    /// all records are due when an outage ends. A strict lane and a partition have no trials.
-    fn next_step(&self, history: &mut History, others_pass: bool) -> u32 {
-        if others_pass
-            || self.settings.strict
-            || history.cause() == Some(Cause::PartitionDown)
-            || history.backoff_step == 0
-        {
-            history.backoff_step = history.backoff_step.saturating_add(1);
-        }
-        history.backoff_step
-    }
-
-    /// Tells readiness why the record waits.
-    fn note_waiting(
-        &self,
-        identity: Identity,
-        fault: &Fault,
-        history: &History,
+        record: Admitted,
+        mut history: History,
+        hindrance: Hindrance,
         shared: &mut Shared,
+        assessment: &mut Assessment,
     ) {
-        let in_hand = &self.in_hand;
-        if let Fault::PlaceDown {
-            place: partition,
-            detail,
-        } = fault
-        {
-            in_hand.wait_for_place(&identity, partition, detail);
-        }
-        if *shared.detail != *fault.detail() {
-            shared.detail = fault.detail().into();
-        }
-        in_hand.note_waiting(
-            identity,
-            Wait::new(history, Arc::clone(&shared.detail), shared.now),
-        );
-    }
-
-    /// Rejects a record whose failures chance cannot explain.
-    fn exhaust(&self, record: Admitted, attempts: u32, fault: &Fault) {
-        warn!(
-            stream_sequence = record.identity().sequence,
-            subject = record.envelope().subject,
-            attempts,
-            error = fault.detail(),
-            "the sink keeps failing for this message while it stores others, so it needs a dead letter"
-        );
-        self.parking.reject(record.reject(Rejection {
-            stage: Stage::Delivery,
-            reason: ReasonCode::AttemptsExhausted,
-            error_type: ErrorType::AttemptsExhausted,
-            detail: format!(
-                "{attempts} attempts failed while the sink worked for others; the last: {}",
-                fault.detail()
+        let destination = record.destination();
+        let (symptom, detail) = match hindrance {
+            Hindrance::Share(_) => (None, "its destination takes no more requests now"),
+            Hindrance::Paused(_) => (Some(Symptom::Busy), "its destination has asked for a pause"),
+            Hindrance::Unresponsive(requests) => (
+                Some(Symptom::Unresponsive(requests)),
+                "its destination does not respond to the requests that are in flight",
             ),
-            quote: None,
-        }));
+        };
+        let state = {
+            let mut track_record = self.track_record.lock();
+            history.note_held_back(track_record.successes, shared.now);
+            let is_excused = shared.all_throttle && symptom == Some(Symptom::Busy);
+            match symptom {
+                Some(symptom) => track_record.note_symptom(
+                    destination,
+                    symptom,
+                    is_excused,
+                    &shared.rules,
+                    shared.now,
+                ),
+                None => track_record.destinations.state(destination),
+            }
+        };
+        let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
+        let wait = Wait::new(&history, shared.share(detail), shared.now);
+        self.in_hand.with_waiting(|waiting| {
+            waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
+        });
+        match step_after_hold_back(history, shared.now + hindrance.delay(), state) {
+            Some((history, due)) => assessment.waiting.push(Tried {
+                record,
+                history,
+                due,
+            }),
+            None => self.destination_failed(record),
+        }
     }
 
-    /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.
-    pub(super) async fn abandon(&self, record: Admitted) {
-        let record = match self.writer.recall(record).await {
-            Recollection::Stored(committed) => {
-                return self.settler.acknowledge(vec![committed]).await;
-            }
-            // The operator has decided. At worst the message is in the sink too.
-            Recollection::Absent(record) | Recollection::NoResponse(record) => record,
-        };
-        let identity = record.identity();
-        let error = self
-            .in_hand
-            .with_waiting(|waiting| waiting.error_of(&identity))
-            .unwrap_or_default();
-        warn!(
-            stream_sequence = identity.sequence,
-            subject = record.envelope().subject,
-            error = &*error,
-            "the message is listed in delivery.dead_letter_sequences, so it needs a dead letter"
-        );
-        self.parking.reject(record.reject(Rejection {
-            stage: Stage::Delivery,
-            reason: ReasonCode::Abandoned,
-            error_type: ErrorType::AttemptsExhausted,
-            detail: format!("listed in delivery.dead_letter_sequences; the last error: {error}"),
-            quote: None,
-        }));
+    fn destination_failed(&self, record: Admitted) {
+        self.track_record.lock().note_limit_reached();
+        self.verdicts.destination_failed(record);
     }
 }
 
-const fn cause_of(fault: &Fault) -> Cause {
-    if fault.is_throttling() {
-        Cause::Throttled
-    } else if matches!(fault, Fault::SinkDown { .. }) {
-        Cause::SinkDown
-    } else if matches!(fault, Fault::PlaceDown { .. }) {
-        Cause::PartitionDown
-    } else {
-        Cause::Unclear
+impl Shared {
+    /// The text of an error, without a copy for each record.
+    fn share(&mut self, detail: &str) -> Arc<str> {
+        if *self.detail != *detail {
+            self.detail = detail.into();
+        }
+        Arc::clone(&self.detail)
     }
 }

@@ -14,14 +14,16 @@ use tracing::{info, warn};
 
 use super::lanes::End;
 use super::queues::Queues;
-use super::round::{Purpose, RoundOutcome};
+use super::round::{Purpose, RoundOutcome, WRITES_OF_A_ROUND};
 use super::track_record::{FAILURES_OF_AN_OUTAGE, TrackRecord};
-use crate::runner::attempts::Cause;
+use crate::disposition::{Awaits, Cause};
 use crate::runner::delays::Delays;
 use crate::runner::work::{Tried, Work};
 
-/// The most writes in one round of records that are written in small batches.
-const WRITES_OF_A_ROUND: usize = 32;
+/// The factor by which each failed trial widens the read-ahead.
+const LOOKAHEAD_GROWTH: usize = 8;
+/// The same where other daemons could store what this one pulls ahead.
+const SHARED_LOOKAHEAD_GROWTH: usize = 2;
 
 /// Chooses the failed records for further rounds, and the time for those rounds.
 #[derive(Debug)]
@@ -47,9 +49,10 @@ struct Series {
     /// When a trial is due that has a message which has not failed yet. This comes sooner, so that
     /// a series of bad messages does not delay the good ones behind it for long.
     next_new_message: Instant,
-    /// How many untried messages a narrowed flow holds. Each trial with an unclear failure doubles
-    /// it, so that the newest message soon lies behind a long series of bad ones.
+    /// How many untried messages a narrowed flow holds. Each failed trial multiplies it, so that
+    /// the newest message soon lies behind a long series of bad ones.
     lookahead: usize,
+    lookahead_growth: usize,
     /// The log has said that nothing succeeds.
     is_announced: bool,
 }
@@ -72,6 +75,7 @@ impl Series {
             next_trial: now,
             next_new_message: now,
             lookahead: 1,
+            lookahead_growth: LOOKAHEAD_GROWTH,
             is_announced: false,
         }
     }
@@ -130,6 +134,7 @@ impl Experiment {
     /// Other daemons can store what this one would pull ahead.
     pub(super) const fn reset_lookahead(&mut self) {
         self.series.lookahead = 1;
+        self.series.lookahead_growth = SHARED_LOOKAHEAD_GROWTH;
     }
 
     /// When a trial can become due.
@@ -137,22 +142,29 @@ impl Experiment {
         [self.series.next_trial, self.series.next_new_message]
     }
 
-    /// Whether the waiting records can only be decided if another message comes.
-    pub(super) fn needs_witness(&self, queues: &Queues, settles_together: bool) -> bool {
+    /// Whether the waiting records can only be decided if another message comes. With a limit for
+    /// "down", that holds for the records of a partition too.
+    pub(super) fn needs_witness(
+        &self,
+        queues: &Queues,
+        settles_together: bool,
+        has_limit: bool,
+    ) -> bool {
         if !queues.lanes.is_empty() {
-            return false;
+            return self.wanted_for_trial(queues).is_some_and(|more| more > 0);
         }
         let undecided = || {
             queues
-                .retries
-                .iter()
-                .filter(|tried| !waits_for_partition(tried))
+                .failed()
+                .filter(|tried| has_limit || !waits_for_partition(tried))
         };
         let successes = self.successes();
         // Where one acknowledgement settles many messages, each witness stays unsettled behind the
         // waiting record, so none must be wasted.
-        let has_unused_witness =
-            settles_together && undecided().any(|tried| tried.history.has_seen_success(successes));
+        let is_unused = |tried: &Tried| {
+            tried.history.awaits == Awaits::Witness && tried.history.has_seen_success(successes)
+        };
+        let has_unused_witness = settles_together && undecided().any(is_unused);
         undecided().next().is_some() && !has_unused_witness
     }
 
@@ -179,8 +191,8 @@ impl Experiment {
         if was_trial && last_error.is_some() {
             series.failed_trials = series.failed_trials.saturating_add(1);
         }
-        if was_trial && outcome.is_unclear && seems_down {
-            series.lookahead = series.lookahead.saturating_mul(2);
+        if was_trial && seems_down {
+            series.lookahead = series.lookahead.saturating_mul(series.lookahead_growth);
         }
         series.next_trial = now + self.delays.retry(series.failed_trials + 1);
         series.next_new_message = now + self.delays.retry(failures / FAILURES_OF_AN_OUTAGE);
@@ -267,7 +279,7 @@ impl Experiment {
             let work = queues
                 .retries
                 .extract_if(.., |tried| is_wanted(tried) && kind(tried) == wanted);
-            rounds.push(work.take(size).map(Work::Again).collect());
+            rounds.push(work.take(size).map(Work::from).collect());
         }
         rounds
     }
@@ -305,7 +317,7 @@ impl Experiment {
         // The newest message has the least in common with the oldest one.
         let other = take_new(queues, End::Newest).or_else(|| {
             self.take_waiting(queues, now, |tried| {
-                (tried_alone_at(tried), Reverse(tried.record.identity()))
+                (tried.tried_alone_at(), Reverse(tried.record.identity()))
             })
         });
         let work: Vec<_> = oldest.into_iter().chain(other).collect();
@@ -328,7 +340,7 @@ impl Experiment {
                 && (is_narrowed || !has_reason_to_retry(tried, successes, false))
         });
         let (index, _) = candidates.min_by_key(|(_, tried)| key(tried))?;
-        Some(Work::Again(queues.retries.remove(index)))
+        Some(queues.retries.remove(index).into())
     }
 }
 
@@ -342,23 +354,17 @@ fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Tried) 
     });
     queues
         .lanes
-        .put_first(returning.map(Work::Again).collect(), now);
+        .put_first(returning.map(Work::from).collect(), now);
 }
 
 /// Whether the next try is worth more than the last one.
 fn has_reason_to_retry(tried: &Tried, successes: u64, is_narrowed: bool) -> bool {
     waits_for_partition(tried)
+        || tried.history.awaits == Awaits::Delay
         || tried.history.has_seen_success(successes)
         || (tried.history.failures == 1 && !is_narrowed)
 }
 
 fn waits_for_partition(tried: &Tried) -> bool {
     tried.history.cause() == Some(Cause::PartitionDown)
-}
-
-/// When the record last failed; `None` if it has only failed together with others.
-fn tried_alone_at(tried: &Tried) -> Option<Instant> {
-    let history = &tried.history;
-    let was_alone = history.largest_batch == 1 || history.is_isolated;
-    history.last.filter(|_| was_alone).map(|last| last.at)
 }

@@ -5,6 +5,7 @@
 mod admit;
 mod blame;
 mod experiment;
+mod give_up;
 mod handover;
 mod hold;
 mod lanes;
@@ -12,7 +13,9 @@ mod queues;
 mod refusals;
 mod round;
 mod track_record;
+mod verdicts;
 mod wait_report;
+mod waits;
 mod writer;
 mod writes;
 
@@ -33,6 +36,7 @@ use self::queues::Queues;
 pub(super) use self::round::Rounds;
 use self::round::{Purpose, RoundOutcome};
 use self::wait_report::WaitReport;
+pub(super) use self::waits::Witnesses;
 pub(super) use self::writer::Writer;
 use super::dead_letters::TRIAL;
 use super::delays::Delays;
@@ -41,6 +45,7 @@ use super::outcome::RunError;
 use super::settings::DeliverySettings;
 use super::settlement::Redelivery;
 use super::work::Work;
+use crate::base::clock::Clock;
 use crate::delivery::Received;
 use crate::disposition::Fault;
 use crate::telemetry::{BatchEnd, Metrics};
@@ -63,12 +68,21 @@ pub(super) struct Output {
     running: usize,
     /// Those of them that retry waiting records.
     retrying: usize,
+    /// Requests that are still in flight after their rounds.
+    late_requests: usize,
+    /// When the next trial of a failing destination is due.
+    next_destination_trial: Option<Instant>,
     /// The running round is that of a suspect, and newer messages wait for its end.
     is_suspect_ahead: bool,
     /// Tasks that give messages back.
     giving_back: usize,
     max_in_flight_batches: usize,
+    /// `delivery.batch_bytes`.
+    batch_bytes: usize,
     linger: Duration,
+    /// `delivery.retry.initial`.
+    witness_interval: Duration,
+    delays: Arc<Delays>,
     rounds: Arc<Rounds>,
     in_hand: Arc<InHand>,
     metrics: Arc<Metrics>,
@@ -86,6 +100,10 @@ enum Phase {
 #[derive(Debug)]
 enum Finished {
     Round(RoundOutcome),
+    /// A request has ended after its round.
+    LateRequest(RoundOutcome),
+    /// Convicted records were given up, except these: the sink does not say whether it has them.
+    Undecided(Vec<Work>),
     /// Settlements that belong to no round were sent.
     Settled,
     /// Messages were given back to the server, except these.
@@ -109,6 +127,8 @@ pub(super) struct RoundLimits {
     pub(super) is_breaker_open: bool,
     /// The intake pulls nothing while so many messages are in memory.
     pub(super) intake_cap: usize,
+    /// All messages of a backfill have arrived.
+    pub(super) is_end_of_backfill: bool,
 }
 
 impl Output {
@@ -117,26 +137,32 @@ impl Output {
         settings: &DeliverySettings,
         in_hand: &Arc<InHand>,
         delays: &Arc<Delays>,
+        clock: &Arc<dyn Clock>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         let writer = &rounds.writer;
-        let track_record = rounds.blame.track_record();
+        let track_record = Arc::clone(&rounds.blame.track_record);
         Self {
             queues: Queues::new(settings, writer.sink_limits()),
             hold: Hold::new(writer, delays, metrics),
             experiment: Experiment::new(settings.strict, writer.sink_name(), track_record, delays),
             handover: Handover::default(),
-            wait_report: WaitReport::new(Instant::now()),
+            wait_report: WaitReport::new(clock, Instant::now()),
             abandoned: watch::channel(settings.dead_letter_sequences.clone()).1,
             phase: Phase::Running,
             tasks: JoinSet::new(),
             probes: JoinSet::new(),
             running: 0,
             retrying: 0,
+            late_requests: 0,
+            next_destination_trial: None,
             is_suspect_ahead: false,
             giving_back: 0,
             max_in_flight_batches: settings.max_in_flight_batches,
+            batch_bytes: settings.batch_bytes,
             linger: settings.linger,
+            witness_interval: settings.retry.initial,
+            delays: Arc::clone(delays),
             rounds: Arc::new(rounds),
             in_hand: Arc::clone(in_hand),
             metrics: Arc::clone(metrics),
@@ -188,7 +214,13 @@ impl Output {
             .max_in_flight_batches
             .div_ceil(2)
             .saturating_sub(self.retrying);
-        let for_retries = for_retries.min(self.free_rounds(limits));
+        let mut for_retries = for_retries.min(self.free_rounds(limits));
+        if for_retries > 0
+            && let Some(work) = self.take_destination_trials(now)
+        {
+            self.start(Ready::out_of_turn(work), Purpose::Retry, limits);
+            for_retries -= 1;
+        }
         for work in self
             .experiment
             .take_retries(&mut self.queues, for_retries, now)
@@ -255,18 +287,6 @@ impl Output {
             .spawn(async move { Finished::Round(rounds.run(batch, purpose).await) });
     }
 
-    /// Gives up on the failed records that `delivery.dead_letter_sequences` lists.
-    pub(super) fn abandon_listed(&mut self) {
-        let listed = self.queues.take_failed(&self.abandoned.borrow());
-        for tried in listed {
-            let rounds = Arc::clone(&self.rounds);
-            self.tasks.spawn(async move {
-                rounds.blame.abandon(tried.record).await;
-                Finished::Settled
-            });
-        }
-    }
-
     /// When the output needs the loop to wake up, although no task has ended. `next_trial` is that
     /// of an open breaker, until which no round starts.
     pub(super) fn next_wake(
@@ -292,6 +312,8 @@ impl Output {
         let retries = self.queues.retries.iter().map(|tried| tried.due);
         retries
             .chain(self.experiment.wakes())
+            .chain(self.next_destination_trial)
+            .chain(self.queues.has_failed().then(|| self.next_witness()))
             .chain(self.queues.lanes.next_wake(now, self.linger(limits)))
             .filter(is_ahead)
             .min()
@@ -309,9 +331,17 @@ impl Output {
         };
         match finished.map_err(|error| RunError::task_failed(&error))? {
             Finished::Round(outcome) => {
-                self.end_round(outcome);
+                self.running = self.running.saturating_sub(1);
+                self.is_suspect_ahead = false;
+                self.retrying -= usize::from(outcome.purpose == Purpose::Retry);
+                self.accept(outcome);
                 return Ok(OutputEvent::RoundEnded);
             }
+            Finished::LateRequest(outcome) => {
+                self.late_requests -= 1;
+                self.accept(outcome);
+            }
+            Finished::Undecided(work) => self.queues.put_back(work),
             Finished::Settled => {}
             Finished::Kept(work) => {
                 self.giving_back -= 1;
@@ -333,11 +363,14 @@ impl Output {
         Ok(OutputEvent::Other)
     }
 
-    fn end_round(&mut self, outcome: RoundOutcome) {
+    fn accept(&mut self, mut outcome: RoundOutcome) {
         let now = Instant::now();
-        self.running = self.running.saturating_sub(1);
-        self.is_suspect_ahead = false;
-        self.retrying -= usize::from(outcome.purpose == Purpose::Retry);
+        for (request, history) in outcome.in_flight.drain(..) {
+            self.late_requests += 1;
+            let rounds = Arc::clone(&self.rounds);
+            self.tasks
+                .spawn(async move { Finished::LateRequest(rounds.finish(request, history).await) });
+        }
         if outcome.committed {
             self.hold.note_commit();
         }
@@ -376,7 +409,7 @@ impl Output {
 
     /// Whether a record in memory has perhaps failed at the sink, and can fail again.
     fn may_fail_again(&self) -> bool {
-        self.is_writing() || self.queues.has_failed_record()
+        self.is_writing() || self.late_requests > 0 || self.queues.has_failed_record()
     }
 
     // Holds and probes
@@ -391,7 +424,10 @@ impl Output {
         let now = Instant::now();
         match change {
             Change::None => {}
-            Change::OutageBegan => self.handover.postpone(now),
+            Change::OutageBegan => {
+                self.rounds.blame.track_record.lock().note_outage(now);
+                self.handover.postpone(now);
+            }
             Change::OutageEnded => {
                 self.experiment.retry_after_hold(&mut self.queues, now);
                 // A probe does not always see the outage, and readiness would then change with
@@ -434,7 +470,7 @@ impl Output {
 
     /// Whether a waiting message could go to another daemon.
     pub(super) fn has_work_to_hand_over(&self) -> bool {
-        let mut retries = self.queues.retries.iter();
+        let mut retries = self.queues.failed();
         retries.any(|tried| self.rounds.settler.may_give_back(&tried.record.identity()))
             || !self.queues.lanes.is_empty()
     }
@@ -488,9 +524,8 @@ impl Output {
         let settler = &self.rounds.settler;
         let failed = self
             .queues
-            .retries
-            .extract_if(.., |tried| settler.is_returnable(&tried.record.identity()));
-        let work = failed.map(Work::Again).collect();
+            .take_failed_if(|tried| settler.is_returnable(&tried.record.identity()));
+        let work = failed.into_iter().map(Work::from).collect();
         self.give_back(work);
     }
 
@@ -562,7 +597,7 @@ impl Output {
         if self.is_writing() {
             self.rounds.writer.is_progressing()
         } else {
-            !self.queues.retries.is_empty() || self.queues.lanes.is_blocked()
+            self.late_requests > 0 || self.queues.has_failed() || self.queues.lanes.is_blocked()
         }
     }
 
@@ -582,18 +617,9 @@ impl Output {
                 .is_some_and(|wanted| self.is_writing() || wanted == 0)
     }
 
-    /// Whether waiting records can only be decided if another message comes.
-    pub(super) fn needs_witness(&self) -> bool {
-        let settles_together = self.rounds.settler.settles_together();
-        !self.is_writing()
-            && self
-                .experiment
-                .needs_witness(&self.queues, settles_together)
-    }
-
     /// How many waiting records have been in a round before.
     pub(super) fn tried(&self) -> usize {
-        self.queues.tried().count()
+        self.queues.tried().count() + self.late_requests
     }
 
     /// The subject whose lane holds more than its share of `permits`, if one does.
@@ -608,8 +634,9 @@ impl Output {
         self.metrics.hold_active.set(i64::from(self.is_outage()));
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
+        let pause = self.pause_end();
         self.wait_report
-            .refresh(&self.in_hand, pacer, is_sink_down, &self.metrics);
+            .refresh(&self.in_hand, pacer, is_sink_down, pause, &self.metrics);
     }
 
     /// Updates [`slow_writes`](Self::slow_writes).

@@ -1,23 +1,25 @@
 //! The messages that wait for a round.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use tokio::time::Instant;
 
 use super::lanes::Lanes;
 use crate::delivery::{Received, SinkLimits};
-use crate::runner::attempts::Cause;
+use crate::disposition::{Awaits, Cause, Destination};
 use crate::runner::delivery_count::is_suspect;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{Tried, Work};
 
-/// Each waiting message is in one of three queues.
+/// Each waiting message is in one of these queues.
 #[derive(Debug)]
 pub(super) struct Queues {
     /// Messages that are written in their order.
     pub(super) lanes: Lanes,
     /// Records that failed and wait for their next try, out of order.
     pub(super) retries: Vec<Tried>,
+    /// Records that wait until their destination stores something again. No list is empty.
+    pub(super) backlogs: BTreeMap<Destination, Vec<Tried>>,
     /// Messages that were delivered so often that each is written alone.
     pub(super) suspects: VecDeque<Received>,
     /// `delivery.strict`: failed records keep their position in their lane.
@@ -31,6 +33,7 @@ impl Queues {
         Self {
             lanes: Lanes::new(settings, limits),
             retries: Vec::new(),
+            backlogs: BTreeMap::new(),
             suspects: VecDeque::new(),
             strict: settings.strict,
             keeps_suspects_in_order: false,
@@ -60,8 +63,12 @@ impl Queues {
                 Work::New(received) if self.is_written_alone(&received) => {
                     self.suspects.push_back(received);
                 }
-                Work::Again(tried) if !self.strict && tried.history.failures > 0 => {
-                    self.retries.push(tried);
+                Work::Again(tried) if tried.history.awaits == Awaits::Destination => {
+                    let backlog = self.backlogs.entry(tried.record.destination());
+                    backlog.or_default().push(*tried);
+                }
+                Work::Again(tried) if !self.strict && tried.history.last.is_some() => {
+                    self.retries.push(*tried);
                 }
                 message @ (Work::New(_) | Work::Again(_)) => first.push(message),
             }
@@ -72,8 +79,9 @@ impl Queues {
     /// Takes the `wanted` messages from all queues.
     pub(super) fn take_if(&mut self, wanted: impl Fn(&Work) -> bool) -> Vec<Work> {
         let mut taken = self.lanes.take_if(&wanted);
+        let failed = self.take_failed_if(|_| true);
         let new = self.suspects.drain(..).map(Work::New);
-        let others = new.chain(self.retries.drain(..).map(Work::Again));
+        let others = new.chain(failed.into_iter().map(Work::from));
         let (others, rest): (Vec<_>, Vec<_>) = others.partition(wanted);
         taken.extend(others);
         self.put_back(rest);
@@ -84,7 +92,7 @@ impl Queues {
     /// entry does no harm when a new stream uses its sequence again.
     pub(super) fn take_failed(&mut self, sequences: &[u64]) -> Vec<Tried> {
         let is_listed = |tried: &Tried| {
-            tried.history.failures > 0 && sequences.contains(&tried.record.identity().sequence)
+            tried.history.last.is_some() && sequences.contains(&tried.record.identity().sequence)
         };
         if sequences.is_empty() || !self.tried().any(is_listed) {
             return Vec::new();
@@ -93,13 +101,38 @@ impl Queues {
             .lanes
             .take_if(|work| work.tried().is_some_and(is_listed));
         let of_lanes = of_lanes.into_iter().filter_map(Work::into_tried);
-        let of_retries = self.retries.extract_if(.., |tried| is_listed(tried));
-        of_lanes.chain(of_retries).collect()
+        of_lanes.chain(self.take_failed_if(is_listed)).collect()
+    }
+
+    /// The records that wait outside of the lanes.
+    pub(super) fn failed(&self) -> impl Iterator<Item = &Tried> {
+        self.retries.iter().chain(self.backlogs.values().flatten())
+    }
+
+    /// Takes the `wanted` ones of those records.
+    pub(super) fn take_failed_if(&mut self, wanted: impl Fn(&Tried) -> bool) -> Vec<Tried> {
+        let mut taken = Vec::new();
+        for records in [&mut self.retries]
+            .into_iter()
+            .chain(self.backlogs.values_mut())
+        {
+            taken.extend(records.extract_if(.., |tried| wanted(tried)));
+        }
+        self.drop_empty_backlogs();
+        taken
+    }
+
+    pub(super) fn drop_empty_backlogs(&mut self) {
+        self.backlogs.retain(|_, records| !records.is_empty());
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        !self.retries.is_empty() || !self.backlogs.is_empty()
     }
 
     /// The records that have been in a round before.
     pub(super) fn tried(&self) -> impl Iterator<Item = &Tried> {
-        self.retries.iter().chain(self.lanes.tried())
+        self.failed().chain(self.lanes.tried())
     }
 
     /// Whether a record has failed for a cause that concerns more than its partition.
@@ -109,6 +142,6 @@ impl Queues {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.lanes.is_empty() && self.retries.is_empty() && self.suspects.is_empty()
+        self.lanes.is_empty() && !self.has_failed() && self.suspects.is_empty()
     }
 }

@@ -1,15 +1,16 @@
 //! A sink that refuses nearly everything is misconfigured: its table has a new column, or its
 //! endpoint another format. Then the messages are not to blame, so they get no dead letters and
 //! wait until the sink is repaired (adr/0015). But if the sink still stores what it has stored
-//! before, the messages are wrong.
+//! before, the messages are wrong. So are those that it cannot even encode, once it has stored any.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tracing::warn;
 
 use super::writer::Writer;
-use crate::delivery::{Admitted, Committed};
+use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::{Fault, Refusal};
 use crate::runner::dead_letters::Parking;
 
@@ -28,6 +29,8 @@ pub(super) struct Refusals {
     is_off: bool,
     /// `true` = refused. The newest at the end.
     results: Mutex<VecDeque<bool>>,
+    /// The sink has stored a message since the start, so its settings fit some messages.
+    has_stored: AtomicBool,
 }
 
 impl Refusals {
@@ -35,6 +38,7 @@ impl Refusals {
         Self {
             is_off: has_breaker,
             results: Mutex::default(),
+            has_stored: AtomicBool::new(false),
         }
     }
 
@@ -49,6 +53,10 @@ impl Refusals {
         failed: Failed,
         messages_are_wrong: &mut bool,
     ) -> (Failed, Vec<Admitted>) {
+        if !committed.is_empty() {
+            self.has_stored.store(true, Ordering::Relaxed);
+        }
+        let failed = self.reject_unencodable(writer, parking, failed);
         let refused = failed
             .iter()
             .filter(|(_, fault)| matches!(fault, Fault::Refused(_) | Fault::RefusedSomewhere(_)))
@@ -101,6 +109,22 @@ impl Refusals {
         }
         stored.take(LAST).for_each(|_| self.note_stored());
         (others, undecided)
+    }
+
+    /// Rejects the records whose refusal does not depend on the destination. Returns the others.
+    fn reject_unencodable(&self, writer: &Writer, parking: &Parking, failed: Failed) -> Failed {
+        if failed.is_empty() || !self.has_stored.load(Ordering::Relaxed) {
+            return failed;
+        }
+        let mut others = Vec::new();
+        for (record, fault) in failed {
+            if let (Fault::Refused(refusal), Origin::Encoding) = (&fault, record.failure_origin()) {
+                reject(parking, writer, record, refusal.clone());
+            } else {
+                others.push((record, fault));
+            }
+        }
+        others
     }
 
     /// Notes a message that the sink has stored.

@@ -3,6 +3,7 @@
 //! After a round each record is acknowledged, rejected, given back, or returned to the loop for
 //! another try. A batch never sleeps for a record that failed (adr/0009).
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
@@ -13,14 +14,19 @@ use super::blame::{Assessment, Blame, Write};
 use super::lanes::Ready;
 use super::refusals::{Failed, Refusals};
 use super::writer::{SLICE, Writer};
-use crate::delivery::{Admitted, Committed, Received, Skipped, Turn, WriteOutcome};
-use crate::disposition::Fault;
+use crate::delivery::{
+    Admitted, Committed, InFlight, Origin, Received, Skipped, Turn, WriteOutcome,
+};
+use crate::disposition::backpressure::Isolation;
+use crate::disposition::{Destination, Fault, History, Standing};
 use crate::message::envelope::Identity;
-use crate::runner::attempts::History;
 use crate::runner::dead_letters::Parking;
 use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::{Tried, Work};
+
+/// The most writes in one round of records that are written in small batches.
+pub(super) const WRITES_OF_A_ROUND: usize = 32;
 
 /// Why a round runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +49,8 @@ pub(super) struct RoundOutcome {
     pub(super) purpose: Purpose,
     /// Records for another round.
     pub(super) retries: Vec<Work>,
+    /// Records whose requests are still in flight, for [`Rounds::finish`].
+    pub(super) in_flight: Vec<(InFlight, Option<History>)>,
     /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
     /// next round does not wait for it.
     pub(super) unacknowledged: Vec<Committed>,
@@ -128,20 +136,7 @@ impl Rounds {
         } = batch;
         let work = self.settler.keep_owned(work).await;
         let admission = self.checker.admit(work, Threads::All).await;
-        let mut round = Round {
-            rounds: self,
-            began: Instant::now(),
-            groups: VecDeque::new(),
-            postponed: Vec::new(),
-            histories: HashMap::new(),
-            committed: Vec::new(),
-            given_back: Vec::new(),
-            messages_are_wrong: purpose == Purpose::Replay,
-            outcome: RoundOutcome {
-                purpose,
-                ..RoundOutcome::default()
-            },
-        };
+        let mut round = Round::new(self, purpose);
         round.queue(admission);
         let mut first = Some((turn, first_try.ahead));
         while let Some(group) = round.next_group().await {
@@ -155,6 +150,18 @@ impl Rounds {
         // With `delivery.strict` no later record may overtake one that failed. So the next batch
         // waits until this round ends.
         let _until_the_end = self.strict.then_some(first_try);
+        round.settle().await
+    }
+
+    /// Waits for a request that has outlasted its round, and settles what is decided.
+    pub(super) async fn finish(&self, request: InFlight, history: Option<History>) -> RoundOutcome {
+        let mut round = Round::new(self, Purpose::Store);
+        let identity = request.identity();
+        round
+            .histories
+            .extend(history.map(|history| (identity, history)));
+        let written = self.writer.finish(request).await;
+        round.decide(written, false).await;
         round.settle().await
     }
 
@@ -172,7 +179,7 @@ impl Rounds {
         records: Vec<Admitted>,
     ) -> (Vec<Committed>, Vec<Tried>) {
         let untried = |record| {
-            Work::Again(Tried {
+            Work::from(Tried {
                 record,
                 history: History::default(),
                 due: Instant::now(),
@@ -196,17 +203,29 @@ impl Rounds {
     }
 }
 
-/// Divides the records into writes, so that none is in a larger batch than its history allows.
+/// Divides the records into writes, so that none is in a batch that its history does not allow.
 fn groups(
-    records: Vec<Admitted>,
+    mut records: Vec<Admitted>,
     histories: &HashMap<Identity, History>,
     purpose: Purpose,
+    strict: bool,
 ) -> VecDeque<Vec<Admitted>> {
     if histories.is_empty() && purpose != Purpose::Trial {
         return VecDeque::from([records]);
     }
+    let own_destination = |record: &Admitted| {
+        let history = histories.get(&record.identity());
+        let is_split = !strict && history.is_some_and(|history| history.is_split_by_destination);
+        Some(record.destination())
+            .filter(|destination| is_split && *destination != Destination::default())
+    };
+    if purpose != Purpose::Trial {
+        // The sort is stable, and the records that have waited go first.
+        records.sort_by_cached_key(|record| Reverse(own_destination(record)));
+    }
     let mut groups: VecDeque<Vec<Admitted>> = VecDeque::new();
     let mut limit = 0;
+    let mut destination = None;
     for record in records {
         let largest_batch = match purpose {
             Purpose::Store | Purpose::Retry | Purpose::Replay => histories
@@ -215,7 +234,9 @@ fn groups(
             Purpose::Trial => 1,
         };
         limit = limit.min(largest_batch);
-        match groups.back_mut().filter(|group| group.len() < limit) {
+        let previous = std::mem::replace(&mut destination, own_destination(&record));
+        let has_room = |group: &&mut Vec<Admitted>| group.len() < limit && previous == destination;
+        match groups.back_mut().filter(has_room) {
             Some(group) => group.push(record),
             None => {
                 limit = largest_batch;
@@ -226,13 +247,35 @@ fn groups(
     groups
 }
 
-impl Round<'_> {
+impl<'a> Round<'a> {
+    fn new(rounds: &'a Rounds, purpose: Purpose) -> Self {
+        Self {
+            rounds,
+            began: Instant::now(),
+            groups: VecDeque::new(),
+            postponed: Vec::new(),
+            histories: HashMap::new(),
+            committed: Vec::new(),
+            given_back: Vec::new(),
+            messages_are_wrong: purpose == Purpose::Replay,
+            outcome: RoundOutcome {
+                purpose,
+                ..RoundOutcome::default()
+            },
+        }
+    }
+
     fn queue(&mut self, mut admission: Admission) {
         self.outcome.skipped.append(&mut admission.skipped);
         self.postponed = admission.postponed;
         self.histories = admission.histories;
         if !admission.records.is_empty() {
-            self.groups = groups(admission.records, &self.histories, self.outcome.purpose);
+            self.groups = groups(
+                admission.records,
+                &self.histories,
+                self.outcome.purpose,
+                self.rounds.strict,
+            );
         }
     }
 
@@ -248,17 +291,64 @@ impl Round<'_> {
 
     /// Writes one group, and decides about each of its records.
     async fn store(&mut self, group: Vec<Admitted>, turn: Turn, ahead: u32) {
+        let is_single = group.len() == 1;
+        let isolation = self.isolation(&group);
+        let (written, in_flight) = self
+            .rounds
+            .writer
+            .write(group, turn, ahead, isolation)
+            .await;
+        for request in in_flight {
+            let history = self.histories.get(&request.identity()).copied();
+            self.outcome.in_flight.push((request, history));
+        }
+        self.decide(written, is_single).await;
+    }
+
+    /// How the sink keeps the records of this write that fail from delaying the others.
+    fn isolation(&self, group: &[Admitted]) -> Isolation {
+        let purpose = self.outcome.purpose;
+        let track_record = self.rounds.blame.track_record.lock();
+        let standing = |record: &Admitted| {
+            let history = self.histories.get(&record.identity());
+            history.map_or(Standing::New, |history| {
+                history.standing(track_record.successes)
+            })
+        };
+        let with_history = if self.histories.is_empty() {
+            &[]
+        } else {
+            group
+        };
+        let failing = track_record.destinations.failing();
+        Isolation {
+            standings: with_history.iter().map(standing).collect(),
+            failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
+            may_hold_back: !self.rounds.strict && purpose != Purpose::Replay,
+            may_leave_requests: matches!(purpose, Purpose::Store | Purpose::Retry),
+        }
+    }
+
+    /// Decides about each record of a write. `is_single`: the write had only one.
+    async fn decide(&mut self, written: WriteOutcome, is_single: bool) {
         let rounds = self.rounds;
-        let size = group.len();
         let WriteOutcome {
             mut committed,
-            failed,
-        } = self.write(group, turn, ahead).await;
-        let (deferred, failed): (Failed, Failed) = failed
-            .into_iter()
-            .partition(|(_, fault)| *fault == Fault::Deferred);
-        let deferred: Vec<_> = deferred.into_iter().map(|(record, _)| record).collect();
-        let (mut failed, undecided) = rounds
+            failed: unstored,
+        } = written;
+        let mut failed = Failed::new();
+        let mut deferred = Vec::new();
+        let mut held_back = Vec::new();
+        for (record, fault) in unstored {
+            match (fault, record.failure_origin()) {
+                (Fault::Deferred, Origin::HeldBack(hindrance)) => {
+                    held_back.push((record, hindrance))
+                }
+                (Fault::Deferred, _) => deferred.push(record),
+                (fault, _) => failed.push((record, fault)),
+            }
+        }
+        let (mut failed, mut undecided) = rounds
             .refusals
             .sort_out(
                 &rounds.writer,
@@ -268,6 +358,7 @@ impl Round<'_> {
                 &mut self.messages_are_wrong,
             )
             .await;
+        undecided.extend(self.take_locked(&mut failed));
         if rounds.strict && failed.len() > 1 {
             // Only the first failure stops the lane, and the records behind it wait with it.
             self.return_untried(failed.drain(1..).map(|(record, _)| record));
@@ -275,9 +366,12 @@ impl Round<'_> {
         self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
         let write = Write {
             histories: &self.histories,
-            size,
+            is_single,
         };
-        let assessment = rounds.blame.assess(&write, &committed, failed).await;
+        let assessment = rounds
+            .blame
+            .assess(&write, &committed, failed, held_back)
+            .await;
         let has_stored = !committed.is_empty();
         let has_failed = assessment.has_failure;
         self.outcome.committed |= has_stored;
@@ -308,6 +402,22 @@ impl Round<'_> {
         }
     }
 
+    /// Takes the records among which some are locked, to search for those at once. A locked
+    /// destination that is known to store nothing needs no search.
+    fn take_locked(&self, failed: &mut Failed) -> Vec<Admitted> {
+        if failed.len() < 2 || self.rounds.strict {
+            return Vec::new();
+        }
+        let track_record = self.rounds.blame.track_record.lock();
+        let is_searched = |(record, _): &mut (Admitted, Fault)| {
+            record.failure_origin() == Origin::Lock
+                && !record.failed_individually()
+                && !track_record.destinations.is_failing(record.destination())
+        };
+        let locked = failed.extract_if(.., is_searched);
+        locked.map(|(record, _)| record).collect()
+    }
+
     /// See [`RoundOutcome::unacknowledged`].
     fn leaves_acks_to_caller(&self) -> bool {
         self.outcome.purpose == Purpose::Replay || self.rounds.settler.settles_together()
@@ -321,29 +431,21 @@ impl Round<'_> {
             Purpose::Store | Purpose::Retry | Purpose::Replay => seems_down,
             Purpose::Trial => outcome.committed,
         };
+        // Only the loop can wait for the requests in flight.
         is_decided
+            || !outcome.in_flight.is_empty()
             || outcome.is_cut_short
             || outcome.hold.is_some()
             || (has_failed && self.rounds.strict)
     }
 
-    async fn write(&self, group: Vec<Admitted>, turn: Turn, ahead: u32) -> WriteOutcome {
-        let is_throttled_alone = |record: &Admitted| {
-            self.histories
-                .get(&record.identity())
-                .is_some_and(History::is_throttled_alone)
-        };
-        let adapts = !group.iter().all(is_throttled_alone);
-        self.rounds.writer.write(group, turn, ahead, adapts).await
-    }
-
     fn take(&mut self, mut assessment: Assessment) {
         self.committed.append(&mut assessment.remembered);
         self.given_back
-            .extend(assessment.given_back.into_iter().map(Work::Again));
+            .extend(assessment.given_back.into_iter().map(Work::from));
         self.outcome
             .retries
-            .extend(assessment.waiting.into_iter().map(Work::Again));
+            .extend(assessment.waiting.into_iter().map(Work::from));
         self.outcome.hold = self.outcome.hold.take().or(assessment.hold);
     }
 
@@ -356,7 +458,7 @@ impl Round<'_> {
                 .get(&record.identity())
                 .copied()
                 .unwrap_or_default();
-            self.outcome.retries.push(Work::Again(Tried {
+            self.outcome.retries.push(Work::from(Tried {
                 record,
                 history,
                 due,

@@ -1,33 +1,192 @@
 //! What the sink has stored and failed lately.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::disposition::{Evidence, FirstTries};
+use tokio::time::Instant;
+
+use crate::disposition::{
+    Cause, Company, Destination, DestinationState, Destinations, Evidence, FirstTries, History,
+    Observation, Rules, Symptom,
+};
 
 /// After this many failed writes of new messages in a row, jetsink suspects the sink.
 pub(super) const FAILURES_OF_AN_OUTAGE: u32 = 3;
+/// A shorter time without a stored message can be a run of bad messages, so it is no total outage.
+const SHORTEST_OUTAGE: Duration = Duration::from_secs(5);
+/// How long jetsink remembers that the sink has said "down" for some messages only.
+const PARTLY_DOWN_MEMORY: Duration = Duration::from_secs(60);
 
 /// The rounds write it, and the loop reads it to plan further tries.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct TrackRecord {
     /// Writes that stored something.
     pub(super) successes: u64,
+    /// When the last of them ended, or the runner began.
+    pub(super) last_success: Instant,
     /// Failed writes of new messages since then. A sink that says it is down adds
     /// [`FAILURES_OF_AN_OUTAGE`] at once.
     pub(super) failures_in_a_row: u32,
     /// The last of these errors.
     pub(super) last_error: Option<Arc<str>>,
+    /// The first tries that were stored or had an unclear error.
     pub(super) evidence: Evidence,
+    /// The first tries with any result.
+    pub(super) availability: Evidence,
+    pub(super) destinations: Destinations,
+    pub(super) limit: LimitReached,
+    /// Since when the whole sink has seemed down.
+    outage_began: Option<Instant>,
+    /// When a message last got "down" again although others had been stored.
+    partly_down_at: Option<Instant>,
+}
+
+/// What `delivery.give_up_after` has done since the start or the last total outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LimitReached {
+    No,
+    /// It has made a dead letter since the loop last looked.
+    JustNow,
+    /// It has ended a pause. Convicted messages no longer wait for it when their room is needed.
+    DuringPause,
+}
+
+/// One failure of one record, as its write shows it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    pub(super) destination: Destination,
+    pub(super) company: Company,
+    /// False if the record got "down", and the probe has failed too.
+    pub(super) is_reachable: bool,
+    /// Most destinations throttle, so throttling says nothing against this one.
+    pub(super) all_throttle: bool,
 }
 
 impl TrackRecord {
-    /// Adds one write.
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            successes: 0,
+            last_success: now,
+            failures_in_a_row: 0,
+            last_error: None,
+            evidence: Evidence::default(),
+            availability: Evidence::default(),
+            destinations: Destinations::new(now),
+            limit: LimitReached::No,
+            outage_began: None,
+            partly_down_at: None,
+        }
+    }
+
+    /// Adds one write, with its first tries that were stored or had an unclear error.
     pub(super) fn add(&mut self, tries: &FirstTries, has_stored: bool) {
         self.evidence.observe(tries);
-        if has_stored {
-            self.successes += 1;
-            self.failures_in_a_row = 0;
-            self.last_error = None;
+        if !has_stored {
+            return;
+        }
+        self.successes += 1;
+        self.last_success = Instant::now();
+        self.failures_in_a_row = 0;
+        self.last_error = None;
+        let outage_began = self.outage_began.take();
+        if outage_began.is_some_and(|began| began.elapsed() >= SHORTEST_OUTAGE) {
+            self.destinations.restart_clock(self.last_success);
+            self.limit = LimitReached::No;
+        }
+    }
+
+    /// How much a new message's failure in a write that stored nothing says against the whole sink.
+    pub(super) fn weight_of(&self, cause: Cause, now: Instant) -> u32 {
+        let is_partly_down = self
+            .partly_down_at
+            .is_some_and(|seen| now.duration_since(seen) < PARTLY_DOWN_MEMORY);
+        match cause {
+            Cause::PartitionDown => 0,
+            Cause::SinkDown if !is_partly_down => FAILURES_OF_AN_OUTAGE,
+            Cause::SinkDown | Cause::Unclear | Cause::Throttled => 1,
+        }
+    }
+
+    /// Adds the weight of a write that stored nothing.
+    pub(super) fn add_failed_write(&mut self, weight: u32, now: Instant) {
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(weight);
+        if self.failures_in_a_row >= FAILURES_OF_AN_OUTAGE {
+            self.note_outage(now);
+        }
+    }
+
+    /// Notes that the whole sink seems down, until it stores a message.
+    pub(super) fn note_outage(&mut self, now: Instant) {
+        self.outage_began.get_or_insert(now);
+    }
+
+    /// Adds a failure to the record's history and to that of its destination.
+    pub(super) fn note_failure(
+        &mut self,
+        history: &mut History,
+        failure: Failure,
+        rules: &Rules,
+        now: Instant,
+    ) -> Observation {
+        let Failure {
+            cause, destination, ..
+        } = failure;
+        let others_pass = history.has_seen_success(self.successes);
+        let is_shared = matches!(failure.company, Company::Shared(_));
+        let is_alone = failure.is_reachable && (!is_shared || cause == Cause::PartitionDown);
+        history.note_failure(cause, is_alone, self.successes, now);
+        if is_alone && others_pass && cause == Cause::SinkDown {
+            self.partly_down_at = Some(now);
+        }
+        let mut is_counted = false;
+        let mut state = self.destinations.state(destination);
+        if is_alone && !rules.strict {
+            let symptom = if cause == Cause::Unclear {
+                is_counted = self.evidence.assess(&mut history.case, destination);
+                Symptom::Unclear
+            } else {
+                is_counted = rules.limits.busy.is_some()
+                    && self
+                        .availability
+                        .assess(&mut history.busy_case, destination);
+                Symptom::Busy
+            };
+            let is_excused = failure.all_throttle && cause == Cause::Throttled;
+            state = self.note_symptom(destination, symptom, is_excused, rules, now);
+        }
+        Observation {
+            now,
+            clock_start: self.destinations.clock_start(),
+            company: failure.company,
+            others_pass,
+            is_reachable: failure.is_reachable,
+            is_counted,
+            destination: state,
+        }
+    }
+
+    /// Notes that a destination has not stored a message. `is_excused`: neither do the others.
+    pub(super) fn note_symptom(
+        &mut self,
+        destination: Destination,
+        symptom: Symptom,
+        is_excused: bool,
+        rules: &Rules,
+        now: Instant,
+    ) -> DestinationState {
+        if is_excused {
+            self.destinations.forget(destination);
+            return DestinationState::Unsuspected;
+        }
+        self.destinations
+            .note_failure(destination, symptom, &mut self.availability, rules, now)
+    }
+
+    /// Notes a dead letter that `delivery.give_up_after` has made.
+    pub(super) fn note_limit_reached(&mut self) {
+        if self.limit == LimitReached::No {
+            self.limit = LimitReached::JustNow;
         }
     }
 }

@@ -7,25 +7,43 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::base::clock::Clock;
+use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
 use crate::runner::in_hand::InHand;
+use crate::runner::waiting::Named;
 use crate::telemetry::Metrics;
 
 /// How often the waiting messages are examined.
 const REFRESH: Duration = Duration::from_millis(500);
 
 /// What readiness says about the waiting messages.
-#[derive(Debug)]
 pub(super) struct WaitReport {
     text: Option<Arc<str>>,
     refreshed: Instant,
+    /// The last pause with its text, which would otherwise change with each reading of the clock.
+    pause: Option<(PauseEnd, String)>,
+    clock: Arc<dyn Clock>,
+}
+
+/// What ends a pause of the flow, which waiting messages have caused by filling the memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PauseEnd {
+    /// `delivery.give_up_after`, at this time.
+    Limit(Instant),
+    /// Only the destination, since the limit does not apply as it is set.
+    NoLimit,
+    /// Only the destination, whatever the limit is.
+    Exempt(Exemption),
 }
 
 impl WaitReport {
-    pub(super) const fn new(now: Instant) -> Self {
+    pub(super) fn new(clock: &Arc<dyn Clock>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
+            pause: None,
+            clock: Arc::clone(clock),
         }
     }
 
@@ -39,6 +57,7 @@ impl WaitReport {
         in_hand: &InHand,
         pacer: &Pacer,
         is_sink_down: bool,
+        pause: Option<PauseEnd>,
         metrics: &Metrics,
     ) {
         let now = Instant::now();
@@ -55,16 +74,61 @@ impl WaitReport {
             .oldest
             .map_or(0, |since| now.duration_since(since).as_secs());
         metrics.waiting_age.set(age);
+        let has_cause = summary.text.is_some() || summary.has_partition_down;
+        let pause = pause.filter(|_| has_cause);
+        let pause = pause.map(|end| self.describe(end, now));
+        let parts: Vec<_> = summary.text.into_iter().chain(pause).collect();
         // While the sink cannot be reached, every message waits for that one reason.
-        self.text = summary.text.filter(|_| !is_sink_down).map(Into::into);
+        self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
-        for (stream_sequence, error) in summary.unlogged {
-            warn!(
-                stream_sequence,
-                error = &*error,
-                "the message waits: the sink has not stored it, and nothing shows yet that the message is to blame. To give up on it, \
-                 list it in delivery.dead_letter_sequences and send SIGHUP"
-            );
+        summary.unlogged.iter().for_each(log);
+    }
+
+    fn describe(&mut self, end: PauseEnd, now: Instant) -> String {
+        if let Some((_, text)) = self.pause.as_ref().filter(|(known, _)| *known == end) {
+            return text.clone();
         }
+        let until = match end {
+            PauseEnd::Limit(deadline) => {
+                let time = self.clock.now().plus(deadline.duration_since(now));
+                let time = time.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default();
+                format!(
+                    "until {time}, when delivery.give_up_after makes dead letters of them if the sink \
+                     stores other messages"
+                )
+            }
+            PauseEnd::NoLimit => {
+                "without a limit; set delivery.give_up_after to a duration to limit the pause".into()
+            }
+            PauseEnd::Exempt(Exemption::Strict) => {
+                "without a limit: delivery.give_up_after does not apply with delivery.strict".into()
+            }
+            PauseEnd::Exempt(Exemption::WouldLoseBody) => {
+                "without a limit: delivery.give_up_after applies only if dead_letter.subject is set, \
+                 and the dead letters or the stream keep every body"
+                    .into()
+            }
+        };
+        let text = format!("the waiting messages fill the memory, so the flow pauses {until}");
+        self.pause = Some((end, text.clone()));
+        text
+    }
+}
+
+fn log(message: &Named) {
+    let stream_sequence = message.sequence;
+    let error = &*message.error;
+    if message.may_be_bad {
+        warn!(
+            stream_sequence,
+            error,
+            "the message waits: the sink has not stored it, and nothing shows yet that the message is to blame. To give up on it, \
+             list it in delivery.dead_letter_sequences and send SIGHUP"
+        );
+    } else {
+        warn!(
+            stream_sequence,
+            error, "the message waits, since its destination or its batch keeps failing"
+        );
     }
 }

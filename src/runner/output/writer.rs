@@ -8,10 +8,10 @@ use tokio::time::{Instant, timeout};
 
 use super::writes::Writes;
 use crate::delivery::{
-    self, Admitted, BatchOrder, Order, Recollection, Sink, SinkLimits, Turn, WriteOutcome,
+    self, Admitted, BatchOrder, InFlight, Order, Recollection, Sink, SinkLimits, Turn, WriteOutcome,
 };
 use crate::disposition::Fault;
-use crate::disposition::backpressure::{Pacer, Pacing};
+use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::runner::settings::DeliverySettings;
 use crate::runner::settlement::Ownership;
 use crate::telemetry::Metrics;
@@ -76,14 +76,14 @@ impl Writer {
     }
 
     /// Writes the records as one batch. Its timeout includes those of the `ahead` batches that it
-    /// waits for. `adapts`: a throttled request slows the whole sink down.
+    /// waits for. Also returns the records whose requests are still in flight.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
         turn: Turn,
         ahead: u32,
-        adapts: bool,
-    ) -> WriteOutcome {
+        isolation: Isolation,
+    ) -> (WriteOutcome, Vec<InFlight>) {
         let timeout = if self.ownership.is_some() {
             OWNED_WRITE_TIMEOUT
         } else {
@@ -93,7 +93,7 @@ impl Writer {
             Arc::clone(&self.pacer),
             timeout,
             Some(SLICE),
-            adapts,
+            isolation,
         ));
         let end = async {
             let deadline = pacing.write_deadline(timeout.saturating_mul(ahead.saturating_add(1)));
@@ -109,7 +109,7 @@ impl Writer {
         let began = Instant::now();
         self.metrics.batch_records.observe(records.len());
         self.begin_call(began);
-        let written = delivery::write_paced(
+        let (written, in_flight) = delivery::write_paced(
             records,
             &*self.sink,
             turn,
@@ -119,10 +119,19 @@ impl Writer {
         )
         .await;
         self.metrics.write_seconds.observe(began.elapsed());
-        let has_timed_out = written.committed.is_empty()
-            && began.elapsed() >= timeout
+        let has_timed_out = began.elapsed() >= timeout
             && written.failed.iter().any(|(_, fault)| fault.is_unclear());
-        self.end_call(has_timed_out);
+        let may_hang = has_timed_out || !in_flight.is_empty();
+        self.end_call(may_hang && written.committed.is_empty());
+        in_flight.iter().for_each(|_| self.begin_call(began));
+        (written, in_flight)
+    }
+
+    /// Waits for the response to a request that has outlasted its write.
+    pub(super) async fn finish(&self, request: InFlight) -> WriteOutcome {
+        let written = request.finish().await;
+        let may_hang = written.failed.iter().any(|(_, fault)| fault.is_unclear());
+        self.end_call(may_hang && !self.is_progressing());
         written
     }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) use self::ownership::Ownership;
 use self::sender::Sender;
-use super::attempts::{History, Ledger};
+use super::attempts::Ledger;
 use super::binding::CurrentBinding;
 use super::delays::Delays;
 use super::delivery_count::may_be_given_back;
@@ -27,6 +27,7 @@ use crate::delivery::{
     CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
     SkipProof, Skipped,
 };
+use crate::disposition::History;
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
 
@@ -202,6 +203,11 @@ impl Settler {
     /// Whether one acknowledgement settles a message and all before it.
     pub(super) fn settles_together(&self) -> bool {
         self.binding.settles_together()
+    }
+
+    /// Whether every message can still be redriven after its dead letter.
+    pub(super) fn dead_letters_preserve_messages(&self) -> bool {
+        self.binding.publisher().preserves_messages()
     }
 
     /// Whether the bound durable can take this message back, whatever its delivery count is.

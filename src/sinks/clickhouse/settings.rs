@@ -12,7 +12,7 @@ use super::session::Server;
 use super::views::Views;
 use crate::base::value::{Checks, Password, Span, Url};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -179,6 +179,10 @@ impl SinkSettings for ClickhouseSettings {
         let database = self.database_in_url().filter(|_| !table.contains('.'));
         let database = database.map(|name| format!("{name}.")).unwrap_or_default();
         format!("into table {database}{table} of {}", self.shown_url())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.table.table_names().len() > 1)
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -12,7 +12,7 @@ use super::{ElasticsearchSink, check, document, index_name, mapping};
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Password, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames, bucket_of};
 use crate::message::expression::Expression;
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
@@ -263,6 +263,10 @@ impl SinkSettings for ElasticsearchSettings {
             order: self.id.is_none().then_some(Order::Any),
             ..BatchDefaults::default()
         }
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.index.names_messages())
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

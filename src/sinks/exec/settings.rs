@@ -14,7 +14,7 @@ use super::supervisor::Supervisor;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Form, Span, duration};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
 use crate::sinks::{DestinationCheck, OpenError, Shorthand, SinkSettings};
@@ -154,6 +154,13 @@ impl SinkSettings for ExecSettings {
 
     fn shorthand(&self) -> Option<Shorthand> {
         Some(super::shorthand::SHORTHAND)
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages {
+            looks_like_bad_messages: true,
+            ..PartialOutages::default()
+        }
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

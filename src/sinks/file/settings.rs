@@ -11,7 +11,7 @@ use super::FileSink;
 use super::read_back::SegmentReader;
 use crate::base::value::{ByteSize, Checks, Span, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
@@ -134,6 +134,10 @@ impl SinkSettings for FileSettings {
 
     fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
         Some(ExclusiveUse::of_directory(&self.directory))
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.partition.separates_messages())
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -10,7 +10,7 @@ use super::FilesSink;
 use super::read_back::FilesReader;
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
@@ -68,6 +68,10 @@ impl SinkSettings for FilesSettings {
 
     fn exclusive_use(&self, _durable: &str) -> Option<ExclusiveUse> {
         Some(ExclusiveUse::of_directory(&self.directory))
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.partition.separates_messages())
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

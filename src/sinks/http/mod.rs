@@ -13,6 +13,7 @@ mod settings;
 mod shorthand;
 mod url;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -34,9 +35,9 @@ use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::web;
 
 struct HttpSink {
-    settings: HttpSettings,
+    settings: Arc<HttpSettings>,
     client: Mutex<Client>,
-    tokens: Option<Tokens>,
+    tokens: Option<Arc<Tokens>>,
 }
 
 /// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
@@ -50,8 +51,8 @@ impl HttpSink {
     fn new(settings: &HttpSettings) -> Result<Self, Fault> {
         let sink = Self {
             client: Mutex::new(client(settings)?),
-            tokens: Tokens::new(&settings.oauth2),
-            settings: settings.clone(),
+            tokens: Tokens::new(&settings.oauth2).map(Arc::new),
+            settings: Arc::new(settings.clone()),
         };
         sink.sender()?;
         Ok(sink)
@@ -66,31 +67,34 @@ impl HttpSink {
             secrets,
         })
     }
+}
 
-    async fn send(&self, request: &Request) -> Result<Response, Fault> {
-        let client = self.client.lock().clone();
-        let Some(tokens) = &self.tokens else {
-            return request.build(&client).send().await.map_err(web::no_answer);
-        };
-        let token = tokens.authorization(&client, None).await?;
-        let response = request
-            .build(&client)
-            .header(AUTHORIZATION, &token)
-            .send()
-            .await
-            .map_err(web::no_answer)?;
-        if response.status() != StatusCode::UNAUTHORIZED {
-            return Ok(response);
-        }
-        // A token can be revoked before it expires.
-        let token = tokens.authorization(&client, Some(&token)).await?;
-        request
-            .build(&client)
-            .header(AUTHORIZATION, token)
-            .send()
-            .await
-            .map_err(web::no_answer)
+async fn send(
+    request: &Request,
+    client: &Client,
+    tokens: Option<&Tokens>,
+) -> Result<Response, Fault> {
+    let Some(tokens) = tokens else {
+        return request.build(client).send().await.map_err(web::no_answer);
+    };
+    let token = tokens.authorization(client, None).await?;
+    let response = request
+        .build(client)
+        .header(AUTHORIZATION, &token)
+        .send()
+        .await
+        .map_err(web::no_answer)?;
+    if response.status() != StatusCode::UNAUTHORIZED {
+        return Ok(response);
     }
+    // A token can be revoked before it expires.
+    let token = tokens.authorization(client, Some(&token)).await?;
+    request
+        .build(client)
+        .header(AUTHORIZATION, token)
+        .send()
+        .await
+        .map_err(web::no_answer)
 }
 
 fn client(settings: &HttpSettings) -> Result<Client, Fault> {
@@ -131,17 +135,25 @@ impl Writer for Sender<'_> {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let settings = &self.sink.settings;
+            let settings = Arc::clone(&self.sink.settings);
             let request = draft
-                .finish(settings, call.messages(), &self.secrets)
+                .finish(&settings, call.messages(), &self.secrets)
                 .await?;
-            let response = self.sink.send(&request).await?;
-            Classifier {
-                settings,
-                has_url_per_message: self.url.is_per_message(),
-            }
-            .classify(response, call)
-            .await
+            let client = self.sink.client.lock().clone();
+            let tokens = self.sink.tokens.clone();
+            let has_url_per_message = self.url.is_per_message();
+            call.continue_with(|call| async move {
+                let classifier = Classifier {
+                    settings: &settings,
+                    has_url_per_message,
+                };
+                let result = match send(&request, &client, tokens.as_deref()).await {
+                    Ok(response) => classifier.classify(response, &call).await,
+                    Err(fault) => Err(fault),
+                };
+                (call, result)
+            });
+            Ok(())
         })
     }
 }

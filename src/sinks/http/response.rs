@@ -54,7 +54,8 @@ impl Classifier<'_> {
     pub(super) async fn classify(self, response: Response, call: &Call<'_>) -> Result<(), Fault> {
         let (status, pause) = (response.status(), web::retry_after(response.headers()));
         let mut detail = format!("the endpoint answers with status {}", status.as_u16());
-        if status == StatusCode::MULTI_STATUS {
+        let is_configured = self.settings.statuses.contains_key(status.as_str());
+        if status == StatusCode::MULTI_STATUS && !is_configured {
             return self.report_each(&web::body_up_to(response, LONGEST_VERDICT).await?, call);
         }
         let mut meaning = self.meaning(status.as_u16(), pause.is_some());

@@ -16,7 +16,7 @@ use super::url::UrlTemplate;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::tls::TlsFiles;
@@ -236,6 +236,14 @@ impl SinkSettings for HttpSettings {
 
     fn destination(&self) -> String {
         format!("to {}", self.shown_url())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages {
+            has_template: self.url_template().is_ok_and(|url| url.is_per_message()),
+            looks_like_bad_messages: true,
+            ..PartialOutages::default()
+        }
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

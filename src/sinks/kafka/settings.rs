@@ -13,7 +13,7 @@ use super::{KafkaSink, check};
 use crate::base::value::address::is_host_name;
 use crate::base::value::{ByteSize, Checks, Password, SecretText};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
@@ -257,6 +257,14 @@ impl SinkSettings for KafkaSettings {
         BatchDefaults {
             batch_size: Some(2000),
             ..BatchDefaults::default()
+        }
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages {
+            has_template: !self.topic.is_fixed(),
+            needs_key_order: self.key.is_some(),
+            ..PartialOutages::default()
         }
     }
 

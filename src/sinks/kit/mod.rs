@@ -11,6 +11,9 @@
 //! | `tls` | network sinks | certificates and the TLS client |
 //! | `web` | sinks that speak HTTP | the HTTP client |
 
+#[cfg(feature = "testing")]
+pub use driver::simulated::{Endpoint, RequestPerMessage};
+
 pub(super) mod disk;
 pub(super) mod driver;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]

@@ -15,7 +15,7 @@ use super::topic::{Topics, fault_of};
 use crate::base::secret::server_url;
 use crate::base::value::{Checks, Password, Span, Url};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
+use crate::disposition::{PartialOutages, Refusal};
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{Record, Template};
@@ -304,6 +304,10 @@ impl SinkSettings for MqttSettings {
             format!("the MQTT client id {id:?} at {}", self.shown_url()),
             "give each pipeline its own id, such as \"jetsink-{instance}-{durable}\"",
         ))
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.topic.as_ref().is_some_and(|topic| !topic.is_fixed()))
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

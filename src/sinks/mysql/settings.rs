@@ -14,7 +14,7 @@ use super::requirements::Inspection;
 use super::server::Server;
 use crate::base::value::{Checks, Password, Url};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -142,6 +142,10 @@ impl SinkSettings for MysqlSettings {
 
     fn destination(&self) -> String {
         format!("into table {} of {}", self.table.table, self.shown_url())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.table.table_names().len() > 1)
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -21,7 +21,7 @@ use crate::base::secret::Secret;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Span, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record};
@@ -347,6 +347,10 @@ impl SinkSettings for ObjectStoreSettings {
             max_in_flight_batches: Some(3),
             order: Some(Order::Any),
         }
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.partition.separates_messages())
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -13,7 +13,7 @@ use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -140,6 +140,10 @@ impl SinkSettings for PostgresSettings {
 
     fn destination(&self) -> String {
         format!("into table {} of {}", self.table.table, self.shown_url())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.table.table_names().len() > 1)
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

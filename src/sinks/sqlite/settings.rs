@@ -13,7 +13,7 @@ use super::faults::cannot_use;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -184,6 +184,10 @@ impl SinkSettings for SqliteSettings {
 
     fn destination(&self) -> String {
         format!("into table {} of {}", self.table.table, self.path.display())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.table.table_names().len() > 1)
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -92,7 +92,8 @@ impl ThroughPipeline {
                 clock: Arc::new(SystemClock),
                 spans: None,
             };
-            let replay = Replay::new(ports, settings.delivery.rate_limit, &Arc::new(metrics));
+            let replay = Replay::new(ports, settings.delivery.rate_limit, &Arc::new(metrics))
+                .passing_over_failing_destinations();
             Mode::Write { replay, sink }
         };
         Ok(Self {
@@ -186,6 +187,11 @@ impl ThroughPipeline {
             {
                 let Rejection { reason, detail, .. } = rejected.rejection();
                 pass.keep(&taken.letter, &refused(*reason, detail));
+            } else if let Some((_, error)) =
+                flushed.left_out.iter().find(|(left, _)| *left == identity)
+            {
+                let why = format!("its destination still fails: {error}");
+                pass.keep(&taken.letter, &why);
             }
         }
         pass.delete(&confirmed).await?;

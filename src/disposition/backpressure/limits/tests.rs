@@ -9,11 +9,13 @@ const ACCEPTED: Feedback = Feedback {
     accepted: 1,
     throttled: 0,
     retry_after: None,
+    is_batch: false,
 };
 const THROTTLED: Feedback = Feedback {
     accepted: 0,
     throttled: 1,
     retry_after: None,
+    is_batch: false,
 };
 
 struct Run {
@@ -41,7 +43,7 @@ fn run(
             let (_, feedback, epoch) = in_flight.pop_front().unwrap();
             accepted += feedback.accepted;
             throttled += feedback.throttled;
-            limits.adapt(feedback, epoch, now);
+            limits.adapt(feedback, Standing::New, epoch, now);
             limits.release();
         }
         while let Admission::Now { epoch, .. } = limits.admit(1, 64, now) {
@@ -184,6 +186,7 @@ fn after_a_pause_requests_resume_below_the_refused_rate() {
             retry_after: Some(3 * SECOND),
             ..THROTTLED
         },
+        Standing::New,
         0,
         start,
     );
@@ -192,4 +195,28 @@ fn after_a_pause_requests_resume_below_the_refused_rate() {
         Admission::At(start + 3 * SECOND)
     );
     assert!(limits.rate().is_some_and(|rate| rate < 100.0));
+}
+
+#[test]
+fn messages_that_are_throttled_at_every_try_neither_lower_the_rate_nor_pause_the_others() {
+    let now = Instant::now();
+    let pause = Feedback {
+        retry_after: Some(60 * SECOND),
+        ..THROTTLED
+    };
+    let mut limits = Limits::new(None, now);
+    limits.adapt(THROTTLED, Standing::New, 0, now);
+    assert!(limits.rate().is_some());
+    for _ in 0..5 {
+        limits.adapt(ACCEPTED, Standing::New, 1, now);
+        limits.adapt(THROTTLED, Standing::Repeated, 0, now);
+    }
+    limits.adapt(pause, Standing::New, 1, now);
+    assert_eq!((limits.rate(), limits.paused_until()), (None, now));
+
+    // A real limit shows when many first tries are throttled.
+    for _ in 0..16 {
+        limits.adapt(THROTTLED, Standing::New, 1, now);
+    }
+    assert!(limits.rate().is_some());
 }

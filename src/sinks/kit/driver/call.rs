@@ -5,23 +5,38 @@ use std::ops::Range;
 
 use parking_lot::Mutex;
 
+use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Quote};
 use crate::message::record::Record;
 
 /// The sink notes here what it learns about single messages. These results count even if the call runs into its deadline.
-#[derive(Debug)]
 pub(in crate::sinks) struct Call<'a> {
     positions: Range<usize>,
     messages: &'a [&'a Record],
     results: Mutex<Results>,
 }
 
-#[derive(Debug, Default)]
+/// The rest of a call that needs nothing of its batch any more. It ends with a call that has the
+/// results of single messages, and with the result of the others.
+pub(super) type Exchange = BoxFuture<'static, (Call<'static>, Result<(), Fault>)>;
+
+#[derive(Default)]
 pub(super) struct Results {
     /// The results of single messages, each with its position.
     pub(super) individual: Vec<(usize, Result<(), Fault>)>,
     pub(super) culprit: Option<usize>,
     pub(super) quotes: BTreeMap<usize, Quote>,
+    pub(super) has_met_lock: bool,
+    pub(super) exchange: Option<Exchange>,
+}
+
+impl std::fmt::Debug for Call<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Call")
+            .field("positions", &self.positions)
+            .finish_non_exhaustive()
+    }
 }
 
 #[cfg_attr(
@@ -64,6 +79,22 @@ impl<'a> Call<'a> {
     pub(in crate::sinks) fn aborted_by(&self, position: usize) {
         self.results.lock().culprit =
             Some(position).filter(|position| self.positions.contains(position));
+    }
+
+    /// Notes that the call has failed at a lock, and that the next call will not wait long for one.
+    /// jetsink then searches for the locked messages at once, and keeps its rate.
+    pub(in crate::sinks) fn met_lock(&self) {
+        self.results.lock().has_met_lock = true;
+    }
+
+    /// Makes the future of `exchange` the rest of this call, which must then return `Ok`. The future
+    /// reports to the call that it is given, which has no messages. The write can end before it.
+    pub(in crate::sinks) fn continue_with<Rest>(&self, exchange: impl FnOnce(Call<'static>) -> Rest)
+    where
+        Rest: Future<Output = (Call<'static>, Result<(), Fault>)> + Send + 'static,
+    {
+        let rest = exchange(Call::new(self.positions(), &[]));
+        self.results.lock().exchange = Some(Box::pin(rest));
     }
 
     /// Notes how the destination explains the failure of the call. Words about several messages are dropped, since they could quote

@@ -2,8 +2,12 @@
 //! does the rest: it forms requests, waits for the turn, keeps `delivery.strict`, paces the requests and gives each its deadline.
 
 mod call;
+mod exchange;
 mod request;
 mod sending;
+#[cfg(feature = "testing")]
+pub(super) mod simulated;
+mod summary;
 #[cfg(test)]
 mod tests;
 

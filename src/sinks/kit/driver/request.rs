@@ -47,7 +47,7 @@ pub(super) async fn encode<'a, W: Writer>(
                     request.messages.push(record);
                     request.indexes.push(index);
                 }
-                Err(refusal) => report.refuse(index, refusal),
+                Err(refusal) => report.refuse_unsent(index, refusal),
             }
             bytes += record.weight();
             if bytes >= BYTES_PER_YIELD {
@@ -100,7 +100,7 @@ fn partitions<'a>(
             Some(_) | None => match writer.partition(record) {
                 Ok(partition) => *numbers.entry(partition).or_insert(groups.len()),
                 Err(refusal) => {
-                    report.refuse(index, refusal);
+                    report.refuse_unsent(index, refusal);
                     continue;
                 }
             },

@@ -9,22 +9,29 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call::{Call, Results};
+use super::exchange::{continue_alone, early_response, timed_out};
 use super::request::Request;
+use super::summary::Summary;
 use super::{Grouping, Writer};
-use crate::delivery::{WriteBatch, WriteReport};
-use crate::disposition::backpressure::{Feedback, Pacing};
-use crate::disposition::{Fault, Quote};
+use crate::delivery::{Circumstances, Origin, WriteBatch, WriteReport};
+use crate::disposition::backpressure::{Hindrance, Pacing, Permit, Route};
+use crate::disposition::{Destination, Fault, Standing};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.
 const MOST_FAILURES: usize = 8;
 /// How often a long call is checked for progress.
 const PROGRESS_CHECK: Duration = Duration::from_secs(1);
+/// How long a write waits in all for destinations that have a lower rate than the sink.
+const WAIT_FOR_RATE: Duration = Duration::from_millis(250);
+/// After that time, a request still waits this long for its start.
+const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// One write after its turn has come.
 pub(super) struct Sending<'a, W> {
     writer: &'a W,
     batch: &'a WriteBatch,
     pacing: &'a Pacing,
+    began: Instant,
     /// No call begins after this time.
     slice_end: Option<Instant>,
     state: Mutex<State>,
@@ -37,25 +44,26 @@ struct State {
     halted_by: Option<Fault>,
 }
 
-/// What one call means for the rest of the write.
-#[derive(Default)]
-struct Summary {
-    stored: usize,
-    refused: usize,
-    throttled: usize,
-    retry_after: Option<Duration>,
-    /// The first fault after which a message is neither stored nor refused.
-    unsettled_by: Option<Fault>,
+/// How a call has ended for the write.
+enum CallEnd {
+    /// The results of single messages, and that of all others.
+    Response(Results, Result<(), Fault>, Permit),
+    /// The results that came before the deadline.
+    Timeout(Results),
+    /// The request is still in flight, and the report says so.
+    Left,
 }
 
 impl<'a, W: Writer> Sending<'a, W> {
     pub(super) fn new(writer: &'a W, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
+        let began = Instant::now();
         Self {
             writer,
             batch,
             pacing,
-            slice_end: pacing.slice.map(|slice| Instant::now() + slice),
+            began,
+            slice_end: pacing.slice.map(|slice| began + slice),
             state: Mutex::new(State {
                 report,
                 failures_in_a_row: 0,
@@ -88,10 +96,10 @@ impl<'a, W: Writer> Sending<'a, W> {
             if positions.is_empty() {
                 continue;
             }
+            let indexes = request.indexes.get(positions.clone()).unwrap_or_default();
             if let Some(fault) = known_fault {
-                let summary =
-                    self.record(&request.indexes, positions, Results::default(), Err(fault));
-                self.halt_if_needed(summary);
+                let summary = self.record(indexes, positions, Results::default(), Err(fault));
+                self.halt_if_needed(summary, Destination::default());
                 continue;
             }
             // With `strict` a message must not be in flight before the previous one is stored.
@@ -100,12 +108,19 @@ impl<'a, W: Writer> Sending<'a, W> {
             } else {
                 1
             };
-            let acquired = self
-                .before_slice_ends(self.pacing.pacer.acquire(wanted, self.writer.concurrency()))
-                .await;
-            let Some(permit) = acquired else {
-                self.defer(&request.indexes, positions);
-                continue;
+            let route = self.route(indexes);
+            let pacer = &self.pacing.pacer;
+            let acquired = pacer.acquire(route, wanted, self.writer.concurrency());
+            let permit = match self.before_slice_ends(acquired).await {
+                Some(Ok(permit)) => permit,
+                Some(Err(hindrance)) => {
+                    self.hold_back(indexes, hindrance);
+                    continue;
+                }
+                None => {
+                    self.defer(indexes);
+                    continue;
+                }
             };
             let end = if is_pipeline {
                 positions.start + permit.requests()
@@ -114,26 +129,57 @@ impl<'a, W: Writer> Sending<'a, W> {
             };
             pending.push((end..positions.end, None));
             let positions = positions.start..end;
+            let indexes = request.indexes.get(positions.clone()).unwrap_or_default();
             let call = Call::new(positions.clone(), &request.messages);
-            let result = self.store(&mut request.encoded, &call).await;
-            match (call.into_results(), result) {
-                (
+            match self.call(&mut request.encoded, call, indexes, permit).await {
+                CallEnd::Response(
                     Results {
                         culprit: Some(culprit),
                         ..
                     },
                     Err(fault),
+                    _,
                 ) if positions.len() > 1 => {
                     pending.push((culprit + 1..positions.end, None));
                     pending.push((culprit..culprit + 1, Some(fault)));
                     pending.push((positions.start..culprit, None));
                 }
-                (results, result) => {
-                    let summary = self.record(&request.indexes, positions, results, result);
-                    permit.finish(self.feedback(&summary));
-                    self.halt_if_needed(summary);
+                CallEnd::Response(results, result, permit) => {
+                    let summary = self.record(indexes, positions, results, result);
+                    permit.finish(if is_pipeline {
+                        summary.feedback_of_pipeline()
+                    } else {
+                        summary.feedback_of_request(indexes.len() > 1)
+                    });
+                    self.halt_if_needed(summary, route.destination);
                 }
+                CallEnd::Timeout(results) => {
+                    let fault = timed_out(self.pacing.request_timeout);
+                    let summary = self.record(indexes, positions, results, Err(fault));
+                    self.halt_if_needed(summary, route.destination);
+                }
+                CallEnd::Left => {}
             }
+        }
+    }
+
+    /// Which limits apply to a call for the records with these indexes.
+    fn route(&self, indexes: &[usize]) -> Route {
+        let isolation = &self.pacing.isolation;
+        let grouping = self.writer.grouping();
+        let destination = indexes
+            .first()
+            .filter(|_| self.has_limits_per_destination())
+            .map(|index| self.state.lock().report.destination(*index));
+        let standings = indexes
+            .iter()
+            .map_while(|index| isolation.standings.get(*index));
+        let latest_start = || (self.began + WAIT_FOR_RATE).max(Instant::now() + SHORT_WAIT);
+        Route {
+            destination: destination.unwrap_or_default(),
+            standing: standings.min().copied().unwrap_or(Standing::New),
+            shares_slots: grouping == Grouping::Message,
+            latest_start: isolation.may_hold_back.then(latest_start),
         }
     }
 
@@ -150,29 +196,65 @@ impl<'a, W: Writer> Sending<'a, W> {
         ready.filter(|_| !is_halted())
     }
 
-    /// Calls the sink. The deadline begins again whenever a message gets its result.
-    async fn store(&self, request: &mut W::Request, call: &Call<'_>) -> Result<(), Fault> {
+    /// Makes one call, and waits for its response as long as the write must.
+    async fn call(
+        &self,
+        request: &mut W::Request,
+        call: Call<'_>,
+        indexes: &[usize],
+        permit: Permit,
+    ) -> CallEnd {
+        let began = Instant::now();
+        let limit = self.pacing.request_timeout;
+        let Some(result) = self.store(request, &call).await else {
+            return CallEnd::Timeout(call.into_results());
+        };
+        let mut results = call.into_results();
+        let Some(mut exchange) = results.exchange.take() else {
+            return CallEnd::Response(results, result, permit);
+        };
+        let may_leave = self.pacing.isolation.may_leave_requests && !self.batch.keeps_order();
+        let response = match indexes {
+            [index] if may_leave => {
+                let Some(response) = early_response(&mut exchange).await else {
+                    let task = continue_alone(exchange, permit, began, limit);
+                    self.state.lock().report.leave_in_flight(*index, task);
+                    return CallEnd::Left;
+                };
+                Some(response)
+            }
+            _ => timeout_at(began + limit, exchange).await.ok(),
+        };
+        match response {
+            Some((call, result)) => CallEnd::Response(call.into_results(), result, permit),
+            None => CallEnd::Timeout(results),
+        }
+    }
+
+    /// Calls the sink. The deadline begins again whenever a message gets its result. `None`: the
+    /// deadline has passed.
+    async fn store(&self, request: &mut W::Request, call: &Call<'_>) -> Option<Result<(), Fault>> {
         let limit = self.pacing.request_timeout;
         let mut stored = pin!(self.writer.store(request, call));
-        let (mut reported, mut deadline) = (0, Instant::now() + limit);
+        let mut reported = 0;
+        let mut deadline = Instant::now() + limit;
         loop {
             let wait = deadline.duration_since(Instant::now()).min(PROGRESS_CHECK);
             if let Ok(result) = timeout(wait, &mut stored).await {
-                return result;
+                return Some(result);
             }
             if call.reported() > reported {
                 reported = call.reported();
                 deadline = Instant::now() + limit;
                 self.pacing.pacer.note_progress();
             } else if Instant::now() >= deadline {
-                return Err(Fault::transient(format!(
-                    "the write did not end within {limit:?}; its outcome is unknown"
-                )));
+                return None;
             }
         }
     }
 
-    /// Puts the results of a call into the report. `shared` is the result of the messages that have none of their own.
+    /// Puts the results of a call into the report. `indexes` are those of its positions in the
+    /// batch. `shared` is the result of the messages that have none of their own.
     fn record(
         &self,
         indexes: &[usize],
@@ -185,57 +267,54 @@ impl<'a, W: Writer> Sending<'a, W> {
             Err(Fault::Refused(refusal)) if !is_alone => Err(Fault::RefusedSomewhere(refusal)),
             shared => shared,
         };
+        let origin = if results.has_met_lock {
+            Origin::Lock
+        } else {
+            Origin::Response
+        };
+        let failing = self.pacing.isolation.failing.as_deref();
         let mut individual = results.individual;
         individual.sort_by_key(|(position, _)| *position);
         individual.dedup_by_key(|(position, _)| *position);
         let mut individual = individual.into_iter().peekable();
         let mut summary = Summary::default();
         let report = &mut self.state.lock().report;
-        for (position, index) in positions
-            .clone()
-            .zip(indexes.get(positions).unwrap_or_default())
-        {
+        for (position, index) in positions.zip(indexes) {
             let (result, is_individual) =
                 match individual.next_if(|(reported, _)| *reported == position) {
                     Some((_, result)) => (result, true),
                     None => (shared.clone(), is_alone),
                 };
-            summary.add(&result);
-            note(
-                report,
-                *index,
-                result,
+            // A call of its own has the limits of its destination, which must learn of every pause.
+            let is_known_to_fail = !self.has_limits_per_destination()
+                && failing.is_some_and(|failing| failing.contains(&report.destination(*index)));
+            summary.add(&result, origin != Origin::Lock && !is_known_to_fail);
+            let Err(fault) = result else {
+                report.commit(*index);
+                continue;
+            };
+            let quote = results.quotes.get(&position).filter(|_| is_individual);
+            let circumstances = Circumstances {
                 is_individual,
-                results.quotes.get(&position),
-            );
+                quote: quote.cloned(),
+                origin,
+            };
+            report.fail_in(*index, fault, circumstances);
         }
         summary
     }
 
-    fn feedback(&self, summary: &Summary) -> Feedback {
-        let responded = summary.stored + summary.refused;
-        let throttled = if self.pacing.adapts {
-            summary.throttled
-        } else {
-            0
-        };
-        let retry_after = summary.retry_after.filter(|_| self.pacing.adapts);
-        if self.writer.grouping() == Grouping::Pipeline {
-            return Feedback {
-                accepted: responded,
-                throttled,
-                retry_after,
-            };
-        }
-        Feedback {
-            accepted: responded.min(1),
-            throttled: throttled.min(1),
-            retry_after,
-        }
+    fn has_limits_per_destination(&self) -> bool {
+        self.pacing.isolation.may_hold_back
+            && matches!(
+                self.writer.grouping(),
+                Grouping::Message | Grouping::Partition
+            )
     }
 
     /// Ends the write if the sink seems to be down, and at the first failure with `delivery.strict`.
-    fn halt_if_needed(&self, summary: Summary) {
+    /// `destination` is that of the call, if it has one of its own.
+    fn halt_if_needed(&self, summary: Summary, destination: Destination) {
         let mut state = self.state.lock();
         if summary.stored > 0 {
             state.failures_in_a_row = 0;
@@ -243,57 +322,39 @@ impl<'a, W: Writer> Sending<'a, W> {
         let Some(fault) = summary.unsettled_by else {
             return;
         };
-        if summary.stored == 0
-            && !matches!(fault, Fault::PlaceDown { .. } | Fault::RefusedSomewhere(_))
-        {
+        let failing = self.pacing.isolation.failing.as_deref();
+        let is_expected = matches!(fault, Fault::PlaceDown { .. } | Fault::RefusedSomewhere(_))
+            || failing.is_some_and(|failing| failing.contains(&destination));
+        if summary.stored == 0 && !is_expected {
             state.failures_in_a_row += 1;
         }
         let is_down =
-            matches!(fault, Fault::SinkDown { .. }) || state.failures_in_a_row >= MOST_FAILURES;
-        if is_down || self.batch.stops_at_first_failure() {
+            matches!(fault, Fault::SinkDown { .. }) && destination == Destination::default();
+        if is_down
+            || state.failures_in_a_row >= MOST_FAILURES
+            || self.batch.stops_at_first_failure()
+        {
             state.halted_by.get_or_insert(fault);
         }
     }
 
-    /// Reports messages that were not sent.
-    fn defer(&self, indexes: &[usize], positions: Range<usize>) {
+    /// Reports messages that were not sent, and that the next write can send.
+    fn defer(&self, indexes: &[usize]) {
         let mut state = self.state.lock();
         // A caller that cannot continue the write needs to know why it ended.
         let cause = state.halted_by.clone().filter(|_| self.slice_end.is_none());
-        for index in indexes.get(positions).unwrap_or_default() {
+        for index in indexes {
             state
                 .report
                 .fail(*index, cause.clone().unwrap_or(Fault::Deferred));
         }
     }
-}
 
-impl Summary {
-    fn add(&mut self, result: &Result<(), Fault>) {
-        match result {
-            Ok(()) => self.stored += 1,
-            Err(Fault::Refused(_)) => self.refused += 1,
-            Err(fault) => {
-                self.throttled += usize::from(fault.is_throttling());
-                self.retry_after = self.retry_after.max(fault.retry_after());
-                if self.unsettled_by.is_none() {
-                    self.unsettled_by = Some(fault.clone());
-                }
-            }
+    /// Reports messages that were not sent, and that must wait.
+    fn hold_back(&self, indexes: &[usize], hindrance: Hindrance) {
+        let report = &mut self.state.lock().report;
+        for index in indexes {
+            report.fail_in(*index, Fault::Deferred, Origin::HeldBack(hindrance).into());
         }
-    }
-}
-
-fn note(
-    report: &mut WriteReport,
-    index: usize,
-    result: Result<(), Fault>,
-    is_individual: bool,
-    quote: Option<&Quote>,
-) {
-    match result {
-        Ok(()) => report.commit(index),
-        Err(fault) if is_individual => report.fail_individually(index, fault, quote.cloned()),
-        Err(fault) => report.fail(index, fault),
     }
 }

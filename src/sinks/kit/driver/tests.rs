@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{self, BatchOrder, Guarantee, Sink, WriteOutcome};
-use crate::disposition::backpressure::{Pacer, Pacing};
+use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::testing::conformance::{admit, messages};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +42,7 @@ impl Model {
             Arc::clone(&pacing),
         )
         .await
+        .0
     }
 }
 
@@ -113,7 +114,12 @@ impl Sink for Model {
 }
 
 fn sliced(ceiling: Option<f64>, slice: Duration) -> Pacing {
-    Pacing::new(Arc::new(Pacer::new(ceiling)), TIMEOUT, Some(slice), true)
+    Pacing::new(
+        Arc::new(Pacer::new(ceiling)),
+        TIMEOUT,
+        Some(slice),
+        Isolation::default(),
+    )
 }
 
 fn second_is_refused_and_fourth_fails(sequence: u64) -> Option<Fault> {

@@ -1,0 +1,494 @@
+//! Keeps the requests that fail or hang to a small share of the sink's slots and rate
+//! (docs/internals/guarantees.md#back-pressure). Pure: the caller passes the time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::limits::{Admission, Feedback, Limits};
+use crate::disposition::{Destination, Standing};
+
+/// Retries get one in this many slots, and persistent failures the same share of a limited rate.
+const RETRY_SHARE: u8 = 4;
+/// A destination that does not respond gets one in this many slots.
+const UNRESPONSIVE_SHARE: usize = 8;
+/// A destination takes at most this many times the slots that are still free. So some slots always
+/// remain for the other destinations, even if it stops responding.
+const SLOTS_PER_FREE_SLOT: usize = 3;
+/// A destination is unresponsive after this time without a response, or after
+/// [`LATENCIES_TO_STALL`] times its latency if that is longer.
+const STALL: Duration = Duration::from_secs(1);
+const LATENCIES_TO_STALL: u32 = 4;
+/// How often an unresponsive destination gets a request beyond its share, since those in flight
+/// can hang on after it has recovered.
+const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest time for which a request is held back because of a rate, which can rise meanwhile.
+const LONGEST_HOLD: Duration = Duration::from_secs(5);
+/// Throttling is widespread if this many destinations have begun it within [`SPREAD_TIME`].
+const SPREAD_DESTINATIONS: usize = 3;
+const SPREAD_TIME: Duration = Duration::from_secs(5);
+/// A destination counts as throttling for this time after it last did.
+const MEMORY: Duration = Duration::from_secs(30);
+/// The most destinations in the table, besides those with a request in flight.
+const MOST_DESTINATIONS: usize = 4096;
+
+/// Where a call goes, and what its messages have done before.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    /// The default if only the limits of the whole sink apply.
+    pub(crate) destination: Destination,
+    pub(crate) standing: Standing,
+    /// The call is one of many small requests, so it competes with others for slots.
+    pub(crate) shares_slots: bool,
+    /// A call that cannot begin by this time because of its share is held back, so that its batch
+    /// goes on. `None`: it is never held back.
+    pub(crate) latest_start: Option<Instant>,
+}
+
+/// Why a call is held back. Its messages have not failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hindrance {
+    /// Its share of the rate or of the slots is used up for about this time.
+    Share(Duration),
+    /// Its destination has asked for a pause, of which this time is left.
+    Paused(Duration),
+    /// Its destination has not responded to this many requests.
+    Unresponsive(usize),
+}
+
+/// Whether a call may take a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Slot {
+    Allowed,
+    /// Not before another call has ended.
+    WhenFree,
+    Denied(Hindrance),
+}
+
+/// A call in flight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ticket {
+    pub(super) requests: usize,
+    route: Route,
+    began: Instant,
+    epoch_of_sink: u64,
+    epoch_of_destination: u64,
+}
+
+/// The limits of a sink, and the shares of its destinations and retries in them.
+#[derive(Debug)]
+pub(super) struct Shares {
+    pub(super) sink: Limits,
+    destinations: BTreeMap<Destination, Entry>,
+    retries_in_flight: usize,
+    persistent: Schedule,
+    /// When destinations last began to throttle.
+    spread: VecDeque<Instant>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    limits: Limits,
+    schedule: Schedule,
+    last_request: Instant,
+    last_throttled: Option<Instant>,
+    /// The last response, or the first request after it.
+    silent_since: Instant,
+    /// The requests that have begun since the last response.
+    unanswered: usize,
+    latency: Duration,
+}
+
+/// Hands out the start times of requests at a rate.
+#[derive(Debug)]
+struct Schedule {
+    next_start: Instant,
+    /// When the request that was last held back will come again.
+    last_return: Instant,
+}
+
+impl Hindrance {
+    /// When to send the call's messages again.
+    pub(crate) const fn delay(self) -> Duration {
+        match self {
+            Self::Share(delay) | Self::Paused(delay) => delay,
+            Self::Unresponsive(_) => STALL,
+        }
+    }
+}
+
+impl Shares {
+    /// `ceiling`: the most requests per second.
+    pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
+        Self {
+            sink: Limits::new(ceiling, now),
+            destinations: BTreeMap::new(),
+            retries_in_flight: 0,
+            persistent: Schedule::new(now),
+            spread: VecDeque::new(),
+        }
+    }
+
+    /// Reserves a start time within the call's shares of the rate.
+    pub(super) fn reserve(&mut self, route: Route, now: Instant) -> Result<Instant, Hindrance> {
+        let Some(latest) = route.latest_start else {
+            return Ok(now);
+        };
+        let mut start = now;
+        if let Some(entry) = self.destinations.get_mut(&route.destination) {
+            entry.limits.forget_unused_limits(now);
+            entry.check_pause(now)?;
+            if let Some(rate) = entry.limits.rate() {
+                start = entry.schedule.reserve(rate, latest, now)?;
+            }
+        }
+        if route.standing == Standing::Persistent
+            && let Some(rate) = self.sink.rate()
+        {
+            let share = rate / f64::from(RETRY_SHARE);
+            start = start.max(self.persistent.reserve(share, latest, now)?);
+        }
+        Ok(start)
+    }
+
+    /// Whether the call's shares allow it another of the sink's `concurrency` slots.
+    pub(super) fn slot(&self, route: Route, concurrency: usize, now: Instant) -> Slot {
+        if route.latest_start.is_none() {
+            return Slot::Allowed;
+        }
+        let entry = self.destinations.get(&route.destination);
+        if let Some(Err(pause)) = entry.map(|entry| entry.check_pause(now)) {
+            return Slot::Denied(pause);
+        }
+        if !route.shares_slots {
+            return Slot::Allowed;
+        }
+        let free = concurrency.saturating_sub(self.sink.in_flight());
+        let slot = entry.map_or(Slot::Allowed, |entry| entry.slot(concurrency, free, now));
+        let for_retries = (concurrency / usize::from(RETRY_SHARE)).max(1);
+        if slot == Slot::Allowed
+            && route.standing != Standing::New
+            && self.retries_in_flight >= for_retries
+        {
+            return Slot::WhenFree;
+        }
+        slot
+    }
+
+    /// Begins a call of at most `wanted` requests, if the limits of the whole sink allow it.
+    /// Otherwise returns the time of its start, or `None` if another call must end first.
+    pub(super) fn begin(
+        &mut self,
+        route: Route,
+        wanted: usize,
+        concurrency: usize,
+        now: Instant,
+    ) -> Result<Ticket, Option<Instant>> {
+        let (requests, epoch_of_sink) = match self.sink.admit(wanted, concurrency, now) {
+            Admission::Now { requests, epoch } => (requests, epoch),
+            Admission::At(time) => return Err(Some(time)),
+            Admission::WhenFree => return Err(None),
+        };
+        self.retries_in_flight += usize::from(route.standing != Standing::New);
+        let mut epoch_of_destination = 0;
+        if route.destination != Destination::default() {
+            self.make_room(now);
+            let entry = self.destinations.entry(route.destination);
+            epoch_of_destination = entry.or_insert_with(|| Entry::new(now)).begin(now);
+        }
+        Ok(Ticket {
+            requests,
+            route,
+            began: now,
+            epoch_of_sink,
+            epoch_of_destination,
+        })
+    }
+
+    /// Adapts the limits to the responses of a call.
+    pub(super) fn adapt(&mut self, ticket: &Ticket, mut feedback: Feedback, now: Instant) {
+        let mut standing = ticket.route.standing;
+        if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
+            let is_news = feedback.throttled > 0 && !entry.is_throttling(now);
+            entry.adapt(ticket, feedback, now);
+            if standing == Standing::Repeated {
+                self.sink.note_retry(feedback, now);
+                standing = Standing::New;
+            }
+            if !is_news || !self.note_spread(now) {
+                feedback.throttled = 0;
+            }
+            let pauses_all = feedback.throttled > 0 && self.sink.is_far_above();
+            feedback.retry_after = feedback.retry_after.filter(|_| pauses_all);
+        }
+        self.sink
+            .adapt(feedback, standing, ticket.epoch_of_sink, now);
+    }
+
+    /// A call has ended, with or without a response.
+    pub(super) fn release(&mut self, ticket: &Ticket) {
+        self.sink.release();
+        self.retries_in_flight -= usize::from(ticket.route.standing != Standing::New);
+        if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
+            entry.limits.release();
+        }
+    }
+
+    /// Whether most destinations throttle, so that none of them is at fault.
+    pub(super) fn most_destinations_throttle(&self, now: Instant) -> bool {
+        let entries = self.destinations.values();
+        let throttling = entries.filter(|entry| entry.is_throttling(now)).count();
+        throttling >= 2 && 2 * throttling > self.destinations.len()
+    }
+
+    /// Notes a destination that has begun to throttle. Returns whether throttling is widespread.
+    fn note_spread(&mut self, now: Instant) -> bool {
+        self.spread
+            .retain(|began| now.duration_since(*began) < SPREAD_TIME);
+        if self.spread.len() == SPREAD_DESTINATIONS {
+            self.spread.pop_front();
+        }
+        self.spread.push_back(now);
+        self.spread.len() == SPREAD_DESTINATIONS
+    }
+
+    /// A forgotten destination only learns its limits again.
+    fn make_room(&mut self, now: Instant) {
+        let most = MOST_DESTINATIONS + self.sink.in_flight();
+        if self.destinations.len() < most {
+            return;
+        }
+        let is_in_flight = |entry: &Entry| entry.limits.in_flight() > 0;
+        self.destinations
+            .retain(|_, entry| is_in_flight(entry) || entry.is_throttling(now));
+        if self.destinations.len() > most / 2 {
+            self.destinations.retain(|_, entry| is_in_flight(entry));
+        }
+    }
+}
+
+impl Entry {
+    fn new(now: Instant) -> Self {
+        Self {
+            limits: Limits::new(None, now),
+            schedule: Schedule::new(now),
+            last_request: now,
+            last_throttled: None,
+            silent_since: now,
+            unanswered: 0,
+            latency: Duration::ZERO,
+        }
+    }
+
+    fn check_pause(&self, now: Instant) -> Result<(), Hindrance> {
+        let rest = self.limits.paused_until().duration_since(now);
+        if rest.is_zero() {
+            Ok(())
+        } else {
+            Err(Hindrance::Paused(rest))
+        }
+    }
+
+    fn is_throttling(&self, now: Instant) -> bool {
+        let is_recent = |throttled: Instant| now.duration_since(throttled) < MEMORY;
+        self.last_throttled.is_some_and(is_recent) || self.limits.paused_until() > now
+    }
+
+    /// `free`: how many of the sink's slots are free.
+    fn slot(&self, concurrency: usize, free: usize, now: Instant) -> Slot {
+        let in_flight = self.limits.in_flight();
+        let few = (concurrency / UNRESPONSIVE_SHARE).max(1);
+        let adapted = self.limits.concurrency();
+        if in_flight < few.min(adapted) {
+            return Slot::Allowed;
+        }
+        let has_share = in_flight < free.saturating_mul(SLOTS_PER_FREE_SLOT).min(adapted);
+        let stall = STALL.max(self.latency.saturating_mul(LATENCIES_TO_STALL));
+        let is_silent = now.duration_since(self.silent_since) >= stall;
+        if is_silent && (self.unanswered >= few || !has_share) {
+            let is_trial_due = now.duration_since(self.last_request) >= TRIAL_INTERVAL;
+            return if is_trial_due && free > few {
+                Slot::Allowed
+            } else {
+                Slot::Denied(Hindrance::Unresponsive(in_flight))
+            };
+        }
+        if has_share {
+            Slot::Allowed
+        } else {
+            Slot::WhenFree
+        }
+    }
+
+    fn begin(&mut self, now: Instant) -> u64 {
+        if self.unanswered == 0 {
+            self.silent_since = now;
+        }
+        self.unanswered = self.unanswered.saturating_add(1);
+        self.last_request = now;
+        self.limits.begin(1, now)
+    }
+
+    fn adapt(&mut self, ticket: &Ticket, feedback: Feedback, now: Instant) {
+        self.silent_since = now;
+        self.unanswered = 0;
+        self.latency = now.duration_since(ticket.began);
+        if feedback.throttled > 0 {
+            self.last_throttled = Some(now);
+        }
+        // The sink's other destinations can be why the message counts as persistent. This
+        // destination's own pause applies all the same, unless it accepts other messages.
+        let standing = ticket.route.standing.min(Standing::Repeated);
+        self.limits
+            .adapt(feedback, standing, ticket.epoch_of_destination, now);
+    }
+}
+
+impl Schedule {
+    const fn new(now: Instant) -> Self {
+        Self {
+            next_start: now,
+            last_return: now,
+        }
+    }
+
+    /// The start of the next request at `rate` per second, unless that is after `latest`.
+    fn reserve(&mut self, rate: f64, latest: Instant, now: Instant) -> Result<Instant, Hindrance> {
+        let interval = Duration::from_secs_f64(1.0 / rate);
+        let start = self.next_start.max(now);
+        if start <= latest.max(now) {
+            self.next_start = start + interval;
+            return Ok(start);
+        }
+        // The requests return one by one, and a little too fast, so that a rising rate is used.
+        self.last_return = (self.last_return + interval / 2).max(start);
+        self.last_return = self.last_return.min(now + LONGEST_HOLD);
+        Err(Hindrance::Share(self.last_return.duration_since(now)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONCURRENCY: usize = 64;
+    const ACCEPTED: Feedback = Feedback {
+        accepted: 1,
+        throttled: 0,
+        retry_after: None,
+        is_batch: false,
+    };
+    const PAUSE: Feedback = Feedback {
+        accepted: 0,
+        throttled: 1,
+        retry_after: Some(Duration::from_secs(60)),
+        is_batch: false,
+    };
+
+    fn route(name: &str, standing: Standing, now: Instant) -> Route {
+        Route {
+            destination: Destination::named(name),
+            standing,
+            shares_slots: true,
+            latest_start: Some(now),
+        }
+    }
+
+    /// Begins as many calls as the route's share allows.
+    fn fill(shares: &mut Shares, route: Route, now: Instant) -> Vec<Ticket> {
+        let begin = || {
+            (shares.slot(route, CONCURRENCY, now) == Slot::Allowed)
+                .then(|| shares.begin(route, 1, CONCURRENCY, now).ok())
+                .flatten()
+        };
+        std::iter::from_fn(begin).collect()
+    }
+
+    fn respond(shares: &mut Shares, name: &str, feedback: Feedback, now: Instant) {
+        let route = route(name, Standing::New, now);
+        let ticket = shares.begin(route, 1, CONCURRENCY, now).unwrap();
+        shares.adapt(&ticket, feedback, now);
+        shares.release(&ticket);
+    }
+
+    #[test]
+    fn a_destination_that_hangs_leaves_slots_to_the_others_and_then_gets_few() {
+        let start = Instant::now();
+        let mut shares = Shares::new(None, start);
+        let hanging = route("a", Standing::New, start);
+        let tickets = fill(&mut shares, hanging, start);
+        assert_eq!(tickets.len(), 48);
+        let later = start + STALL;
+        assert_eq!(
+            shares.slot(hanging, CONCURRENCY, later),
+            Slot::Denied(Hindrance::Unresponsive(48))
+        );
+        let healthy = route("b", Standing::New, start);
+        assert_eq!(shares.slot(healthy, CONCURRENCY, later), Slot::Allowed);
+
+        // The requests run into their timeout.
+        tickets.iter().for_each(|ticket| shares.release(ticket));
+        assert_eq!(fill(&mut shares, hanging, later).len(), 8);
+        assert_eq!(fill(&mut shares, hanging, later + TRIAL_INTERVAL).len(), 1);
+    }
+
+    #[test]
+    fn retries_get_a_quarter_of_the_slots_and_of_a_limited_rate() {
+        let now = Instant::now();
+        let retry = Route {
+            destination: Destination::default(),
+            latest_start: Some(now + Duration::from_millis(999)),
+            ..route("", Standing::Persistent, now)
+        };
+        assert_eq!(fill(&mut Shares::new(None, now), retry, now).len(), 16);
+        let mut limited = Shares::new(Some(100.0), now);
+        let starts = std::iter::from_fn(|| limited.reserve(retry, now).ok());
+        assert_eq!(starts.count(), 25);
+    }
+
+    #[test]
+    fn one_destination_pauses_only_itself() {
+        let now = Instant::now();
+        let mut shares = Shares::new(None, now);
+        for _ in 0..100 {
+            respond(&mut shares, "a", PAUSE, now);
+        }
+        assert_eq!(
+            shares.reserve(route("a", Standing::New, now), now),
+            Err(Hindrance::Paused(Duration::from_secs(60)))
+        );
+        assert_eq!(shares.reserve(route("b", Standing::New, now), now), Ok(now));
+        assert_eq!(
+            (shares.sink.rate(), shares.sink.paused_until()),
+            (None, now)
+        );
+    }
+
+    #[test]
+    fn widespread_throttling_slows_the_whole_sink() {
+        let mut now = Instant::now();
+        let mut shares = Shares::new(None, now);
+        for number in 0..100 {
+            respond(&mut shares, &number.to_string(), ACCEPTED, now);
+        }
+        let mut throttled = 0;
+        while shares.sink.paused_until() <= now {
+            now += Duration::from_millis(100);
+            respond(&mut shares, &throttled.to_string(), PAUSE, now);
+            throttled += 1;
+            assert_eq!(shares.sink.rate().is_some(), throttled >= 3);
+        }
+        assert!((10..20).contains(&throttled), "{throttled}");
+    }
+
+    #[test]
+    fn the_table_is_bounded() {
+        let now = Instant::now();
+        let mut shares = Shares::new(None, now);
+        for number in 0..3 * MOST_DESTINATIONS {
+            respond(&mut shares, &number.to_string(), ACCEPTED, now);
+        }
+        assert!(shares.destinations.len() <= MOST_DESTINATIONS + 1);
+    }
+}

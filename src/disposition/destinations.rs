@@ -1,0 +1,387 @@
+//! The destinations that store nothing while others do (docs/internals/guarantees.md#giving-up).
+//!
+//! The evidence against a destination is that against a message (adr/0027), with the rest of the
+//! sink as its witness. One stored message clears it. Pure: the caller passes the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::evidence::{Case, Evidence, FirstTries};
+use super::fault::Destination;
+use super::next_step::{EVIDENCE_STEP, Rules};
+
+/// After this many counted failures in a row, the messages of a destination wait for its trials.
+const FAILURES_TO_SUSPEND: u32 = 3;
+/// The most destinations in the table. Forgetting a destination only delays its verdict.
+const MOST_DESTINATIONS: usize = 10_000;
+
+/// What the failures at a destination have shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DestinationState {
+    /// Too little, or the sink has a single destination.
+    Unsuspected,
+    /// It stores nothing while others do.
+    Failing,
+    /// Chance cannot explain that, and the limit for waiting has ended.
+    PastLimit,
+}
+
+/// How a destination has failed to store a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Symptom {
+    /// An unclear error.
+    Unclear,
+    /// "Down" or "slow down".
+    Busy,
+    /// This many requests are still without a response. Each of them counts once.
+    Unresponsive(usize),
+}
+
+/// The destinations whose last try has failed.
+#[derive(Debug)]
+pub(crate) struct Destinations {
+    entries: BTreeMap<Destination, Entry>,
+    /// Those in the state [`DestinationState::Failing`] or beyond. Writes take a copy.
+    failing: Arc<BTreeSet<Destination>>,
+    /// No wait counts before this time.
+    clock_start: Instant,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The first failure since the destination last stored a message.
+    since: Instant,
+    /// The first of the unclear failures since the last "down" or "slow down".
+    unclear_since: Option<Instant>,
+    last_failure: Instant,
+    case: Case,
+    /// How many requests without a response have been counted.
+    unanswered: usize,
+    /// The last failure that confirmed [`DestinationState::PastLimit`].
+    given_up_at: Option<Instant>,
+    trials: u32,
+    /// When the next trial is due if it can add evidence.
+    early_trial: Instant,
+    /// When it is due otherwise.
+    next_trial: Instant,
+}
+
+impl Destinations {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            failing: Arc::default(),
+            clock_start: now,
+        }
+    }
+
+    /// The start of the process, or the end of the last total outage.
+    pub(crate) const fn clock_start(&self) -> Instant {
+        self.clock_start
+    }
+
+    /// A total outage has ended, so every wait begins anew.
+    pub(crate) const fn restart_clock(&mut self, now: Instant) {
+        self.clock_start = now;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(crate) const fn failing(&self) -> &Arc<BTreeSet<Destination>> {
+        &self.failing
+    }
+
+    pub(crate) fn is_failing(&self, destination: Destination) -> bool {
+        self.failing.contains(&destination)
+    }
+
+    /// The state for a failure that is no evidence itself, such as that of a whole batch.
+    pub(crate) fn state(&self, destination: Destination) -> DestinationState {
+        if self.is_failing(destination) {
+            DestinationState::Failing
+        } else {
+            DestinationState::Unsuspected
+        }
+    }
+
+    /// Clears a destination that has stored a message.
+    pub(crate) fn forget(&mut self, destination: Destination) {
+        if self.entries.remove(&destination).is_some() && self.is_failing(destination) {
+            Arc::make_mut(&mut self.failing).remove(&destination);
+        }
+    }
+
+    /// Notes the first tries of a write. A destination is compared with the others, so its own
+    /// failures do not make chance a better explanation of them.
+    pub(crate) fn observe(&mut self, tries: &FirstTries) {
+        for (destination, weight) in tries.failures() {
+            if let Some(entry) = self.entries.get_mut(&destination) {
+                entry.case.leave_out(weight);
+            }
+        }
+    }
+
+    /// Notes the failure of a single message. `first_tries` are those of the whole sink.
+    pub(crate) fn note_failure(
+        &mut self,
+        destination: Destination,
+        symptom: Symptom,
+        first_tries: &mut Evidence,
+        rules: &Rules,
+        now: Instant,
+    ) -> DestinationState {
+        if destination == Destination::default() {
+            return DestinationState::Unsuspected;
+        }
+        self.make_room(destination, rules, now);
+        let entry = self
+            .entries
+            .entry(destination)
+            .or_insert_with(|| Entry::new(now));
+        let is_counted = entry.note_failure(symptom, first_tries, now);
+        if entry.case.counted() < FAILURES_TO_SUSPEND {
+            return DestinationState::Unsuspected;
+        }
+        if !self.failing.contains(&destination) {
+            Arc::make_mut(&mut self.failing).insert(destination);
+        }
+        let deadline = entry.deadline(rules, self.clock_start);
+        if is_counted && entry.case.is_conclusive() && deadline.is_some_and(|end| end <= now) {
+            entry.given_up_at = Some(now);
+            return DestinationState::PastLimit;
+        }
+        DestinationState::Failing
+    }
+
+    /// Forgets the destination if its failures are long past, and others if the table is full.
+    fn make_room(&mut self, destination: Destination, rules: &Rules, now: Instant) {
+        // While a message waits, trials keep the entry current.
+        let memory = rules.limits.unclear.unwrap_or_default();
+        let memory = memory.max(rules.longest_delay.saturating_mul(2));
+        let is_stale = |entry: &Entry| now.duration_since(entry.last_failure) > memory;
+        if self.entries.get(&destination).is_some_and(is_stale) {
+            self.forget(destination);
+        }
+        if self.entries.len() < MOST_DESTINATIONS {
+            return;
+        }
+        let mut by_age: Vec<_> = self
+            .entries
+            .iter()
+            .map(|(destination, entry)| (entry.last_failure, *destination))
+            .collect();
+        by_age.sort_unstable();
+        for (_, destination) in by_age.into_iter().take(MOST_DESTINATIONS / 2) {
+            self.forget(destination);
+        }
+    }
+
+    /// When the wait for a failing destination ends. `None`: it has no limit.
+    pub(crate) fn deadline(&self, destination: Destination, rules: &Rules) -> Option<Instant> {
+        self.entries
+            .get(&destination)?
+            .deadline(rules, self.clock_start)
+    }
+
+    /// Whether only the limit for waiting keeps the messages of the destination.
+    pub(crate) fn is_convicted(&self, destination: Destination, rules: &Rules) -> bool {
+        self.entries.get(&destination).is_some_and(|entry| {
+            entry.case.is_conclusive() && entry.deadline(rules, self.clock_start).is_some()
+        })
+    }
+
+    /// The messages that waited for the destination at this time get their dead letters.
+    pub(crate) fn given_up_at(&self, destination: Destination) -> Option<Instant> {
+        self.entries.get(&destination)?.given_up_at
+    }
+
+    /// Begins a trial of the destination, and returns `Ok`; or returns when to ask again.
+    pub(crate) fn begin_trial(
+        &mut self,
+        destination: Destination,
+        first_tries: &Evidence,
+        rules: &Rules,
+        now: Instant,
+        delay_of: impl Fn(u32) -> Duration,
+    ) -> Result<(), Instant> {
+        let Some(entry) = self.entries.get_mut(&destination) else {
+            return Ok(());
+        };
+        let wants_evidence = entry
+            .deadline(rules, self.clock_start)
+            .is_some_and(|deadline| deadline <= now || !entry.case.is_conclusive());
+        let has_witness = first_tries.has_witness(&entry.case, Destination::default());
+        let due = if wants_evidence && has_witness {
+            entry.early_trial.min(entry.next_trial)
+        } else {
+            entry.next_trial
+        };
+        if now < due {
+            return Err(due);
+        }
+        entry.trials = entry.trials.saturating_add(1);
+        entry.early_trial = now + delay_of(EVIDENCE_STEP);
+        entry.next_trial = now + delay_of(entry.trials);
+        Ok(())
+    }
+}
+
+impl Entry {
+    fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            unclear_since: None,
+            last_failure: now,
+            case: Case::default(),
+            unanswered: 0,
+            given_up_at: None,
+            trials: 0,
+            early_trial: now,
+            next_trial: now,
+        }
+    }
+
+    /// Returns whether another destination has stored a message since the last such failure.
+    fn note_failure(&mut self, symptom: Symptom, first_tries: &mut Evidence, now: Instant) -> bool {
+        self.last_failure = now;
+        self.unclear_since = match symptom {
+            Symptom::Unclear | Symptom::Unresponsive(_) => self.unclear_since.or(Some(now)),
+            Symptom::Busy => None,
+        };
+        let whole_sink = Destination::default();
+        let has_witness = first_tries.has_witness(&self.case, whole_sink);
+        if !has_witness && self.case.counted() == 0 {
+            // The comparison begins with the last failure before the first witness. After a restart
+            // thousands of the destination's own messages can fail before any other arrives.
+            self.case = Case::default();
+        }
+        if let Symptom::Unresponsive(requests) = symptom
+            && has_witness
+            && !self.case.is_conclusive()
+        {
+            if self.unanswered >= requests {
+                return false;
+            }
+            self.unanswered += 1;
+        }
+        first_tries.assess(&mut self.case, whole_sink)
+    }
+
+    fn deadline(&self, rules: &Rules, clock_start: Instant) -> Option<Instant> {
+        let end = |since: Option<Instant>, limit: Option<Duration>| {
+            Some(since?.max(clock_start) + limit?)
+        };
+        let of_unclear = end(self.unclear_since, rules.limits.unclear);
+        let of_busy = end(Some(self.since), rules.limits.busy);
+        of_unclear.into_iter().chain(of_busy).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disposition::{GiveUpAfter, PartialOutages, WaitLimits};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// A sink at which one tenant fails once a second.
+    struct Sink {
+        destinations: Destinations,
+        first_tries: Evidence,
+        rules: Rules,
+        now: Instant,
+    }
+
+    fn tenant() -> Destination {
+        Destination::named("tenant")
+    }
+
+    impl Sink {
+        fn new(limit: Option<Duration>) -> Self {
+            let now = Instant::now();
+            let setting = limit.map(GiveUpAfter::Limit);
+            Self {
+                destinations: Destinations::new(now),
+                first_tries: Evidence::default(),
+                rules: Rules {
+                    max_attempts: 5,
+                    longest_delay: 30 * SECOND,
+                    strict: false,
+                    limits: WaitLimits::new(setting, PartialOutages::default(), None),
+                },
+                now,
+            }
+        }
+
+        /// After how many seconds the tenant is given up, if within `seconds`.
+        fn fail(&mut self, seconds: u32, symptom: Symptom, others_store: bool) -> Option<u32> {
+            (0..seconds).find(|_| {
+                let mut tries = FirstTries::default();
+                tries.add(Destination::named("other"), others_store);
+                self.first_tries.observe(&tries);
+                let state = self.destinations.note_failure(
+                    tenant(),
+                    symptom,
+                    &mut self.first_tries,
+                    &self.rules,
+                    self.now,
+                );
+                self.now += SECOND;
+                state == DestinationState::PastLimit
+            })
+        }
+    }
+
+    #[test]
+    fn a_destination_is_given_up_when_the_limit_has_ended_and_chance_is_no_explanation() {
+        for (limit, symptom, others_store, expected) in [
+            (None, Symptom::Unclear, true, Some(600)),
+            (None, Symptom::Busy, true, None),
+            (Some(60), Symptom::Busy, true, Some(60)),
+            (Some(1), Symptom::Busy, true, Some(18)),
+            (Some(1), Symptom::Unclear, false, None),
+            (Some(60), Symptom::Unresponsive(48), true, Some(60)),
+            (Some(60), Symptom::Unresponsive(8), true, None),
+        ] {
+            let mut sink = Sink::new(limit.map(|limit| limit * SECOND));
+            let found = sink.fail(5_000, symptom, others_store);
+            assert_eq!(found, expected, "{limit:?} {symptom:?} {others_store}");
+        }
+    }
+
+    #[test]
+    fn the_wait_begins_anew_after_a_success_an_outage_a_long_silence_or_a_slow_down() {
+        let interruptions: [fn(&mut Sink); 4] = [
+            |sink| sink.destinations.forget(tenant()),
+            |sink| sink.destinations.restart_clock(sink.now),
+            |sink| sink.now += 700 * SECOND,
+            |sink| assert_eq!(sink.fail(1, Symptom::Busy, true), None),
+        ];
+        for interrupt in interruptions {
+            let mut sink = Sink::new(None);
+            assert_eq!(sink.fail(590, Symptom::Unclear, true), None);
+            interrupt(&mut sink);
+            assert_eq!(sink.fail(5_000, Symptom::Unclear, true), Some(600));
+        }
+    }
+
+    #[test]
+    fn the_table_is_bounded() {
+        let mut sink = Sink::new(None);
+        for number in 0..3 * MOST_DESTINATIONS {
+            sink.destinations.note_failure(
+                Destination::named(&number.to_string()),
+                Symptom::Unclear,
+                &mut sink.first_tries,
+                &sink.rules,
+                sink.now,
+            );
+        }
+        assert!(sink.destinations.entries.len() <= MOST_DESTINATIONS);
+    }
+}

@@ -1,0 +1,166 @@
+//! How long messages wait while others are stored: `delivery.give_up_after`, and what it means for
+//! each kind of failure (docs/internals/guarantees.md#giving-up).
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Deserializer};
+
+use crate::base::value::{Form, duration};
+
+/// The limit where `delivery.give_up_after` is not set, and a limit applies all the same.
+const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
+
+/// The value of `delivery.give_up_after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GiveUpAfter {
+    /// Messages wait without limit.
+    Never,
+    /// Messages wait for this time.
+    Limit(Duration),
+}
+
+/// How a sink with its settings can fail for a part of the messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartialOutages {
+    /// A template gives messages different destinations: URLs, topics, tables or folders.
+    pub has_template: bool,
+    /// Programs behind the destination can be down for some kinds of messages, so a message that
+    /// keeps failing while others are stored can still be good.
+    pub looks_like_bad_messages: bool,
+    /// Readers rely on the order of each key, which a later redrive would break.
+    pub needs_key_order: bool,
+}
+
+/// How long a message waits after each kind of failure. `None`: without limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WaitLimits {
+    /// The experiment has convicted the message.
+    pub(crate) convicted: Option<Duration>,
+    /// All messages of its destination fail with an unclear error.
+    pub(crate) unclear: Option<Duration>,
+    /// The message or its destination keeps getting "down" or "slow down".
+    pub(crate) busy: Option<Duration>,
+    /// Why the last two have no limit, whatever the setting says.
+    pub(crate) exemption: Option<Exemption>,
+}
+
+/// Why jetsink makes no dead letters with the reason `destination_failed`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exemption {
+    Strict,
+    /// There is no dead-letter stream, or a dead letter can lack the only copy of the body.
+    WouldLoseBody,
+}
+
+impl PartialOutages {
+    /// For a sink whose destinations come from a template if `has_template`.
+    #[must_use]
+    pub fn of_template(has_template: bool) -> Self {
+        Self {
+            has_template,
+            ..Self::default()
+        }
+    }
+}
+
+impl WaitLimits {
+    pub(crate) fn new(
+        setting: Option<GiveUpAfter>,
+        sink: PartialOutages,
+        exemption: Option<Exemption>,
+    ) -> Self {
+        let (written, or_default) = match setting {
+            None => (None, Some(DEFAULT_LIMIT)),
+            Some(GiveUpAfter::Never) => (None, None),
+            Some(GiveUpAfter::Limit(limit)) => (Some(limit), Some(limit)),
+        };
+        let convicted = if sink.looks_like_bad_messages {
+            or_default
+        } else {
+            Some(Duration::ZERO)
+        };
+        let unclear = if sink.needs_key_order {
+            written
+        } else {
+            or_default
+        };
+        Self {
+            convicted,
+            unclear: unclear.filter(|_| exemption.is_none()),
+            busy: written.filter(|_| exemption.is_none()),
+            exemption,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for GiveUpAfter {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        if text == duration::NEVER {
+            return Ok(Self::Never);
+        }
+        duration::parse(&text)
+            .map(Self::Limit)
+            .map_err(serde::de::Error::custom)
+    }
+}
+
+impl JsonSchema for GiveUpAfter {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "GiveUpAfter".into()
+    }
+
+    fn json_schema(_generator: &mut SchemaGenerator) -> Schema {
+        Form::DurationOrNever.schema()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_failure_has_its_limit() {
+        let table = PartialOutages::default();
+        let http = PartialOutages {
+            looks_like_bad_messages: true,
+            ..table
+        };
+        let keyed = PartialOutages {
+            needs_key_order: true,
+            ..table
+        };
+        let set = Some(GiveUpAfter::Limit(Duration::from_secs(20)));
+        let never = Some(GiveUpAfter::Never);
+        let strict = Some(Exemption::Strict);
+        let only_copy = Some(Exemption::WouldLoseBody);
+        for (setting, sink, exemption, seconds) in [
+            (None, table, None, [Some(0), Some(600), None]),
+            (None, http, None, [Some(600), Some(600), None]),
+            (None, keyed, None, [Some(0), None, None]),
+            (set, table, None, [Some(0), Some(20), Some(20)]),
+            (set, http, None, [Some(20), Some(20), Some(20)]),
+            (set, keyed, None, [Some(0), Some(20), Some(20)]),
+            (never, table, None, [Some(0), None, None]),
+            (never, http, None, [None, None, None]),
+            (set, table, strict, [Some(0), None, None]),
+            (set, http, only_copy, [Some(20), None, None]),
+        ] {
+            let limits = WaitLimits::new(setting, sink, exemption);
+            let found = [limits.convicted, limits.unclear, limits.busy];
+            assert_eq!(
+                found.map(|limit| limit.map(|limit| limit.as_secs())),
+                seconds,
+                "{setting:?} {sink:?} {exemption:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! What has happened to a message that the sink has not stored yet.
+
+use tokio::time::Instant;
+
+use super::evidence::Case;
+use super::fault::Fault;
+
+/// How often one record has failed, and how.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct History {
+    pub(crate) failures: u32,
+    /// Failures after which something else had been stored since the previous try.
+    pub(crate) failures_among_successes: u32,
+    /// Which delay of `delivery.retry` comes next.
+    pub(crate) backoff_step: u32,
+    /// `None` until the record has failed or was held back.
+    pub(crate) last: Option<LastFailure>,
+    /// The evidence of its unclear failures.
+    pub(crate) case: Case,
+    /// The evidence of the tries that got "down" or "slow down".
+    pub(crate) busy_case: Case,
+    /// Chance does not explain the failures, and only the limit for waiting keeps the record.
+    pub(crate) is_convicted: bool,
+    /// The record has failed, for whatever cause, without another record having a part in that.
+    pub(crate) has_failed_alone: bool,
+    /// The same for a cause other than a busy or absent destination, so the record can be bad.
+    pub(crate) is_isolated: bool,
+    /// The largest batch in which the record can be written.
+    pub(crate) largest_batch: usize,
+    /// The record shares its next write only with records for the same destination.
+    pub(crate) is_split_by_destination: bool,
+    pub(crate) awaits: Awaits,
+}
+
+/// The latest failure of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastFailure {
+    pub(crate) cause: Cause,
+    pub(crate) at: Instant,
+    /// When the record began to wait.
+    pub(crate) waiting_since: Instant,
+    /// How many writes of the sink had succeeded by then.
+    pub(crate) successes: u64,
+}
+
+/// The kinds of faults after which a record waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Unclear,
+    Throttled,
+    SinkDown,
+    PartitionDown,
+}
+
+/// What the next try of a record waits for, besides its delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Awaits {
+    /// Another stored message, without which a further failure would show nothing.
+    Witness,
+    /// Nothing: the record was not sent, or its destination works again.
+    Delay,
+    /// Its destination, which stores nothing. Trials find out when that changes.
+    Destination,
+}
+
+/// How far a record's failures limit its share of the requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    /// Nothing suggests that the record will fail.
+    New,
+    /// It has failed alone, and other records were stored since.
+    Repeated,
+    /// It keeps failing while other records are stored.
+    Persistent,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            failures: 0,
+            failures_among_successes: 0,
+            backoff_step: 0,
+            last: None,
+            case: Case::default(),
+            busy_case: Case::default(),
+            is_convicted: false,
+            has_failed_alone: false,
+            is_isolated: false,
+            largest_batch: usize::MAX,
+            is_split_by_destination: false,
+            awaits: Awaits::Witness,
+        }
+    }
+}
+
+impl Cause {
+    pub(crate) const fn of(fault: &Fault) -> Self {
+        if fault.is_throttling() {
+            Self::Throttled
+        } else if matches!(fault, Fault::SinkDown { .. }) {
+            Self::SinkDown
+        } else if matches!(fault, Fault::PlaceDown { .. }) {
+            Self::PartitionDown
+        } else {
+            Self::Unclear
+        }
+    }
+}
+
+impl History {
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.last.map(|last| last.cause)
+    }
+
+    /// Whether the sink has stored something since the last failure. `successes`: its successful
+    /// writes so far.
+    pub(crate) fn has_seen_success(&self, successes: u64) -> bool {
+        self.last.is_some_and(|last| successes > last.successes)
+    }
+
+    /// Whether the record keeps being throttled while others pass, as at a locked row. That says
+    /// nothing about the rate.
+    pub(crate) fn is_throttled_alone(&self) -> bool {
+        self.cause() == Some(Cause::Throttled) && self.failures_among_successes >= 2
+    }
+
+    /// `successes`: the successful writes of the sink so far.
+    pub(crate) fn standing(&self, successes: u64) -> Standing {
+        if self.failures_among_successes >= 2 {
+            Standing::Persistent
+        } else if self.has_failed_alone && self.has_seen_success(successes) {
+            Standing::Repeated
+        } else {
+            Standing::New
+        }
+    }
+
+    /// Adds a failure. `is_alone`: no other record had a part in it, and the sink can be reached.
+    pub(crate) fn note_failure(
+        &mut self,
+        cause: Cause,
+        is_alone: bool,
+        successes: u64,
+        now: Instant,
+    ) {
+        let others_pass = self.has_seen_success(successes);
+        self.failures = self.failures.saturating_add(1);
+        self.failures_among_successes = self
+            .failures_among_successes
+            .saturating_add(others_pass.into());
+        self.last = Some(LastFailure {
+            cause,
+            at: now,
+            waiting_since: self.last.map_or(now, |last| last.waiting_since),
+            successes,
+        });
+        self.has_failed_alone |= is_alone;
+        self.is_isolated |= is_alone && matches!(cause, Cause::Unclear | Cause::SinkDown);
+    }
+
+    /// Notes that the record was not sent. It waits from now on, but it has not failed.
+    pub(crate) fn note_held_back(&mut self, successes: u64, now: Instant) {
+        self.last.get_or_insert(LastFailure {
+            cause: Cause::Throttled,
+            at: now,
+            waiting_since: now,
+            successes,
+        });
+    }
+
+    /// The destination stores messages again. Unless there is evidence against the record itself,
+    /// the destination explains its failures, and it can join ordinary batches.
+    pub(crate) fn note_recovery(&mut self) {
+        self.awaits = Awaits::Delay;
+        if self.case.counted() == 0 && self.busy_case.counted() == 0 {
+            self.failures_among_successes = 0;
+            self.has_failed_alone = false;
+            self.largest_batch = usize::MAX;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! The one decision about a failed record: from its history, its fault and the evidence to what
+//! happens next (docs/internals/guarantees.md#blame). Pure: the caller passes the time.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::destinations::DestinationState;
+use super::fault::{Fault, Refusal};
+use super::give_up::WaitLimits;
+use super::history::{Awaits, Cause, History};
+
+/// The longest wait that a destination can ask for.
+const LONGEST_WAIT: Duration = Duration::from_secs(600);
+/// The delay of `delivery.retry` between tries that gather evidence. It can take hundreds of tries,
+/// and each needs another stored message anyway.
+pub(super) const EVIDENCE_STEP: u32 = 2;
+
+/// The settings that the decision follows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) max_attempts: u32,
+    /// `delivery.retry.max`.
+    pub(crate) longest_delay: Duration,
+    pub(crate) strict: bool,
+    pub(crate) limits: WaitLimits,
+}
+
+/// What is known about a failure besides the fault and the history of its record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Observation {
+    pub(crate) now: Instant,
+    /// The start of the process, or the end of the last total outage. No wait counts before it.
+    pub(crate) clock_start: Instant,
+    pub(crate) company: Company,
+    /// The sink has stored something since the previous try.
+    pub(crate) others_pass: bool,
+    /// The sink has stored something in this write, or its probe has not failed.
+    pub(crate) is_reachable: bool,
+    /// A witness makes this failure count against the record.
+    pub(crate) is_counted: bool,
+    pub(crate) destination: DestinationState,
+}
+
+/// Whether other records can have had a part in a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Company {
+    /// The record was the only one in its write.
+    OnlyRecord,
+    /// The sink has reported the record's own result.
+    OwnResult,
+    /// This many records share the failure.
+    Shared(usize),
+}
+
+/// What happens to the record.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Step {
+    /// A dead letter, since the sink refuses the record.
+    Refuse(Refusal),
+    /// A dead letter, since the record keeps failing while others are stored.
+    Exhausted(History),
+    /// A dead letter, since the limit for waiting has ended.
+    DestinationFailed,
+    /// The sink cannot be reached: jetsink stops pulling, and probes.
+    Hold(History),
+    /// Another try, not before `due`, and in a batch that the new history allows.
+    Retry { history: History, due: Instant },
+}
+
+/// Decides about a record whose `history` already has this failure. `delay_of` gives the delay for
+/// a step of `delivery.retry`.
+pub(crate) fn next_step(
+    mut history: History,
+    fault: &Fault,
+    seen: &Observation,
+    rules: &Rules,
+    mut delay_of: impl FnMut(u32) -> Duration,
+) -> Step {
+    if let Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) = fault {
+        return Step::Refuse(refusal.clone());
+    }
+    let cause = Cause::of(fault);
+    history.awaits = Awaits::Witness;
+    if cause == Cause::SinkDown && !seen.is_reachable {
+        return Step::Hold(history);
+    }
+    history.is_convicted = is_convicted(&history, cause, rules);
+    let grace = grace_end(&history, fault, rules);
+    let deadline = history
+        .deadline(&rules.limits, seen.clock_start)
+        .filter(|_| history.is_convicted)
+        .map(|deadline| deadline.max(grace.unwrap_or(deadline)));
+    if seen.is_counted && deadline.is_some_and(|deadline| deadline <= seen.now) {
+        return match cause {
+            Cause::Unclear => Step::Exhausted(history),
+            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => Step::DestinationFailed,
+        };
+    }
+    // A witness at the record's own destination shows that the destination is not the cause.
+    match seen.destination {
+        DestinationState::PastLimit if !seen.is_counted => return Step::DestinationFailed,
+        DestinationState::Failing if !seen.is_counted => {
+            history.awaits = Awaits::Destination;
+            let due = seen.now;
+            return Step::Retry { history, due };
+        }
+        DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
+        }
+    }
+    let is_split = split(&mut history, cause, seen.company);
+    let step = backoff_step(&mut history, cause, is_split, seen, rules);
+    let mut due = seen.now + step.map(&mut delay_of).unwrap_or_default();
+    if history.is_convicted {
+        due = due.max(grace.unwrap_or(due));
+        let deadline = deadline.filter(|deadline| *deadline > seen.now);
+        due = due.min(deadline.unwrap_or(due));
+    }
+    let pause = fault.retry_after().unwrap_or_default().min(LONGEST_WAIT);
+    due = due.max(seen.now + pause);
+    Step::Retry { history, due }
+}
+
+/// Decides about a record that was not sent, and could be at `due`. `None`: it gets a dead letter,
+/// since its destination has failed.
+pub(crate) const fn step_after_hold_back(
+    mut history: History,
+    due: Instant,
+    destination: DestinationState,
+) -> Option<(History, Instant)> {
+    history.awaits = match destination {
+        DestinationState::Unsuspected => Awaits::Delay,
+        DestinationState::Failing => Awaits::Destination,
+        DestinationState::PastLimit => return None,
+    };
+    Some((history, due))
+}
+
+impl History {
+    /// When the wait of this record ends if it is convicted by then. `None`: it has no limit.
+    pub(crate) fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
+        let last = self.last?;
+        let limit = match last.cause {
+            Cause::Unclear => limits.convicted,
+            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => limits.busy,
+        };
+        Some(last.waiting_since.max(clock_start) + limit?)
+    }
+}
+
+/// Whether chance cannot explain the record's failures of this kind.
+fn is_convicted(history: &History, cause: Cause, rules: &Rules) -> bool {
+    match cause {
+        Cause::Unclear => {
+            history.case.counted() >= rules.max_attempts && history.case.is_conclusive()
+        }
+        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => {
+            history.busy_case.is_conclusive()
+        }
+    }
+}
+
+/// Until when a record waits for a missing parent row, which may be on its way.
+fn grace_end(history: &History, fault: &Fault, rules: &Rules) -> Option<Instant> {
+    let last = history.last?;
+    matches!(fault, Fault::MissingReference { .. })
+        .then(|| last.waiting_since + rules.longest_delay)
+}
+
+/// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
+fn split(history: &mut History, cause: Cause, company: Company) -> bool {
+    let may_be_cause = match cause {
+        Cause::Unclear | Cause::SinkDown => true,
+        // Smaller batches mean more requests, which a busy destination needs least.
+        Cause::Throttled => history.is_throttled_alone(),
+        Cause::PartitionDown => false,
+    };
+    history.is_split_by_destination =
+        cause == Cause::Throttled && matches!(company, Company::Shared(_));
+    match company {
+        Company::OnlyRecord if may_be_cause => history.largest_batch = 1,
+        Company::Shared(records) if may_be_cause => {
+            history.largest_batch = history.largest_batch.min(records.div_ceil(2).max(1));
+            return true;
+        }
+        Company::OnlyRecord | Company::OwnResult | Company::Shared(_) => {}
+    }
+    false
+}
+
+/// The step of `delivery.retry` before the next try. `None`: no delay.
+fn backoff_step(
+    history: &mut History,
+    cause: Cause,
+    is_split: bool,
+    seen: &Observation,
+    rules: &Rules,
+) -> Option<u32> {
+    if is_split {
+        // If the sink works, the search for the cause need not wait.
+        return (!seen.others_pass).then_some(1);
+    }
+    let counted = match cause {
+        Cause::Unclear => history.case.counted(),
+        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => history.busy_case.counted(),
+    };
+    if seen.others_pass && counted >= rules.max_attempts && !history.is_convicted {
+        return Some(EVIDENCE_STEP);
+    }
+    // While nothing succeeds the trials have the backoff, so that all records are due when an
+    // outage ends. A strict lane and a partition have no trials.
+    let has_no_trials = rules.strict || cause == Cause::PartitionDown;
+    if seen.others_pass || has_no_trials || history.backoff_step == 0 {
+        history.backoff_step = history.backoff_step.saturating_add(1);
+    }
+    Some(history.backoff_step)
+}
+
+#[cfg(test)]
+mod tests;

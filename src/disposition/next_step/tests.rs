@@ -1,0 +1,237 @@
+use super::*;
+use crate::base::reason::ReasonCode;
+use crate::disposition::evidence::Case;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// One failure of a record that has waited for 30 s.
+#[derive(Clone)]
+struct Row {
+    history: History,
+    fault: Fault,
+    seen: Observation,
+    rules: Rules,
+}
+
+/// The decision, with each step of the backoff as a delay of that many seconds.
+#[derive(Debug, PartialEq)]
+enum Then {
+    Refuse,
+    Exhausted,
+    DestinationFailed,
+    Hold,
+    AwaitDestination,
+    Retry { seconds: u64, batch: usize },
+}
+
+const ANY: usize = usize::MAX;
+
+const fn retry(seconds: u64, batch: usize) -> Then {
+    Then::Retry { seconds, batch }
+}
+
+fn failure(fault: Fault) -> Row {
+    let began = Instant::now();
+    let mut history = History::default();
+    history.note_failure(Cause::of(&fault), true, 0, began);
+    Row {
+        history,
+        fault,
+        seen: Observation {
+            now: began + 30 * SECOND,
+            clock_start: began,
+            company: Company::OwnResult,
+            others_pass: false,
+            is_reachable: true,
+            is_counted: false,
+            destination: DestinationState::Unsuspected,
+        },
+        rules: Rules {
+            max_attempts: 5,
+            longest_delay: 40 * SECOND,
+            strict: false,
+            limits: WaitLimits {
+                convicted: Some(Duration::ZERO),
+                unclear: None,
+                busy: None,
+                exemption: None,
+            },
+        },
+    }
+}
+
+fn unclear() -> Row {
+    failure(Fault::transient("502"))
+}
+
+fn throttled() -> Row {
+    failure(Fault::throttled("503"))
+}
+
+fn down() -> Row {
+    failure(Fault::sink_down("403"))
+}
+
+impl Row {
+    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    /// The record has this many counted failures, each after one stored write. 18 are conclusive.
+    fn counted(mut self, failures: u32) -> Self {
+        self.history.case = Case::with_counted(failures);
+        self.history.busy_case = Case::with_counted(failures);
+        self.history.backoff_step = 8;
+        self.seen.is_counted = true;
+        self.seen.others_pass = true;
+        self
+    }
+
+    fn limit(mut self, seconds: u32) -> Self {
+        self.rules.limits.convicted = Some(seconds * SECOND);
+        self.rules.limits.busy = Some(seconds * SECOND);
+        self
+    }
+
+    fn among(self, company: Company) -> Self {
+        self.with(|row| row.seen.company = company)
+    }
+
+    fn at(self, destination: DestinationState) -> Self {
+        self.with(|row| row.seen.destination = destination)
+    }
+
+    fn step(&self) -> Step {
+        let delay_of = |step| step * SECOND;
+        next_step(self.history, &self.fault, &self.seen, &self.rules, delay_of)
+    }
+
+    fn then(&self) -> Then {
+        match self.step() {
+            Step::Refuse(_) => Then::Refuse,
+            Step::Exhausted(_) => Then::Exhausted,
+            Step::DestinationFailed => Then::DestinationFailed,
+            Step::Hold(_) => Then::Hold,
+            Step::Retry { history, .. } if history.awaits == Awaits::Destination => {
+                Then::AwaitDestination
+            }
+            Step::Retry { history, due } => {
+                retry((due - self.seen.now).as_secs(), history.largest_batch)
+            }
+        }
+    }
+}
+
+fn check<const ROWS: usize>(table: [(Row, Then); ROWS]) {
+    for (number, (row, expected)) in table.into_iter().enumerate() {
+        assert_eq!(row.then(), expected, "row {number}");
+    }
+}
+
+#[test]
+fn clear_faults_need_no_evidence() {
+    let refusal = Refusal {
+        reason: ReasonCode::SinkRefused,
+        detail: "22003".into(),
+    };
+    check([
+        (failure(Fault::Refused(refusal)), Then::Refuse),
+        (down().with(|row| row.seen.is_reachable = false), Then::Hold),
+        (down(), retry(1, ANY)),
+    ]);
+}
+
+#[test]
+fn a_batch_is_halved_if_one_of_its_records_can_be_the_cause() {
+    let shared = Company::Shared(9);
+    let among_successes = |row: &mut Row| {
+        row.history.failures_among_successes = 2;
+        row.seen.others_pass = true;
+    };
+    check([
+        (unclear().among(shared), retry(1, 5)),
+        (unclear().among(shared).with(among_successes), retry(0, 5)),
+        (unclear().among(Company::OnlyRecord), retry(1, 1)),
+        (down().among(shared), retry(1, 5)),
+        (throttled().among(shared), retry(1, ANY)),
+        (throttled().among(shared).with(among_successes), retry(0, 5)),
+    ]);
+}
+
+#[test]
+fn a_throttled_batch_is_split_by_destination_at_once() {
+    let is_split = |row: Row| matches!(row.step(), Step::Retry { history, .. } if history.is_split_by_destination);
+    assert!(is_split(throttled().among(Company::Shared(9))));
+    assert!(!is_split(throttled()));
+}
+
+#[test]
+fn an_unclear_failure_ends_in_a_dead_letter_once_it_is_convicted_and_has_waited() {
+    let parent_is_missing = || failure(Fault::MissingReference { detail: "".into() });
+    let never = |row: &mut Row| row.rules.limits.convicted = None;
+    let after_outage = |row: &mut Row| row.seen.clock_start = row.seen.now;
+    check([
+        (unclear().counted(4), retry(9, ANY)),
+        // Chance still explains it, so the tries follow each other quickly.
+        (unclear().counted(17), retry(2, ANY)),
+        (unclear().counted(18), Then::Exhausted),
+        (
+            unclear()
+                .counted(18)
+                .with(|row| row.rules.max_attempts = 19),
+            retry(9, ANY),
+        ),
+        (
+            unclear()
+                .counted(18)
+                .with(|row| row.seen.is_counted = false),
+            retry(9, ANY),
+        ),
+        (unclear().counted(18).limit(30), Then::Exhausted),
+        (unclear().counted(18).limit(33), retry(3, ANY)),
+        (unclear().counted(18).limit(600), retry(9, ANY)),
+        (unclear().counted(18).with(never), retry(9, ANY)),
+        (
+            unclear().counted(18).limit(20).with(after_outage),
+            retry(9, ANY),
+        ),
+        (parent_is_missing().counted(18), retry(10, ANY)),
+    ]);
+}
+
+#[test]
+fn down_and_slow_down_end_in_a_dead_letter_only_with_a_limit() {
+    let pause = Fault::Throttled {
+        detail: "429".into(),
+        retry_after: Some(7_000 * SECOND),
+    };
+    check([
+        (throttled().counted(500), retry(9, ANY)),
+        (down().counted(500), retry(9, ANY)),
+        (throttled().counted(17).limit(20), retry(2, ANY)),
+        (throttled().counted(18).limit(20), Then::DestinationFailed),
+        (down().counted(18).limit(20), Then::DestinationFailed),
+        (down().counted(18).limit(35), retry(5, ANY)),
+        (failure(pause), retry(600, ANY)),
+    ]);
+}
+
+#[test]
+fn a_record_shares_the_fate_of_its_destination_unless_it_has_a_witness() {
+    let shared = Company::Shared(9);
+    check([
+        (
+            unclear().among(shared).at(DestinationState::Failing),
+            Then::AwaitDestination,
+        ),
+        (
+            throttled().at(DestinationState::PastLimit),
+            Then::DestinationFailed,
+        ),
+        (
+            unclear().counted(3).at(DestinationState::PastLimit),
+            retry(9, ANY),
+        ),
+    ]);
+}

@@ -1,0 +1,114 @@
+//! Gives up on records that the sink has neither stored nor refused.
+
+use std::sync::Arc;
+
+use tracing::warn;
+
+use super::writer::Writer;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::delivery::{Admitted, Committed, Recollection, Rejection};
+use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::in_hand::InHand;
+
+/// Hands such records to the dead letters, each with its reason.
+pub(super) struct Verdicts {
+    writer: Arc<Writer>,
+    parking: Arc<Parking>,
+    in_hand: Arc<InHand>,
+}
+
+/// What has become of a convicted record.
+pub(super) enum Exhaustion {
+    Rejected,
+    /// The sink has it, although its writes failed.
+    Stored(Committed),
+    /// The sink does not say whether it has it.
+    Undecided(Admitted),
+}
+
+impl Verdicts {
+    pub(super) fn new(writer: &Arc<Writer>, parking: &Arc<Parking>, in_hand: &Arc<InHand>) -> Self {
+        Self {
+            writer: Arc::clone(writer),
+            parking: Arc::clone(parking),
+            in_hand: Arc::clone(in_hand),
+        }
+    }
+
+    /// Takes the record off the list of waiting messages, and returns its last error.
+    pub(super) fn take_error(&self, record: &Admitted) -> Arc<str> {
+        let identity = record.identity();
+        self.in_hand.with_waiting(|waiting| {
+            let error = waiting.error_of(&identity).unwrap_or_default();
+            waiting.remove(&identity);
+            error
+        })
+    }
+
+    /// Rejects a record whose unclear failures chance cannot explain, unless the sink has it.
+    pub(super) async fn exhaust(&self, record: Admitted, attempts: u32, error: &str) -> Exhaustion {
+        let record = match self.writer.recall(record).await {
+            Recollection::Stored(committed) => return Exhaustion::Stored(committed),
+            Recollection::NoResponse(record) => return Exhaustion::Undecided(record),
+            Recollection::Absent(record) => record,
+        };
+        warn!(
+            stream_sequence = record.identity().sequence,
+            subject = record.envelope().subject,
+            attempts,
+            error,
+            "the sink keeps failing for this message while it stores others, so it needs a dead letter"
+        );
+        let detail = format!(
+            "{attempts} attempts failed while the sink worked for others; the last: {error}"
+        );
+        self.parking
+            .reject(record.reject(rejection(ReasonCode::AttemptsExhausted, detail)));
+        Exhaustion::Rejected
+    }
+
+    /// Rejects a record whose wait for its destination has ended. The sink is not asked whether it
+    /// has the record, since a destination that fails would not respond.
+    pub(super) fn destination_failed(&self, record: Admitted) {
+        let detail = format!(
+            "its destination kept failing while the sink stored other messages, so jetsink stopped \
+             waiting (delivery.give_up_after); the last error: {}",
+            self.take_error(&record)
+        );
+        let rejected = record.reject(rejection(ReasonCode::DestinationFailed, detail));
+        self.parking
+            .log(Event::Rejected, rejected.envelope(), rejected.rejection());
+        self.parking.reject(rejected);
+    }
+
+    /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.
+    /// Returns the proof if the sink has the record after all.
+    pub(super) async fn abandon(&self, record: Admitted) -> Option<Committed> {
+        let record = match self.writer.recall(record).await {
+            Recollection::Stored(committed) => return Some(committed),
+            // The operator has decided. At worst the message is in the sink too.
+            Recollection::Absent(record) | Recollection::NoResponse(record) => record,
+        };
+        let error = self.take_error(&record);
+        warn!(
+            stream_sequence = record.identity().sequence,
+            subject = record.envelope().subject,
+            error = &*error,
+            "the message is listed in delivery.dead_letter_sequences, so it needs a dead letter"
+        );
+        let detail = format!("listed in delivery.dead_letter_sequences; the last error: {error}");
+        self.parking
+            .reject(record.reject(rejection(ReasonCode::Abandoned, detail)));
+        None
+    }
+}
+
+const fn rejection(reason: ReasonCode, detail: String) -> Rejection {
+    Rejection {
+        stage: Stage::Delivery,
+        reason,
+        error_type: ErrorType::AttemptsExhausted,
+        detail,
+        quote: None,
+    }
+}

@@ -1,0 +1,56 @@
+//! What the results of one call mean for the pacer, and for the rest of the write.
+
+use std::time::Duration;
+
+use crate::disposition::Fault;
+use crate::disposition::backpressure::Feedback;
+
+/// The results of one call, counted.
+#[derive(Default)]
+pub(super) struct Summary {
+    pub(super) stored: usize,
+    refused: usize,
+    throttled: usize,
+    retry_after: Option<Duration>,
+    /// The first fault after which a message is neither stored nor refused.
+    pub(super) unsettled_by: Option<Fault>,
+}
+
+impl Summary {
+    /// `concerns_rate`: a lower rate can help if this result asks to slow down.
+    pub(super) fn add(&mut self, result: &Result<(), Fault>, concerns_rate: bool) {
+        match result {
+            Ok(()) => self.stored += 1,
+            Err(Fault::Refused(_)) => self.refused += 1,
+            Err(fault) => {
+                if concerns_rate {
+                    self.throttled += usize::from(fault.is_throttling());
+                    self.retry_after = self.retry_after.max(fault.retry_after());
+                }
+                if self.unsettled_by.is_none() {
+                    self.unsettled_by = Some(fault.clone());
+                }
+            }
+        }
+    }
+
+    /// For a call in which each message is a request.
+    pub(super) const fn feedback_of_pipeline(&self) -> Feedback {
+        Feedback {
+            accepted: self.stored + self.refused,
+            throttled: self.throttled,
+            retry_after: self.retry_after,
+            is_batch: false,
+        }
+    }
+
+    /// For a call that is one request. `is_batch`: the request has several messages.
+    pub(super) fn feedback_of_request(&self, is_batch: bool) -> Feedback {
+        Feedback {
+            accepted: (self.stored + self.refused).min(1),
+            throttled: self.throttled.min(1),
+            retry_after: self.retry_after,
+            is_batch,
+        }
+    }
+}
