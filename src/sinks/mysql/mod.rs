@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex as SyncMutex;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tracing::warn;
 
 pub use settings::MysqlSettings;
@@ -33,6 +34,7 @@ use self::session::{Ending, Refuse, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, literal, qualified};
 
 /// One connection, and the settings to open another one.
@@ -41,6 +43,7 @@ struct Mysql {
     /// `None` while the session is in use. If the caller gives up, the session ends with it, since
     /// its late responses would confuse the next request.
     session: Mutex<Option<Session>>,
+    locks: Locks,
 }
 
 impl Mysql {
@@ -50,14 +53,16 @@ impl Mysql {
         Ok(Self {
             settings,
             session: Mutex::new(Some(session)),
+            locks: Locks::default(),
         })
     }
 
     /// Begins a transaction in the open session, or else in a new one. An idle connection can be
     /// dead, lead to a former primary, or know an earlier definition of the table.
     async fn begin(&self, slot: &mut Option<Session>) -> Result<Session, Failure> {
+        let waits_for_locks = !self.locks.are_contended();
         if let Some(mut session) = slot.take() {
-            match session.begin().await {
+            match session.begin(waits_for_locks).await {
                 Ok(()) => return Ok(session),
                 Err(Failure::Lost) => {
                     warn!("the connection to MySQL was lost; jetsink connects again")
@@ -68,7 +73,7 @@ impl Mysql {
         }
         let session = Session::connect(&self.settings, false).await;
         let mut session = session.map_err(Failure::Fault)?;
-        session.begin().await?;
+        session.begin(waits_for_locks).await?;
         Ok(session)
     }
 
@@ -122,13 +127,17 @@ impl Database for Mysql {
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let refuse = |position, refusal| call.report(position, Err(Fault::Refused(refusal)));
+            let began = Instant::now();
             let written = self
                 .write(rows, call.positions(), Ending::Commit, &refuse)
                 .await;
             if let Err(Failure::Message(position, _)) = &written {
                 call.aborted_by(*position);
             }
-            written.map(drop).map_err(Failure::into_fault)
+            written
+                .map(drop)
+                .map_err(Failure::into_fault)
+                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
         })
     }
 

@@ -6,12 +6,14 @@ use mysql_async::prelude::Queryable as _;
 
 use super::MysqlSettings;
 use super::connect::Connection;
+use super::dialect::Flavor;
 use super::faults::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::Rows;
+use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
 const STATEMENT_BYTES: usize = 256 << 10;
@@ -73,8 +75,18 @@ impl Session {
     }
 
     /// After a failure the session must be dropped.
-    pub(super) async fn begin(&mut self) -> Result<(), Failure> {
-        let rows = self.connection.query(&self.begin).await;
+    pub(super) async fn begin(&mut self, waits_for_locks: bool) -> Result<(), Failure> {
+        let seconds = match self.connection.flavor {
+            _ if waits_for_locks => LOCK_TIMEOUT.as_secs(),
+            Flavor::Mariadb => 0,
+            // The shortest timeout that MySQL has.
+            Flavor::Mysql => 1,
+        };
+        let begin = format!(
+            "SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}; {}",
+            self.begin
+        );
+        let rows = self.connection.query(&begin).await;
         let rows = rows.map_err(|error| self.classifier.failure(&error))?;
         if definition(&rows) == self.definition {
             Ok(())

@@ -82,10 +82,9 @@ impl Judge {
                 }))
             }
             ("42P05" | "26000", _) => Failure::NameTaken,
+            ("55P03", _) => of_row(Fault::throttled(detail)),
             // `statement_timeout` (57014) also ends a wait for a lock.
-            ("40001" | "40P01" | "53300" | "55P03" | "57014", _) => {
-                Failure::Fault(Fault::throttled(detail))
-            }
+            ("40001" | "40P01" | "53300" | "57014", _) => Failure::Fault(Fault::throttled(detail)),
             (_, "08" | "57") => Failure::Lost,
             _ => of_row(Fault::transient(detail)),
         }

@@ -21,6 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tracing::warn;
 
 pub use settings::PostgresSettings;
@@ -30,6 +31,7 @@ use self::session::{Session, Way};
 use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows};
 
 /// Another program behind the same pooler can have used this many names of statements.
@@ -41,6 +43,7 @@ struct Postgres {
     /// `None` while a write uses the session. If jetsink gives up the write, the session ends with it: its late answers would confuse the
     /// next write.
     session: Mutex<Option<Session>>,
+    locks: Locks,
 }
 
 impl Postgres {
@@ -48,6 +51,7 @@ impl Postgres {
         Self {
             settings: settings.clone(),
             session: Mutex::default(),
+            locks: Locks::default(),
         }
     }
 
@@ -78,6 +82,7 @@ impl Postgres {
         let mut names_taken = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
+            session.waits_for_locks = !self.locks.are_contended();
             let written = session.write(rows, positions.clone(), way).await;
             // The next session reads the table again. So it converts to the new types, and its error
             // can name what is missing.
@@ -116,11 +121,15 @@ impl Database for Postgres {
             } else {
                 Way::Direct
             };
+            let began = Instant::now();
             let written = self.write(rows, call.positions(), way).await;
             if let Err(Failure::Row(row, _)) = &written {
                 call.aborted_by(rows.message_of(*row));
             }
-            for (position, refusal) in written.map_err(Failure::into_fault)? {
+            let refused = written
+                .map_err(Failure::into_fault)
+                .inspect_err(|fault| self.locks.note_failure(call, fault, began))?;
+            for (position, refusal) in refused {
                 call.report(position, Err(Fault::Refused(refusal)));
             }
             Ok(())

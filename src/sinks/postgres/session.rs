@@ -14,15 +14,15 @@ use super::copy_text::Lines;
 use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
 use crate::disposition::{Fault, Refusal};
+use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, list, qualified, quoted};
 
 /// The temporary table for rows that may be there already.
 pub(super) const STAGE: &str = "jetsink_rows";
 
-/// Begins each transaction. If jetsink or its machine dies, the server must notice, since the transaction locks its rows for all others. A
-/// COMMIT must wait for the disk, also if the database says otherwise. The wait for a lock is short, since all other messages wait
-/// for the connection meanwhile.
-const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '2s'; SET LOCAL tcp_keepalives_idle = 15; \
+/// The settings of each transaction. If jetsink or its machine dies, the server must notice, since the transaction locks its rows for all others. A
+/// COMMIT must wait for the disk, also if the database says otherwise.
+const SET_UP: &str = "SET LOCAL tcp_keepalives_idle = 15; \
     SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
@@ -47,8 +47,10 @@ pub(super) struct Session {
     table: String,
     /// The statement that copies rows from the temporary table.
     insert: String,
-    /// Begins a transaction, locks the table against changes, and asks for its version.
-    begin: String,
+    /// Sets a transaction up, locks the table against changes, and asks for its version.
+    set_up: String,
+    /// Whether transactions wait for the locks of other sessions.
+    pub(super) waits_for_locks: bool,
     /// The version of the table for which `converter` and `insert` are made.
     version: String,
     converter: Converter,
@@ -104,8 +106,9 @@ impl Session {
             insert: format!(
                 "INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"
             ),
-            begin: format!(
-                "{BEGIN}; SELECT FROM ONLY {table} LIMIT 0; {}",
+            waits_for_locks: true,
+            set_up: format!(
+                "{SET_UP}; SELECT FROM ONLY {table} LIMIT 0; {}",
                 version_query(name)
             ),
             version: schema.version,
@@ -164,7 +167,17 @@ impl Session {
         lines: &mut Lines<'_>,
         way: Way,
     ) -> Result<Result<(), Failure>, Error> {
-        let version = rows(&self.client, &self.begin).await?.pop();
+        // A timeout of 0 would mean no timeout.
+        let milliseconds = if self.waits_for_locks {
+            LOCK_TIMEOUT.as_millis()
+        } else {
+            1
+        };
+        let begin = format!(
+            "BEGIN; SET LOCAL lock_timeout = {milliseconds}; {}",
+            self.set_up
+        );
+        let version = rows(&self.client, &begin).await?.pop();
         if version.is_none_or(|[_, version]| version != self.version) {
             self.client.batch_execute("ROLLBACK").await?;
             return Ok(Err(Failure::TableChanged));

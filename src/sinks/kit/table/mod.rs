@@ -17,6 +17,8 @@ mod deletes;
 mod encoder;
 mod epochs;
 mod layout;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(in crate::sinks) mod locks;
 mod mapping;
 mod options;
 mod preview;

@@ -219,11 +219,16 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        // One table that is missing or locked must not hold the others back.
         Box::pin(async move {
+            let mut first_fault = None;
             for table in &self.tables {
-                table.database.probe().await?;
+                match table.database.probe().await {
+                    Ok(()) => return Ok(()),
+                    Err(fault) => first_fault.get_or_insert(fault),
+                };
             }
-            Ok(())
+            first_fault.map_or(Ok(()), Err)
         })
     }
 
