@@ -15,5 +15,7 @@ mod skip;
 pub use clock::ModelClock;
 pub use fault_plan::{Disturbance, FaultPlan, PlannedFault};
 pub use journal::{Entry, Journal, Step};
-pub use scripted_sink::{Conduct, RecordFault, ScriptedSink, StoredRecord, Warehouse};
+pub use scripted_sink::{
+    Conduct, DestinationFault, RecordFault, ScriptedSink, StoredRecord, Warehouse,
+};
 pub use skip::skipped;

@@ -3,6 +3,8 @@
 //! The stored records are in the [`Warehouse`] and survive the daemon. A [`ScriptedSink`] is the access of one daemon
 //! to it.
 
+mod destinations;
+
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use self::destinations::DestinationFault;
 use super::journal::{Journal, Step};
 use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -95,6 +98,7 @@ struct Contents {
     identities: HashSet<Identity>,
     conduct: Conduct,
     faults: HashMap<u64, RecordFault>,
+    destination_faults: HashMap<String, DestinationFault>,
     latency: Duration,
     writes: u64,
     probes: u64,
@@ -124,6 +128,7 @@ impl Warehouse {
             identities: HashSet::new(),
             conduct: Conduct::Works,
             faults: HashMap::new(),
+            destination_faults: HashMap::new(),
             latency: Duration::from_millis(1),
             writes: 0,
             probes: 0,

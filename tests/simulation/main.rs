@@ -7,6 +7,8 @@
 #[cfg(test)]
 mod blame;
 #[cfg(test)]
+mod destinations;
+#[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod real_server;
@@ -22,8 +24,8 @@ mod seeds {
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
     use std::sync::{Mutex, PoisonError};
 
-    use crate::blame;
     use crate::workload::{Case, Failure};
+    use crate::{blame, destinations};
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread()
@@ -47,6 +49,10 @@ mod seeds {
 
     fn run_blame(seed: u64) -> Result<u64, Failure> {
         runtime().block_on(blame::Case::from_seed(seed).run())
+    }
+
+    fn run_destinations(seed: u64) -> Result<u64, Failure> {
+        runtime().block_on(destinations::Case::from_seed(seed).run())
     }
 
     /// The journal of one run.
@@ -116,6 +122,13 @@ mod seeds {
         let start = number("JETSINK_SIM_START", 1);
         let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 200)).collect();
         run_all(&seeds, run_blame);
+    }
+
+    #[test]
+    fn seeded_runs_keep_healthy_destinations_flowing() {
+        let start = number("JETSINK_SIM_START", 1);
+        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 100)).collect();
+        run_all(&seeds, run_destinations);
     }
 
     #[test]

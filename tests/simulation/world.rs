@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
+use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement, Sink};
 use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
 use jetsink::message::record::Content;
 use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
+use jetsink::sinks::kit::RequestPerMessage;
 use jetsink::telemetry::{Health, Metrics, NotReady};
 use jetsink::testing::builders::HeaderGate;
 use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
@@ -196,6 +197,8 @@ pub(crate) struct World {
     pub(crate) skipped: Mutex<HashSet<Identity>>,
     /// When a daemon that is down is started again.
     pub(crate) restart_at: Vec<Option<Instant>>,
+    /// The daemons send a request for each message, and its subject is its destination.
+    pub(crate) has_destinations: bool,
     pub(crate) crashes: usize,
     pub(crate) failures: Vec<String>,
     starts: u64,
@@ -226,6 +229,7 @@ impl World {
             poison: HashSet::new(),
             skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
+            has_destinations: false,
             crashes: 0,
             failures: Vec::new(),
             starts: 0,
@@ -297,7 +301,7 @@ impl World {
         };
         let ports = Ports {
             gate: Arc::new(gate),
-            sink: Arc::<ScriptedSink>::clone(&sink),
+            sink: self.port_of(&sink),
             clock: Arc::new(self.server.clock()),
             spans: None,
         };
@@ -340,6 +344,16 @@ impl World {
             stop,
             task,
         });
+    }
+
+    fn port_of(&self, sink: &Arc<ScriptedSink>) -> Arc<dyn Sink> {
+        let sink = Arc::clone(sink);
+        if !self.has_destinations {
+            return sink;
+        }
+        Arc::new(RequestPerMessage::new(Arc::new(move |envelope| {
+            Box::pin(Arc::clone(&sink).respond(envelope))
+        })))
     }
 
     pub(crate) fn start_all(&mut self) {

@@ -424,3 +424,21 @@ async fn objects_in_the_former_folders_are_recognized() {
         assert!(moved.starts_with(&format!("archive/{former}/0")), "{moved}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_with_an_unreadable_object_stops_no_other() {
+    let store = Arc::new(InMemory::new());
+    let name = "00000000000000999999-00000000000000000001-00000000-0000000000000000.parquet";
+    let damaged = Path::from(format!("archive/orders.0/{name}"));
+    store.put(&damaged, "damaged".into()).await.unwrap();
+    let sink = Arc::new(bucket(&store, "partition = 'subject'"));
+    let repair = async || store.delete(&damaged).await.unwrap();
+    let expected = conformance::destinations::run(sink, repair).await;
+    let objects = objects(&store).await.into_iter();
+    let mut stored: Vec<_> = objects
+        .flat_map(|(_, all)| all)
+        .map(|one| one.sequence)
+        .collect();
+    stored.sort_unstable();
+    assert_eq!(stored, expected);
+}

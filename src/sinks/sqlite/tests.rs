@@ -390,3 +390,25 @@ fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
     assert_eq!(value("body"), Some(r#"{"id":7}"#));
     assert_eq!(value("id"), Some("7"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_missing_stops_no_other() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut settings = settings(&folder, "tables = ['orders_0', 'orders_1', 'orders_2']");
+    settings.table.table = "orders_{tokens[1]}".into();
+    let sink = open(&settings).await;
+    make(&folder, "ALTER TABLE orders_0 RENAME TO gone");
+    let repair = async || make(&folder, "ALTER TABLE gone RENAME TO orders_0");
+    let expected = conformance::destinations::run(sink, repair).await;
+    let all =
+        "SELECT * FROM orders_0 UNION ALL SELECT * FROM orders_1 UNION ALL SELECT * FROM orders_2";
+    let stored = ask(
+        &folder,
+        &format!("stream_sequence) FROM ({all}) ORDER BY stream_sequence"),
+    );
+    let expected: Vec<_> = expected
+        .iter()
+        .map(|sequence| format!("[{sequence}]"))
+        .collect();
+    assert_eq!(stored, expected);
+}

@@ -38,7 +38,7 @@ pub trait Misbehave {
 /// # Panics
 /// A good message is not stored or gets a dead letter, or a bad one gets none.
 pub async fn run(rig: &Rig, destination: &impl Misbehave) {
-    let mut pipeline = Pipeline::start(Arc::clone(&rig.sink));
+    let mut pipeline = Pipeline::start(Arc::clone(&rig.sink), None);
     let mut bad = vec![a_bad_message_on_a_busy_stream(&mut pipeline, destination).await];
     bad.push(a_bad_message_on_a_quiet_stream(&mut pipeline, destination).await);
     an_outage_that_looks_like_bad_messages(&mut pipeline, destination).await;
@@ -71,7 +71,7 @@ pub(super) async fn run_injected(rig: Rig) -> Rig {
     rig
 }
 
-async fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
+pub(super) async fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !is_reached() {
         assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");

@@ -10,6 +10,7 @@
 )]
 
 pub mod blame;
+pub mod destinations;
 mod injected;
 mod pipeline;
 
@@ -81,6 +82,7 @@ pub async fn write_now(sink: &dyn Sink, envelopes: Vec<Envelope>) -> Vec<(u64, F
 }
 
 /// Runs all tests, each with a new rig. If the destination can be made to misbehave, also call [`blame::run`].
+/// If the sink can have several destinations, also call [`destinations::run`].
 ///
 /// # Panics
 /// The sink breaks a promise of [`Sink`].

@@ -18,7 +18,7 @@ use crate::delivery::{
     DeadLetterPublisher, Lease, Presence, PublishReceipt, Received, Rejection, Settled, Settlement,
     Sink, Source, SourceError,
 };
-use crate::disposition::Backoff;
+use crate::disposition::{Backoff, GiveUpAfter};
 use crate::message::envelope::{Envelope, Identity, Incarnation};
 use crate::runner::{Binding, DeliverySettings, Durable, Ports, Runner};
 use crate::telemetry::{Health, Metrics};
@@ -48,7 +48,7 @@ struct State {
 }
 
 impl Pipeline {
-    pub(super) fn start(sink: Arc<dyn Sink>) -> Self {
+    pub(super) fn start(sink: Arc<dyn Sink>, give_up_after: Option<GiveUpAfter>) -> Self {
         let retry = Backoff {
             initial: Duration::from_millis(2),
             max: Duration::from_millis(20),
@@ -63,6 +63,7 @@ impl Pipeline {
         let metrics = Arc::new(Metrics::new().unwrap());
         let settings = DeliverySettings {
             retry,
+            give_up_after,
             ..DeliverySettings::default()
         };
         let mut runner = Runner::new(ports, settings, (Arc::clone(&metrics), Health::new()), 1);

@@ -1,8 +1,10 @@
 //! The rule of blame at real destinations: a bad message never stops the flow, and a busy destination never makes a dead letter.
 
 mod back_pressure;
+mod destinations;
 mod endpoints;
 mod nginx;
+mod partial_outages;
 mod tables;
 mod waiting;
 

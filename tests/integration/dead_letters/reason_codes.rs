@@ -352,12 +352,13 @@ const BY_GATE: fn() -> Vec<Case> = || {
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
 /// Seen in `nats/unreadable_messages.rs`, `delivery/pull_limits.rs`, `max_deliver.rs`,
-/// `blame/waiting.rs`, `guides/transform.rs` and `decoding.rs`.
+/// `blame/`, `guides/transform.rs` and `decoding.rs`.
 const ELSEWHERE: &[&str] = &[
     "decode_failed",
     "expression_failed",
     "path_mismatch",
     "abandoned",
+    "destination_failed",
     "undeliverable_message",
     "message_too_large",
     "deliveries_exhausted",

@@ -577,3 +577,22 @@ async fn a_short_write_is_cut_back_and_its_batch_goes_to_a_new_segment() {
     write_ok(&sink, large(0..201)).await;
     assert_eq!(sequences(folder.path()), (0..201).collect::<Vec<_>>());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_cannot_be_made_stops_no_other() {
+    for layout in [Layout::Segments, Layout::OneFilePerMessage] {
+        let outer = TempDir::new().unwrap();
+        let sink = open_any(&FileSettings {
+            layout: Some(layout),
+            partition: Partition::parse("subject").unwrap(),
+            ..settings(outer.path())
+        });
+        let obstacle = outer.path().join("orders.0");
+        fs::write(&obstacle, "").unwrap();
+        let repair = async || fs::remove_file(&obstacle).unwrap();
+        let expected = conformance::destinations::run(sink.into(), repair).await;
+        let mut stored = sequences(outer.path());
+        stored.sort_unstable();
+        assert_eq!(stored, expected, "{layout:?}");
+    }
+}

@@ -4,7 +4,8 @@
 
 use std::cell::Cell;
 
-use jetsink::testing::conformance::{self, Rig, blame, large_message};
+use jetsink::testing::conformance::{self, Rig, blame, destinations, large_message};
+use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
@@ -38,4 +39,15 @@ pub(super) async fn conforms(api: &Api) {
 pub(super) async fn follows_the_rule_of_blame(api: &Api) {
     let gateway = Gateway::start(api).await;
     blame::run(&rig(api, &gateway.url(), "blame".into()).await, &gateway).await;
+}
+
+pub(super) async fn an_index_that_fails_stops_no_other(api: &Api) {
+    api.send("PUT /tenant-0", Value::Null).await;
+    api.send("POST /tenant-0/_close", Value::Null).await;
+    let sink = open(&api.url, "index = 'tenant-{tokens[1]}'").await;
+    let repair = async || drop(api.send("POST /tenant-0/_open", Value::Null).await);
+    let expected = destinations::run(sink, repair).await;
+    let mut stored = api.sequences("tenant-*").await;
+    stored.sort_unstable();
+    assert_eq!(stored, expected);
 }

@@ -115,6 +115,7 @@ pub(crate) async fn at_opensearch() {
     let mut failed = run(parts![conformance::conforms(api)]).await;
     failed.extend(run(parts![conformance::follows_the_rule_of_blame(api)]).await);
     let side_by_side = parts![
+        conformance::an_index_that_fails_stops_no_other(api),
         mappings::no_document_extends_the_mapping_of_jetsink(api),
         mappings::a_mapping_of_the_user_refuses_single_documents(api),
         mappings::a_wide_document_in_a_dynamic_mapping(api),

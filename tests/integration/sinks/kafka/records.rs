@@ -3,7 +3,7 @@
 use jetsink::disposition::Fault;
 use jetsink::jetstream::preflight::{Code, Level};
 use jetsink::message::envelope::Envelope;
-use jetsink::testing::conformance::{large_message, message, messages, write_now};
+use jetsink::testing::conformance::{destinations, large_message, message, messages, write_now};
 use rdkafka::Message as _;
 use rdkafka::message::Headers as _;
 
@@ -20,6 +20,8 @@ pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     for transactional in [false, true] {
         let missing = a_missing_topic_stops_no_other(client, transactional);
         parts.run("missing topic", missing).await;
+        let given_up = a_missing_topic_is_given_up(client, transactional);
+        parts.run("topic given up", given_up).await;
         let refused = only_a_message_that_fails_alone_is_refused(client, transactional);
         parts.run("refused batch", refused).await;
     }
@@ -110,6 +112,18 @@ async fn a_compacted_topic_needs_a_key(client: KafkaClient) {
         "{findings:?}"
     );
     assert!(!client.has_topic("misspelt"));
+}
+
+async fn a_missing_topic_is_given_up(client: KafkaClient, transactional: bool) {
+    let topic = |token: &str| format!("tenant-{transactional}.{token}");
+    client.create_topic(&topic("1"), 1, &[]).await;
+    client.create_topic(&topic("2"), 1, &[]).await;
+    let more = format!("transactional = {transactional}");
+    let sink = open(&to_topic(client, &topic("{tokens[1]}"), &more), "tenants").await;
+    let repair = async || client.create_topic(&topic("0"), 1, &[]).await;
+    let expected = destinations::run(sink, repair).await;
+    let stored = ["0", "1", "2"].map(|token| client.sequences(&topic(token), Isolation::Settled));
+    assert_eq!(sorted(stored.concat()), expected);
 }
 
 async fn a_missing_topic_stops_no_other(client: KafkaClient, transactional: bool) {

@@ -43,3 +43,22 @@ async fn the_mqtt_sink_follows_the_rule_of_blame() {
     };
     blame::run(&rig, &*broker).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_fails_stops_no_other() {
+    const NOT_AUTHORIZED: u8 = 0x87;
+    let reply = |number: u64| {
+        Reply::Ack(if number.is_multiple_of(3) {
+            NOT_AUTHORIZED
+        } else {
+            0
+        })
+    };
+    let broker = ScriptedBroker::start(reply).await;
+    let sink = open(broker.port(), "").await;
+    let repair = async || broker.behave(Behaviour::Works).await;
+    let expected = jetsink::testing::conformance::destinations::run(sink, repair).await;
+    let mut stored = broker.script().seen.stored.clone();
+    stored.sort_unstable();
+    assert_eq!(stored, expected);
+}

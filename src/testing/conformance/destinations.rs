@@ -1,0 +1,62 @@
+//! For a sink with several destinations: one that fails stops no other, and its messages get dead
+//! letters after `delivery.give_up_after` (docs/internals/guarantees.md#giving-up).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::DEADLINE;
+use super::blame::until;
+use super::pipeline::Pipeline;
+use crate::delivery::Sink;
+use crate::disposition::GiveUpAfter;
+
+const LIMIT: Duration = Duration::from_secs(1);
+
+/// Whether the message of this sequence has the subject `orders.0`.
+const fn is_for_failing(sequence: u64) -> bool {
+    sequence.is_multiple_of(3)
+}
+
+/// Runs the test. The sink must have a destination for each of the subjects `orders.0`, `orders.1`
+/// and `orders.2`, and the first must fail until `repair` is called. Returns the sequences that
+/// must then be at the destinations, in their order.
+///
+/// # Panics
+/// A message for a healthy destination waits or gets a dead letter, or one for the failing
+/// destination gets none.
+pub async fn run(sink: Arc<dyn Sink>, repair: impl AsyncFnOnce()) -> Vec<u64> {
+    let mut pipeline = Pipeline::start(sink, Some(GiveUpAfter::Limit(LIMIT)));
+    let began = Instant::now();
+    pipeline.publish(30);
+    while !pipeline.dead_letters().contains(&3) {
+        assert!(began.elapsed() < DEADLINE, "no message is given up");
+        until("the healthy destinations store their messages", || {
+            pipeline.unsettled().into_iter().all(is_for_failing)
+        })
+        .await;
+        pipeline.publish(3);
+        sleep(Duration::from_millis(20)).await;
+    }
+    assert!(began.elapsed() >= LIMIT);
+
+    repair().await;
+    let mut is_stored_again = false;
+    while !is_stored_again {
+        assert!(began.elapsed() < DEADLINE, "the destination stays given up");
+        pipeline.publish(3);
+        until("every message is settled", || {
+            pipeline.unsettled().is_empty()
+        })
+        .await;
+        is_stored_again = !pipeline.dead_letters().contains(&pipeline.published());
+    }
+    let letters = BTreeSet::from_iter(pipeline.dead_letters());
+    assert!(letters.iter().copied().all(is_for_failing), "{letters:?}");
+    let stored = (1..=pipeline.published()).filter(|sequence| !letters.contains(sequence));
+    let stored = stored.collect();
+    pipeline.stop().await;
+    stored
+}

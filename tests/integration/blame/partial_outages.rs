@@ -1,0 +1,230 @@
+//! A daemon in front of a destination of which a part fails.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use mysql_async::prelude::Queryable as _;
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::http_settings;
+use crate::harness::postgres::connect;
+use crate::harness::{
+    Daemon, Endpoint, Mysql, Postgres, Rig, RigPlan, SOON, Settings, dlq, eventually,
+};
+
+async fn publish(rig: &Rig, bodies: impl Iterator<Item = serde_json::Value>) -> Vec<u64> {
+    let bodies = bodies.map(|body| body.to_string().into_bytes());
+    rig.client.publish_many("src.a", bodies.collect()).await
+}
+
+async fn committed(daemon: &Daemon, expected: u32) {
+    eventually(SOON, "the healthy messages are stored", async || {
+        let metrics = daemon.metrics().await.unwrap();
+        let stored = metrics.sum("jetsink_messages_committed_total", &[]);
+        (stored == f64::from(expected))
+            .then_some(())
+            .ok_or_else(|| format!("{stored}"))
+    })
+    .await;
+}
+
+/// Never responds to a request with the word `hang`, and at once to all others.
+async fn hanging_endpoint() -> (String, AbortOnDropHandle<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let serve = async move {
+        let mut connections = tokio::task::JoinSet::new();
+        loop {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            connections.spawn(async move {
+                let mut request = Vec::new();
+                while socket
+                    .read_buf(&mut request)
+                    .await
+                    .is_ok_and(|read| read > 0)
+                {
+                    let is_head = request.starts_with(b"HEAD") && request.ends_with(b"\r\n\r\n");
+                    if is_head || request.ends_with(br#""pass"}"#) {
+                        request.clear();
+                        let response = b"HTTP/1.1 204 No Content\r\n\r\n";
+                        let _closed = socket.write_all(response).await;
+                    }
+                }
+            });
+        }
+    };
+    (url, AbortOnDropHandle::new(tokio::spawn(serve)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_hang_hold_their_slots_and_not_their_batches() {
+    let (url, _endpoint) = hanging_endpoint().await;
+    let rig = RigPlan::patient().start().await;
+    let mut settings = http_settings(&rig, &url);
+    settings
+        .set("delivery.batch_size", 20)
+        .set("delivery.write_timeout", "10m");
+    let word = |number: u32| {
+        if number.is_multiple_of(20) {
+            "hang"
+        } else {
+            "pass"
+        }
+    };
+    publish(&rig, (0..400).map(|number| json!({ "do": word(number) }))).await;
+    let daemon = Daemon::start(&settings, &[]);
+    eventually(SOON, "the daemon listens", async || {
+        daemon.metrics().await.map(drop)
+    })
+    .await;
+    committed(&daemon, 380).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_back() {
+    let endpoint = Endpoint::start();
+    let fail = |paths: &'static [&'static str]| {
+        endpoint.answer(
+            move |request| match paths.contains(&request.target.as_str()) {
+                true => StatusCode::NOT_FOUND.into_response(),
+                false => StatusCode::OK.into_response(),
+            },
+        );
+    };
+    fail(&["/gone", "/back"]);
+    let rig = RigPlan::patient().start().await;
+    let url = format!("http://127.0.0.1:{}/{{payload.tenant}}", endpoint.port());
+    let mut settings = http_settings(&rig, &url);
+    settings.set("delivery.give_up_after", "2s");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    // So the sequence of a message modulo 4 tells its tenant.
+    let tenants = || ["gone", "back", "a", "b"].map(|tenant| json!({ "tenant": tenant }));
+    let tenants_with_letters = async || {
+        let letters = rig.dead_letters().await;
+        BTreeSet::from_iter(letters.iter().map(|sequence| sequence % 4))
+    };
+    eventually(SOON, "both tenants have dead letters", async || {
+        publish(&rig, tenants().into_iter()).await;
+        let found = tenants_with_letters().await;
+        (found.len() == 2).then_some(()).ok_or(format!("{found:?}"))
+    })
+    .await;
+    daemon.stop().await;
+    assert_eq!(tenants_with_letters().await, BTreeSet::from([1, 2]));
+    let letters = rig.client.messages("DLQ").await;
+    for letter in letters.iter().map(|letter| letter.json()) {
+        assert_eq!(letter["reason"], "destination_failed", "{letter}");
+        assert!(letter["error"].as_str().unwrap().contains("status 404"));
+    }
+
+    fail(&["/gone"]);
+    let file = rig.folder().join("redrive.toml");
+    std::fs::write(&file, settings.text()).unwrap();
+    let recipe = "redrive --reason destination_failed --through-pipeline --yes -c";
+    let words: Vec<_> = recipe.split(' ').chain(file.to_str()).collect();
+    assert_eq!(dlq(&rig.server, &words).await.code, Some(1));
+    assert_eq!(tenants_with_letters().await, BTreeSet::from([1]));
+    let accepted = endpoint.accepted();
+    let redriven = accepted.iter().filter(|request| request.target == "/back");
+    assert_eq!(
+        redriven.count() + rig.dead_letters().await.len(),
+        letters.len()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_multi_status_response_can_be_configured_as_stored() {
+    let endpoint = Endpoint::start();
+    endpoint.answer(|_| (StatusCode::MULTI_STATUS, r#"{"results":[]}"#).into_response());
+    let rig = RigPlan::patient().start().await;
+    let mut settings = http_settings(&rig, &endpoint.url());
+    settings.merge(&Settings::parse("sink.http.statuses = { 207 = 'stored' }"));
+    rig.client.publish("src.a", "{}").await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    assert_eq!(rig.dead_letters().await, [0; 0]);
+    daemon.stop().await;
+}
+
+fn keyed_table(rig: &Rig, sink: &str, url: &str) -> Settings {
+    let mut settings = rig.settings();
+    settings.unset("sink").merge(&Settings::parse(&format!(
+        "[sink]\ntype = '{sink}'\n[sink.{sink}]\nurl = {url:?}\ntable = 't'\nkey = ['k']\n\
+         columns = {{ k = {{ from = 'payload.k', type = 'integer' }} }}"
+    )));
+    settings
+}
+
+/// Thirty batches each meet the locked row with the key 0. With the full timeout for each of them,
+/// they would take a minute.
+async fn other_rows_pass(rig: &Rig, settings: &Settings, lock: impl AsyncFnOnce()) {
+    let mut daemon = Daemon::start(settings, &[]);
+    publish(rig, [json!({ "k": 0 })].into_iter()).await;
+    rig.drained(SOON).await;
+    daemon.ready().await;
+    lock().await;
+    let began = Instant::now();
+    for batch in 1..=30 {
+        let keys = [batch, 0, 100 + batch, 200 + batch];
+        publish(rig, keys.into_iter().map(|key| json!({ "k": key }))).await;
+        committed(&daemon, 1 + 3 * batch).await;
+    }
+    assert!(began.elapsed() < Duration::from_secs(45));
+    assert_eq!(rig.dead_letters().await, [0; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_postgres_a_locked_row_costs_the_others_one_timeout() {
+    let server = Postgres::start().await;
+    let other = connect(server.port()).await.unwrap();
+    let rig = RigPlan::patient().start().await;
+    let mut settings = keyed_table(&rig, "postgres", &server.url());
+    settings.unset("delivery");
+    let sql = "BEGIN; SELECT * FROM t WHERE k = 0 FOR UPDATE";
+    other_rows_pass(&rig, &settings, async || {
+        other.batch_execute(sql).await.unwrap()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_mariadb_a_locked_row_costs_the_others_one_timeout() {
+    if !Mysql::is_mariadb() {
+        return jetsink::testing::skipped("MySQL waits at least a second for each lock");
+    }
+    let server = Mysql::start().await;
+    let mut other = server.root().await;
+    let rig = RigPlan::patient().start().await;
+    let mut settings = keyed_table(&rig, "mysql", &server.url());
+    settings.unset("delivery");
+    let sql = "BEGIN; SELECT * FROM t WHERE k = 0 FOR UPDATE";
+    other_rows_pass(&rig, &settings, async || {
+        other.query_drop(sql).await.unwrap()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_of_bodies_that_no_table_could_take_delays_no_good_message() {
+    let server = Postgres::start().await;
+    let rig = RigPlan::patient().start().await;
+    let mut settings = keyed_table(&rig, "postgres", &server.url());
+    settings.unset("delivery");
+    // Nothing has been stored yet, so the breaker holds these messages, and reads ahead.
+    let bad = publish(&rig, (0..300).map(|_| json!({ "k": "no number" }))).await;
+    publish(&rig, [json!({ "k": 1 })].into_iter()).await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    assert_eq!(server.sql("SELECT k FROM t").await, ["1"]);
+    let mut letters = rig.dead_letters().await;
+    letters.sort_unstable();
+    assert_eq!(letters, bad);
+    daemon.stop().await;
+}
