@@ -21,6 +21,7 @@
 
 mod admitted;
 mod batch;
+mod notices;
 mod ports;
 mod received;
 mod rejected;
@@ -31,6 +32,7 @@ mod turn;
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
 pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
+pub use notices::{SinkNotice, SinkNotices};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
     DeadLetterPublisher, Effect, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::batch::{WriteBatch, WriteReport};
+use super::notices::SinkNotice;
 use super::received::Received;
 use super::rejected::Rejection;
 use super::settlement::{Lease, Settlement};
@@ -323,6 +324,12 @@ pub trait Sink: Send + Sync {
     /// Learns that everything up to this stream sequence is settled. The sink can forget these messages some minutes later.
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
+    }
+
+    /// What the sink has noticed since the last call. jetsink asks after each bind, every second,
+    /// and at the end, and turns the notices into warnings. The method must not block.
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        Vec::new()
     }
 
     /// Finishes open work. Called once, after the last write. jetsink does not wait longer than `deadline`.

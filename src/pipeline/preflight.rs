@@ -202,6 +202,7 @@ pub(super) async fn check_bound(
         past,
         findings: of_destination,
         remembers_for,
+        ..
     } = destination.unwrap_or_default();
     plan.past = past;
     plan.sink_memory = remembers_for;

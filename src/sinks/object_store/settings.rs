@@ -390,7 +390,7 @@ impl SinkSettings for ObjectStoreSettings {
                 Ok(DestinationCheck {
                     past,
                     findings: vec![access.finding(&store.settings.url)],
-                    remembers_for: None,
+                    ..DestinationCheck::default()
                 })
             };
             in_time(check)

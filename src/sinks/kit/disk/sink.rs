@@ -104,7 +104,7 @@ pub(in crate::sinks) fn check_directory(
     DestinationCheck {
         past,
         findings: findings.into_iter().collect(),
-        remembers_for: None,
+        ..DestinationCheck::default()
     }
 }
 
