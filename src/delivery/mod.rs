@@ -21,6 +21,7 @@
 
 mod admitted;
 mod batch;
+mod history;
 mod notices;
 mod ports;
 mod received;
@@ -32,6 +33,7 @@ mod turn;
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
 pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
+pub use history::{StreamHistory, StreamUnavailable};
 pub use notices::{SinkNotice, SinkNotices};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::batch::{WriteBatch, WriteReport};
+use super::history::StreamHistory;
 use super::notices::SinkNotice;
 use super::received::Received;
 use super::rejected::Rejection;
@@ -319,6 +320,12 @@ pub trait Sink: Send + Sync {
     /// Takes the place of [`note_stream`](Self::note_stream) if the stream is older than the server says.
     fn note_older_stream(&self, age: StreamAge, _end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
         self.note_stream(age.created.0)
+    }
+
+    /// Follows each of these two calls. A sink that takes the higher sequence for the newer message
+    /// needs `history`, since a server that has lost writes uses their sequences again.
+    fn note_history(&self, _history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
 
     /// Learns that everything up to this stream sequence is settled. The sink can forget these messages some minutes later.

@@ -29,6 +29,7 @@ mod pulls;
 mod reply;
 mod settings;
 mod stream_age;
+mod stream_history;
 mod streams;
 
 pub use ack::NatsAcker;

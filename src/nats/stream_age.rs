@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Connection;
+use super::stream_history::ServerHistory;
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, Sink, StreamAge, StreamEnd};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
@@ -20,14 +21,19 @@ impl Connection {
         stream: &StreamInfo,
         durable: Option<&ConsumerInfo>,
     ) {
-        let Some(age) = self.older_than_stated(stream, durable) else {
-            return sink.note_stream(stream.created_at()).await;
-        };
-        let end = End {
-            connection: self.clone(),
-            stream: stream.config.name.clone(),
-        };
-        sink.note_older_stream(age, Arc::new(end)).await;
+        let name = &stream.config.name;
+        match self.older_than_stated(stream, durable) {
+            Some(age) => {
+                let end = End {
+                    connection: self.clone(),
+                    stream: name.clone(),
+                };
+                sink.note_older_stream(age, Arc::new(end)).await;
+            }
+            None => sink.note_stream(stream.created_at()).await,
+        }
+        let history = ServerHistory::new(self, name);
+        sink.note_history(Arc::new(history)).await;
     }
 
     /// The same for a command that has not bound the durable.

@@ -1,0 +1,26 @@
+//! The port by which a sink learns whether its stream has lost messages and reused their sequences.
+
+use super::ports::BoxFuture;
+use crate::base::clock::Timestamp;
+
+/// Reads what a stream has now.
+pub trait StreamHistory: Send + Sync {
+    /// The last sequence of the stream. `None`: the stream is gone, or jetsink may not read it.
+    fn last_sequence(&self) -> BoxFuture<'_, Result<Option<u64>, StreamUnavailable>>;
+
+    /// When the stream stored the message that has this sequence. `None`: the stream has no such
+    /// message, or jetsink may not read it.
+    fn stored_at(
+        &self,
+        sequence: u64,
+    ) -> BoxFuture<'_, Result<Option<Timestamp>, StreamUnavailable>>;
+}
+
+/// The stream cannot be read now. A later request can succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
+#[non_exhaustive]
+pub struct StreamUnavailable {
+    /// The cause.
+    pub detail: String,
+}

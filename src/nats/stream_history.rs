@@ -1,0 +1,69 @@
+//! Reads the end of a stream and the times of its messages, for sinks that order rows by sequence.
+
+use super::{ApiError, Connection, StreamReader};
+use crate::base::clock::Timestamp;
+use crate::delivery::{BoxFuture, StreamHistory, StreamUnavailable};
+
+/// A stream on a server.
+pub(super) struct ServerHistory {
+    connection: Connection,
+    stream: String,
+    reader: StreamReader,
+}
+
+impl ServerHistory {
+    pub(super) fn new(connection: &Connection, stream: &str) -> Self {
+        Self {
+            connection: connection.clone(),
+            stream: stream.to_owned(),
+            reader: StreamReader::new(connection, stream),
+        }
+    }
+}
+
+impl StreamHistory for ServerHistory {
+    fn last_sequence(&self) -> BoxFuture<'_, Result<Option<u64>, StreamUnavailable>> {
+        Box::pin(async {
+            let Some(info) = if_readable(self.connection.stream(&self.stream).await)? else {
+                return Ok(None);
+            };
+            // Without a leader any replica responds, even one that is behind.
+            let is_leaderless = info.cluster.is_some_and(|group| group.leader.is_empty());
+            if is_leaderless && info.config.num_replicas > 1 {
+                return Err(StreamUnavailable {
+                    detail: "the stream has no leader".into(),
+                });
+            }
+            Ok(Some(info.state.last_seq))
+        })
+    }
+
+    fn stored_at(
+        &self,
+        sequence: u64,
+    ) -> BoxFuture<'_, Result<Option<Timestamp>, StreamUnavailable>> {
+        Box::pin(async move {
+            let message = if_readable(self.reader.get(sequence).await)?;
+            let time = message.map(|message| message.stored_at);
+            Ok(time.filter(|time| *time != Timestamp(0)))
+        })
+    }
+}
+
+/// `None` if the same request would fail again.
+fn if_readable<T>(response: Result<T, ApiError>) -> Result<Option<T>, StreamUnavailable> {
+    match response {
+        Ok(value) => Ok(Some(value)),
+        Err(
+            ApiError::StreamNotFound
+            | ApiError::MessageNotFound
+            | ApiError::Refused(_)
+            | ApiError::Denied(_)
+            | ApiError::LeafLink(_)
+            | ApiError::Malformed { .. },
+        ) => Ok(None),
+        Err(error) => Err(StreamUnavailable {
+            detail: error.to_string(),
+        }),
+    }
+}
