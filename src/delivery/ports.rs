@@ -48,6 +48,9 @@ pub trait Source: Send {
     /// messages that other daemons could write. A message on its way comes again after the ack wait.
     fn withdraw(&mut self) {}
 
+    /// Limits how long the next pulls stay open. `None`: as long as the settings say.
+    fn limit_expiry(&mut self, _limit: Option<Duration>) {}
+
     /// Tells the source that jetsink stops and sends no more pulls. The source can then close the
     /// open ones as soon as the durable is idle. It logs a delivery that this may have cost.
     fn close_when_idle(&mut self) {}
@@ -121,7 +124,7 @@ pub enum SourceError {
 pub struct ConsumerFacts {
     /// Tells this durable from others of the same name.
     pub incarnation: Incarnation,
-    /// Pulls that wait at the server, including those of this process.
+    /// Pulls for messages that wait at the server, including those of this process.
     pub waiting_pulls: usize,
     /// Deliveries not settled.
     pub ack_pending: usize,
