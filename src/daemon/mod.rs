@@ -117,7 +117,7 @@ async fn second_signal(stop: &CancellationToken, longest_stop: Option<Duration>)
         systemd::notify_stopping(longest_stop);
     }
     stop.cancel();
-    signals.received().await;
+    signals.received_again().await;
     warn!(
         "a second signal: jetsink ends at once. The server delivers its unfinished messages again, if their stream still has them"
     );

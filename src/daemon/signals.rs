@@ -1,8 +1,14 @@
 //! The signals that the daemon handles.
 
 use std::future::pending;
+use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Instant, timeout_at};
+
+/// Signals that come within this time of the first are the same request. `timeout` signals its
+/// child and then its process group, so its one signal can arrive twice.
+const SAME_REQUEST: Duration = Duration::from_millis(500);
 
 /// A signal with a handler, or one that never arrives if the handler cannot be installed.
 #[derive(Debug)]
@@ -54,5 +60,12 @@ impl StopSignals {
             () = self.terminate.received() => {}
             () = self.interrupt.received() => {}
         }
+    }
+
+    /// Waits for a signal that is not a copy of the one that has just been received.
+    pub(super) async fn received_again(&mut self) {
+        let deadline = Instant::now() + SAME_REQUEST;
+        while timeout_at(deadline, self.received()).await.is_ok() {}
+        self.received().await;
     }
 }

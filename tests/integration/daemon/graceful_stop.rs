@@ -121,14 +121,31 @@ async fn a_second_signal_ends_at_once_and_what_was_not_finished_comes_back() {
     // While the server is paused, the stop cannot complete.
     rig.server.pause();
     daemon.signal(Signal::TERM);
-    daemon.signal(Signal::INT);
-    let code = daemon.exit_code(Duration::from_secs(5)).await;
+    // A signal right after the first would be taken for a copy of it.
+    let status = eventually(Duration::from_secs(5), "the daemon ends", async || {
+        daemon.signal(Signal::INT);
+        daemon.ended().ok_or_else(|| "it still runs".to_owned())
+    })
+    .await;
     rig.server.resume();
-    assert_ne!(code, Some(0), "an aborted stop is not a success");
+    assert_eq!(status.code(), Some(1), "an aborted stop is not a success");
+    assert!(daemon.log().contains("a second signal"));
     let mut daemon = rig.daemon();
     daemon.ready().await;
     rig.drained(SOON).await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), expected);
     rig.server.stop().await;
+}
+
+#[tokio::test]
+async fn two_signals_within_a_moment_are_one_graceful_stop() {
+    let rig = Rig::start().await;
+    let mut daemon = rig.daemon();
+    daemon.ready().await;
+    // Both signals wait for the frozen daemon. Two of the same kind would be merged.
+    for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
+        daemon.signal(signal);
+    }
+    assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
 }
