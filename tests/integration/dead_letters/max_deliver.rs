@@ -73,17 +73,7 @@ async fn advisories(rig: &Rig) -> u64 {
 
 /// Every advisory was read and acknowledged.
 pub(crate) async fn advisories_done(rig: &Rig) {
-    eventually(SOON, "every advisory is acknowledged", async || {
-        let info = rig.client.consumer_info("ADV", DURABLE).await;
-        let left =
-            info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-        if left == 0 {
-            Ok(())
-        } else {
-            Err(info.to_string())
-        }
-    })
-    .await;
+    rig.settled("ADV", DURABLE, SOON).await;
 }
 
 /// Waits until exactly these messages have dead letters. Returns the letters.

@@ -303,16 +303,13 @@ pub(crate) fn gate_settings(rig: &Rig) -> Settings {
     settings
 }
 
-async fn publish(rig: &Rig, raw: &mut RawClient, case: &Case) -> u64 {
+async fn publish(raw: &mut RawClient, case: &Case) -> u64 {
     if case.lines.is_empty() {
-        raw.publish(case.subject, &case.payload).await;
+        raw.publish(case.subject, &case.payload).await
     } else {
         raw.publish_with_block(case.subject, &block(&case.lines), &case.payload)
-            .await;
+            .await
     }
-    rig.client.stream_info("SRC").await["state"]["last_seq"]
-        .as_u64()
-        .unwrap()
 }
 
 /// Stage, error type and reason of the dead letter of one original.
@@ -388,7 +385,7 @@ async fn every_code_of_the_gate_arrives_in_its_dead_letter() {
     let mut raw = RawClient::connect(&rig.server).await;
     let mut sent = Vec::new();
     for case in BY_GATE() {
-        let sequence = publish(&rig, &mut raw, &case).await;
+        let sequence = publish(&mut raw, &case).await;
         sent.push((sequence, case));
     }
     let good = rig.client.publish("src.open.plain", "{}").await;
@@ -433,7 +430,7 @@ async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
                 .publish_many("src.open.plain", vec![b"{}".to_vec(); 13])
                 .await,
         );
-        bad.push(publish(&rig, &mut raw, &case).await);
+        bad.push(publish(&mut raw, &case).await);
     }
     good.extend(
         rig.client

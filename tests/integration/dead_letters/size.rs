@@ -172,6 +172,7 @@ async fn a_subject_that_fits_into_no_header_stands_in_no_letters_way() {
             .publish(&MqttPublish::new(topic, 1, &body(50_000)))
             .await;
     }
+    rig.client.has_stored("SRC", 2).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     rig.drained(SOON).await;

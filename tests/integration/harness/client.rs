@@ -13,6 +13,8 @@ use super::{SOON, Server, eventually};
 
 /// How many requests are under way at once.
 const PIPELINE: usize = 500;
+/// The error code of the JetStream API.
+const NO_MESSAGE_FOUND: &str = "10037";
 
 /// A connection to a test server.
 #[derive(Clone, Debug)]
@@ -122,6 +124,56 @@ impl Client {
     pub(crate) async fn consumer_info(&self, stream: &str, durable: &str) -> Value {
         self.api(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null)
             .await
+    }
+
+    /// Waits until the durable has settled every message that the stream has confirmed so far.
+    pub(crate) async fn drained(&self, stream: &str, durable: &str, deadline: Duration) {
+        eventually(deadline, "the durable is drained", async || {
+            let info = self.consumer_info(stream, durable).await;
+            if info["num_pending"] != 0 || info["num_ack_pending"] != 0 {
+                return Err(info.to_string());
+            }
+            // A durable counts a message as pending only a moment after the stream confirms it.
+            match self.next_undelivered(stream, &info).await? {
+                Some(sequence) => Err(format!("message {sequence} is not delivered: {info}")),
+                None => Ok(()),
+            }
+        })
+        .await;
+    }
+
+    /// The sequence of a stored message that this durable has still to deliver.
+    async fn next_undelivered(&self, stream: &str, durable: &Value) -> Result<Option<u64>, String> {
+        let config = &durable["config"];
+        let filters = match (&config["filter_subjects"], &config["filter_subject"]) {
+            (Value::Array(filters), _) => filters.clone(),
+            (_, Value::Null) => vec![json!(">")],
+            (_, filter) => vec![filter.clone()],
+        };
+        let next = durable["delivered"]["stream_seq"].as_u64().unwrap() + 1;
+        let subject = format!("STREAM.MSG.GET.{stream}");
+        for filter in filters {
+            let request = json!({ "seq": next, "next_by_subj": filter });
+            match self.try_api(&subject, &request).await {
+                Ok(found) => return Ok(found["message"]["seq"].as_u64()),
+                Err(error) if error.contains(NO_MESSAGE_FOUND) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until the stream has stored this sequence, for publishers that get no confirmation.
+    pub(crate) async fn has_stored(&self, stream: &str, sequence: u64) {
+        eventually(SOON, "the stream has stored the messages", async || {
+            let state = &self.stream_info(stream).await["state"];
+            if state["last_seq"].as_u64() >= Some(sequence) {
+                Ok(())
+            } else {
+                Err(state.to_string())
+            }
+        })
+        .await;
     }
 
     /// Publishes a message and awaits the stream's confirmation. Returns the sequence.

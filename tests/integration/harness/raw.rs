@@ -1,15 +1,25 @@
 //! A publisher that writes the bytes of the protocol itself, since NATS clients refuse to send malformed messages.
+//!
+//! Each publish waits for the confirmation of its stream. A PONG would not do: the server answers a
+//! PING before the stream has stored the messages that came earlier.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{SOON, Server};
 
+/// Makes the inbox of each connection its own.
+static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+
 /// One raw connection.
 #[derive(Debug)]
 pub(crate) struct RawClient {
     stream: BufReader<TcpStream>,
+    inbox: String,
 }
 
 impl RawClient {
@@ -30,55 +40,61 @@ impl RawClient {
         let stream = TcpStream::connect(("127.0.0.1", server.port()))
             .await
             .unwrap();
-        // Without this, the kernel would hold each PING back until the server has confirmed the bytes of the message.
+        // Without this, the kernel would hold small writes back until the server has confirmed earlier bytes.
         stream.set_nodelay(true).unwrap();
         let mut client = Self {
             stream: BufReader::new(stream),
+            inbox: format!("_INBOX.raw.{}", CONNECTIONS.fetch_add(1, Ordering::Relaxed)),
         };
-        let options = format!("{{\"verbose\":false,\"pedantic\":false,\"headers\":true{more}}}");
+        let options = format!(
+            "{{\"verbose\":false,\"pedantic\":false,\"headers\":true,\"no_responders\":true{more}}}"
+        );
+        let greeting = format!("CONNECT {options}\r\nSUB {} 0\r\nPING\r\n", client.inbox);
+        client.send(greeting.as_bytes()).await;
+        assert_eq!(client.next_line().await, "PONG");
         client
-            .send(format!("CONNECT {options}\r\n").as_bytes())
-            .await;
-        client.settle().await;
-        client
     }
 
-    /// `PUB` with any body.
-    pub(crate) async fn publish(&mut self, subject: &str, payload: &[u8]) {
-        let mut bytes = format!("PUB {subject} {}\r\n", payload.len()).into_bytes();
-        bytes.extend_from_slice(payload);
-        bytes.extend_from_slice(b"\r\n");
-        self.send(&bytes).await;
-        self.settle().await;
+    /// `PUB` with any body. Returns the sequence.
+    pub(crate) async fn publish(&mut self, subject: &str, payload: &[u8]) -> u64 {
+        self.publish_bytes(subject.as_bytes(), None, payload).await
     }
 
-    /// `HPUB` with any header block, its closing empty line included.
-    pub(crate) async fn publish_with_block(&mut self, subject: &str, block: &[u8], payload: &[u8]) {
-        let total = block.len() + payload.len();
-        let mut bytes = format!("HPUB {subject} {} {total}\r\n", block.len()).into_bytes();
-        bytes.extend_from_slice(block);
-        bytes.extend_from_slice(payload);
-        bytes.extend_from_slice(b"\r\n");
-        self.send(&bytes).await;
-        self.settle().await;
+    /// `HPUB` with any header block, its closing empty line included. Returns the sequence.
+    pub(crate) async fn publish_with_block(
+        &mut self,
+        subject: &str,
+        block: &[u8],
+        payload: &[u8],
+    ) -> u64 {
+        self.publish_bytes(subject.as_bytes(), Some(block), payload)
+            .await
     }
 
-    /// `PUB` or `HPUB` with any subject that the protocol can carry.
+    /// `PUB` or `HPUB` with any subject that the protocol can carry. Returns the sequence.
     pub(crate) async fn publish_bytes(
         &mut self,
         subject: &[u8],
         block: Option<&[u8]>,
         payload: &[u8],
-    ) {
+    ) -> u64 {
         let head = block.unwrap_or_default();
-        let sizes = match block {
-            Some(_) => format!(" {} {}\r\n", head.len(), head.len() + payload.len()),
-            None => format!(" {}\r\n", payload.len()),
+        let inbox = &self.inbox;
+        let arguments = match block {
+            Some(_) => format!(" {inbox} {} {}\r\n", head.len(), head.len() + payload.len()),
+            None => format!(" {inbox} {}\r\n", payload.len()),
         };
         let verb: &[u8] = if block.is_some() { b"HPUB " } else { b"PUB " };
-        self.send(&[verb, subject, sizes.as_bytes(), head, payload, b"\r\n"].concat())
+        self.send(&[verb, subject, arguments.as_bytes(), head, payload, b"\r\n"].concat())
             .await;
-        self.settle().await;
+        let line = self.next_line().await;
+        assert!(
+            line.starts_with("MSG "),
+            "no stream has confirmed the publish: {line}"
+        );
+        let response: Value = serde_json::from_str(&self.next_line().await).unwrap();
+        assert!(response["error"].is_null(), "not stored: {response}");
+        response["seq"].as_u64().unwrap()
     }
 
     /// Pulls messages from durable `w` of stream `SRC` and leaves them unsettled.
@@ -104,21 +120,18 @@ impl RawClient {
         self.stream.get_mut().write_all(bytes).await.unwrap();
     }
 
-    /// PING and its PONG: the server has read everything before it.
-    async fn settle(&mut self) {
-        self.send(b"PING\r\n").await;
+    /// The next line from the server, other than `INFO` and `PING`.
+    async fn next_line(&mut self) -> String {
         loop {
             let mut line = String::new();
-            assert_ne!(
-                self.stream.read_line(&mut line).await.unwrap(),
-                0,
-                "the server closed the connection"
-            );
+            let read = timeout(SOON, self.stream.read_line(&mut line)).await;
+            let length = read.expect("no response in time").unwrap();
+            assert_ne!(length, 0, "the server closed the connection");
             match line.trim_end() {
-                "PONG" => return,
                 "PING" => self.send(b"PONG\r\n").await,
+                info if info.starts_with("INFO ") => {}
                 refusal if refusal.starts_with("-ERR") => panic!("the server refused: {refusal}"),
-                _info => {}
+                other => return other.to_owned(),
             }
         }
     }

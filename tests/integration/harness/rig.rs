@@ -241,17 +241,7 @@ impl Rig {
 
     /// The same for another durable.
     pub(crate) async fn settled(&self, stream: &str, durable: &str, deadline: Duration) {
-        eventually(deadline, "the durable is drained", async || {
-            let info = self.client.consumer_info(stream, durable).await;
-            let left =
-                info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-            if left == 0 {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        })
-        .await;
+        self.client.drained(stream, durable, deadline).await;
     }
 
     /// Every stored sequence is in the sink or in a dead letter at least once.

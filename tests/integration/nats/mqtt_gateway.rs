@@ -89,6 +89,7 @@ async fn records_show_the_topic_and_the_quality_of_service_that_were_sent() {
             expected.push((json!({ "qos": qos, "topic": topic }), body));
         }
     }
+    stored_messages(&rig, expected.len()).await;
     let records = recorded(&rig).await;
     assert_eq!(records.len(), expected.len());
     for (record, (mqtt, body)) in records.iter().zip(expected) {
@@ -341,6 +342,7 @@ async fn dead_letters_tell_topic_and_quality_of_service() {
         device
             .publish(&MqttPublish::new("src//größe.7", 2, &[b'x'; 2000]))
             .await;
+        rig.client.has_stored("SRC", 1).await;
         rig.client.publish("src.plain", vec![b'x'; 2000]).await;
         let mut settings = rig.settings_for_small();
         settings.set("dead_letter.format", format);
@@ -389,6 +391,7 @@ async fn a_topic_of_tens_of_kilobytes_is_written_and_dead_lettered() {
         device
             .publish(&MqttPublish::new(&topic, 1, &[b'x'; 2000]))
             .await;
+        rig.client.has_stored("SRC", 2).await;
         let mut settings = rig.settings_for_small();
         settings.set("dead_letter.format", format);
         let mut daemon = Daemon::start(&settings, &[]);

@@ -58,17 +58,7 @@ async fn prepared(kind: ServerKind, whom: &str) -> (Bench, Settings) {
 }
 
 async fn drained(bench: &Bench) {
-    eventually(SOON, "the durable is drained", async || {
-        let info = bench.client.consumer_info("A", "w").await;
-        let left =
-            info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-        if left == 0 {
-            Ok(())
-        } else {
-            Err(info.to_string())
-        }
-    })
-    .await;
+    bench.client.drained("A", "w", SOON).await;
 }
 
 #[tokio::test]

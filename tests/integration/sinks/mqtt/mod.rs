@@ -488,17 +488,7 @@ async fn the_daemon_brings_messages_to_subscribers() {
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(20)).await;
-        eventually(SOON, "nothing is left", async || {
-            let info = rig.client.consumer_info("SRC", &format!("to-{port}")).await;
-            let left =
-                info["num_pending"].as_u64().unwrap() + info["num_ack_pending"].as_u64().unwrap();
-            if left == 0 {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        })
-        .await;
+        rig.settled("SRC", &format!("to-{port}"), SOON).await;
         daemon.stop().await;
         let heard = subscriber.everything().await;
         let numbers: BTreeSet<_> = heard
