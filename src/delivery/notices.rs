@@ -18,11 +18,11 @@ pub enum SinkNotice {
     /// The sink reported first deliveries as stored only because it remembers them, and it cannot
     /// see whether the destination still has them.
     SkippedFirstDeliveries {
-        /// How many there were.
-        count: u64,
+        /// The stream sequence of the first of them.
+        sequence: u64,
         /// What lists them, such as `the journal topic jetsink.A.b.journal`.
         memory: String,
-        /// How to make the sink forget them.
+        /// How to store them again, as the end of a sentence.
         remedy: String,
     },
     /// The destination takes messages, but its contents need the attention of a person.

@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::warn;
 
+use super::comparison::Comparison;
 use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
@@ -44,6 +45,7 @@ pub(super) struct Binder<'a> {
     sink: Arc<dyn Sink>,
     metrics: &'a Arc<Metrics>,
     health: &'a Health,
+    comparison: Arc<Comparison>,
     connection: Option<Connection>,
     last_bound: Option<BoundConsumer>,
     /// Messages that end the NATS client, as far as they are known.
@@ -61,6 +63,7 @@ impl<'a> Binder<'a> {
         sink: Arc<dyn Sink>,
         metrics: &'a Arc<Metrics>,
         health: &'a Health,
+        comparison: Arc<Comparison>,
         own_pulls: OwnPulls,
     ) -> Self {
         Self {
@@ -69,6 +72,7 @@ impl<'a> Binder<'a> {
             sink,
             metrics,
             health,
+            comparison,
             connection: None,
             last_bound: None,
             quarantine: Arc::default(),
@@ -80,6 +84,10 @@ impl<'a> Binder<'a> {
 
     pub(super) fn sink(&self) -> &dyn Sink {
         &*self.sink
+    }
+
+    pub(super) fn comparison(&self) -> Arc<Comparison> {
+        Arc::clone(&self.comparison)
     }
 
     pub(super) fn quarantine(&self) -> &Quarantine {
@@ -125,7 +133,9 @@ impl<'a> Binder<'a> {
                 .describe_stream(&*self.sink, stream, Some(&bound.info))
                 .await;
         }
+        Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
         let mut tasks = JoinSet::new();
+        tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         let publisher = self.publisher(&bound, &mut tasks).await?;
         let delivery = &self.settings.delivery;
         let durable = durable(&bound, !self.was_bound());
@@ -215,6 +225,7 @@ impl<'a> Binder<'a> {
             self.gate,
             &bound,
             is_start.then_some(destination),
+            &self.comparison,
         )
         .await?;
         Ok(bound)

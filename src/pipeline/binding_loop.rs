@@ -12,6 +12,7 @@ use tracing::{error, info, warn};
 
 use super::backfill::Backfill;
 use super::binder::{Binder, NewBinding};
+use super::interest_watch::InterestWatch;
 use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
 use crate::base::error::chain;
@@ -192,6 +193,7 @@ impl BindingLoop<'_> {
             self.settings.delivery.watch_interval,
             Arc::clone(self.metrics),
             self.health.clone(),
+            self.binder.comparison(),
         );
         if !self.binder.was_bound() {
             watch.read_before_first_pull(self.binder.sink()).await;
@@ -212,6 +214,10 @@ impl BindingLoop<'_> {
             }
         });
         tasks.spawn(watch.run());
+        if let Some(watch) = InterestWatch::new(&consumer, self.settings, self.metrics, self.health)
+        {
+            tasks.spawn(watch.run());
+        }
         self.binder.note_bound(consumer);
         self.runner.bind(binding);
         self.runner.run(self.stop).await

@@ -6,7 +6,9 @@
 mod backfill;
 mod binder;
 mod binding_loop;
+mod comparison;
 mod creation;
+mod interest_watch;
 mod observer;
 mod open_sink;
 mod preflight;

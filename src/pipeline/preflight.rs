@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
+use super::comparison::Comparison;
 use super::open_sink::sink_of;
 use crate::config::Settings;
 use crate::jetstream::preflight::{
@@ -88,6 +89,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
             && consumer.deliver_policy.is_none(),
         defaulted: settings.defaulted,
         past: Past::Unknown,
+        new_destinations: Vec::new(),
         sink_memory: None,
         sink_subjects: sink_of(settings).chosen().publishes_to(),
         filters: consumer.filter_subjects.clone(),
@@ -191,6 +193,7 @@ pub(super) async fn check_bound(
     gate: &Gate,
     bound: &BoundConsumer,
     destination: Option<DestinationCheck>,
+    comparison: &Comparison,
 ) -> Result<(), NatsError> {
     let mut plan = plan(settings);
     let letters = plan.dead_letters.take();
@@ -202,7 +205,8 @@ pub(super) async fn check_bound(
         past,
         findings: of_destination,
         remembers_for,
-        ..
+        // The open sink has reported these itself.
+        to_be_created: _,
     } = destination.unwrap_or_default();
     plan.past = past;
     plan.sink_memory = remembers_for;
@@ -236,7 +240,9 @@ pub(super) async fn check_bound(
         .iter()
         .filter(|finding| is_start && finding.code != Code::DeadLetterNotConfigured)
     {
-        log(finding);
+        if !comparison.take_finding(finding) {
+            log(finding);
+        }
     }
     refused(&findings)
 }

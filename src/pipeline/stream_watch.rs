@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
+use super::comparison::Comparison;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
 use crate::jetstream::api::{ConsumerInfo, Look, StreamInfo};
@@ -39,6 +40,7 @@ pub(super) struct StreamWatch {
     every: Duration,
     metrics: Arc<Metrics>,
     health: Health,
+    comparison: Arc<Comparison>,
     watch: Watch,
     began: Instant,
 }
@@ -49,12 +51,14 @@ impl StreamWatch {
         every: Duration,
         metrics: Arc<Metrics>,
         health: Health,
+        comparison: Arc<Comparison>,
     ) -> Self {
         Self {
             bound,
             every,
             metrics,
             health,
+            comparison,
             watch: Watch::default(),
             began: Instant::now(),
         }
@@ -104,6 +108,9 @@ impl StreamWatch {
             }
             match self.read().await {
                 Ok(snapshot) => {
+                    self.comparison
+                        .compare(&self.bound, &snapshot.stream, &snapshot.durable)
+                        .await;
                     let report = self.watch.take(snapshot);
                     self.show_changes(&report);
                     self.health.end_warning(Warning::StreamUnseen);

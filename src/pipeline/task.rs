@@ -17,6 +17,7 @@ use tracing::{error, warn};
 use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
+use super::comparison::Comparison;
 use super::open_sink::{OpenSinkError, open_sink};
 use super::state::{PipelineError, State};
 use crate::base::clock::SystemClock;
@@ -74,6 +75,12 @@ impl Task {
             mut pings,
             backfill,
         } = *self;
+        let partitions = settings.consumer.partitions.count;
+        let comparison = Arc::new(Comparison::new(
+            health.clone(),
+            partitions,
+            backfill.clone(),
+        ));
         let backfill = backfill.as_ref();
         // Dropping the set ends its task.
         let mut key_expiry = tokio::task::JoinSet::new();
@@ -109,6 +116,7 @@ impl Task {
                     Arc::clone(&sink),
                     &metrics,
                     &health,
+                    Arc::clone(&comparison),
                     own_pulls,
                 ),
                 settings: &settings,
@@ -119,6 +127,7 @@ impl Task {
                 backfill,
             };
             let result = binding_loop.run().await;
+            comparison.report_notices(sink.take_notices());
             match backfill.filter(|backfill| backfill.is_settled()) {
                 // No later start finishes the work of this sink, so it gets more time.
                 Some(backfill) => {

@@ -231,8 +231,9 @@ pub struct DestinationCheck {
     pub findings: Vec<Finding>,
     /// How long the destination recognizes a message that is written again; `None` = for ever, or not at all.
     pub remembers_for: Option<Duration>,
-    /// The destinations that do not exist and that the sink would create, such as `table orders`,
-    /// unless a template names them. `jetsink check` warns if the durable has settled messages.
+    /// The destinations that the sink would create or that never had a record, such as
+    /// `table orders`, unless a template names them. `jetsink check` warns if the durable has
+    /// settled messages.
     pub to_be_created: Vec<String>,
 }
 

@@ -63,6 +63,8 @@ closed_set! {
         Stopped = "stopped",
         /// Older messages are unsettled elsewhere, and newer ones wait for them to keep the order.
         CatchingUp = "catching_up",
+        /// The durable stands after the last message of its stream, so new messages are skipped.
+        DurableAhead = "durable_ahead",
     }
 }
 
@@ -111,6 +113,9 @@ impl NotReady {
                 "Look at the figures in the line: another client has the messages, or the sink hangs."
             }
             Self::CatchingUp => "Wait. It ends soon after the ack wait.",
+            Self::DurableAhead => {
+                "Create the durable again, with a start time before the stream lost its messages."
+            }
             Self::Draining => "Wait until it has stopped.",
             Self::Stopped => "Fix what the line names, and send SIGHUP.",
         }

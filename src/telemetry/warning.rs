@@ -12,10 +12,20 @@ closed_set! {
         PublishesVanish = "publishes_vanish",
         /// The server gave up on messages, and their bodies are gone.
         MessagesLost = "messages_lost",
+        /// The durable is or was ahead of its stream, so the server has skipped new messages.
+        NewMessagesSkipped = "new_messages_skipped",
         /// The stream removed messages before they were delivered.
         RemovedUnread = "removed_unread",
         /// The stream removed messages after they were delivered, before they were settled.
         DeletedInFlight = "deleted_in_flight",
+        /// The stream has other partitions than `consumer.partitions.count` says.
+        PartitionsDiffer = "partitions_differ",
+        /// The table, index or topic is new, and the durable has already settled messages.
+        DestinationNew = "destination_new",
+        /// The sink does not write first deliveries, because it remembers them.
+        SinkSkipsMessages = "sink_skips_messages",
+        /// The contents of the destination need the attention of a person.
+        SinkNeedsAttention = "sink_needs_attention",
         /// A limit of the stream or of its account is nearly reached.
         LimitFill = "limit_fill",
         /// A limit of the dead-letter stream is nearly reached.
@@ -54,6 +64,19 @@ impl Warning {
             Self::RemovedUnread | Self::DeletedInFlight => {
                 "Look for them in the sink. If they are missing, raise the limits of the stream."
             }
+            Self::NewMessagesSkipped => {
+                "Create the durable again, with a start time before the stream lost its messages."
+            }
+            Self::PartitionsDiffer => {
+                "Restore the earlier transform and count until no message is pending, then change both together."
+            }
+            Self::DestinationNew => {
+                "If the destination needs the earlier messages, use a new durable."
+            }
+            Self::SinkSkipsMessages => {
+                "If the destination no longer has these messages, use a durable of another name."
+            }
+            Self::SinkNeedsAttention => "Follow the remedy in the warning's text.",
             Self::LimitFill => "Raise the limit, or find out why the messages stay.",
             Self::DeadLettersFill => {
                 "Discard the dead letters that nobody needs, or raise the limit."
@@ -84,6 +107,11 @@ impl Warning {
             Self::PublishesVanish
             | Self::RemovedUnread
             | Self::DeletedInFlight
+            | Self::NewMessagesSkipped
+            | Self::PartitionsDiffer
+            | Self::DestinationNew
+            | Self::SinkSkipsMessages
+            | Self::SinkNeedsAttention
             | Self::DurableReset
             | Self::StreamUnseen
             | Self::ReloadFailed => NEWS,

@@ -282,7 +282,9 @@ async fn look(
             None => letters.advisories = None,
         }
     }
-    (plan.past, plan.sink_memory) = (destination.past, destination.remembers_for);
+    plan.past = destination.past;
+    plan.sink_memory = destination.remembers_for;
+    plan.new_destinations = destination.to_be_created;
     // Requests that only `check` sends come after the trials. So a denial of such a request is not reported as a permission that
     // the daemon lacks.
     let permissions = needed(&plan, For::Daemon);

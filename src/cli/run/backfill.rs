@@ -78,6 +78,9 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
         None => return code,
     };
     output::to_stderr(&summary(&report, &durable, began.elapsed()));
+    for warning in backfill.warnings() {
+        output::to_stderr(&format!("Warning: {warning}\n"));
+    }
     if code == ExitCode::SUCCESS && report.outcome != Outcome::Complete {
         return ExitCode::FAILURE;
     }

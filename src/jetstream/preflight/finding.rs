@@ -75,6 +75,8 @@ closed_set! {
         PartitionTransform = "partition_transform",
         /// Messages or subjects that belong to no partition.
         OutsidePartitions = "outside_partitions",
+        /// The durable of a partition beyond `consumer.partitions.count` has messages left.
+        PartitionLeftOver = "partition_left_over",
         /// Interest retention and no consumer: publishes succeed and vanish.
         InterestWithoutConsumer = "interest_without_consumer",
         /// Interest retention, and this durable is the only consumer.
@@ -139,6 +141,10 @@ closed_set! {
         FilterUnmatched = "filter_unmatched",
         /// The durable is paused.
         DurablePaused = "durable_paused",
+        /// The durable stands after the last message of its stream, so new messages are skipped.
+        DurableAhead = "durable_ahead",
+        /// The durable has settled messages, and the table, index or topic is new.
+        DestinationNew = "destination_new",
         /// The durable has settled messages, and nothing was ever written to the sink's directory.
         DirectoryUnused = "directory_unused",
         /// The stream of the nats sink cannot keep messages, can lose them, or does not capture their subjects.

@@ -23,8 +23,44 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     };
     findings.extend(changed_signed_subject(plan, &stream.config));
     if let Some(count) = plan.partitions {
-        findings.extend(wrong_transform(count, &stream.config, facts));
+        findings.extend(wrong_transform(
+            count,
+            &stream.config,
+            &facts.server.version,
+        ));
+        findings.extend(left_over(plan, count, facts));
     }
+}
+
+/// Durables of partitions that a lowered `count` has left with unsettled messages. The first
+/// partition reports them.
+fn left_over(plan: &Plan, count: u32, facts: &Facts) -> Option<Finding> {
+    let stem = plan.durable.strip_suffix("-0")?;
+    let mut messages = 0;
+    let mut partitions = Vec::new();
+    for consumer in facts.consumers.found()? {
+        if let Some((own_stem, suffix)) = consumer.name.rsplit_once('-')
+            && let Ok(partition) = suffix.parse::<u32>()
+            && let Some(filter) = consumer.config.filters().first()
+            && own_stem == stem
+            && filter.starts_with(&format!("{partition}."))
+            && partition >= count
+            && consumer.open() > 0
+        {
+            messages += consumer.open();
+            partitions.push(partition);
+        }
+    }
+    let seen = format!(
+        "consumer.partitions.count is {count}, so no daemon stores the {} in {} of higher \
+         partitions, such as {stem}-{}",
+        counted(messages, "unsettled message"),
+        counted(partitions.len(), "durable"),
+        partitions.iter().min()?
+    );
+    let remedy = "stop the producers, restore the earlier transform and count until no message is \
+                  pending, then lower both and delete these durables";
+    Some(Finding::warning(Code::PartitionLeftOver, seen, remedy))
 }
 
 /// What only `jetsink check` reports, once for all partitions.
@@ -71,9 +107,14 @@ fn changed_signed_subject(plan: &Plan, config: &StreamConfig) -> Option<Finding>
     Some(Finding::warning(Code::SignedSubjectChanged, seen, remedy))
 }
 
-fn wrong_transform(count: u32, config: &StreamConfig, facts: &Facts) -> Option<Finding> {
+/// The finding for a stream whose own transform does not make `count` partitions.
+pub(crate) fn wrong_transform(
+    count: u32,
+    config: &StreamConfig,
+    server_version: &str,
+) -> Option<Finding> {
     let name = &config.name;
-    let edit = edit_command(count, config, &facts.server.version);
+    let edit = edit_command(count, config, server_version);
     let (seen, remedy) = match config.partitions() {
         Some(found) if found == count => return None,
         Some(found) => (

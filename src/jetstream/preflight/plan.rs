@@ -32,6 +32,8 @@ pub struct Plan {
     pub sink_subjects: Vec<String>,
     /// What the sink's destination tells about earlier runs.
     pub past: Past,
+    /// The destinations that are new, such as `table orders`.
+    pub new_destinations: Vec<String>,
     /// How long the destination recognizes a message that is written again; `None` = for ever, or not at all.
     pub sink_memory: Option<Duration>,
     /// The subjects that the durable has to filter; none where the file does not name them.
@@ -145,7 +147,7 @@ pub(super) fn overlaps(left: &str, right: &str) -> bool {
 }
 
 /// Whether one of the patterns matches every subject that `inner` matches.
-pub(super) fn covered(inner: &str, outer: &[String]) -> bool {
+pub(crate) fn covered(inner: &str, outer: &[String]) -> bool {
     use crate::base::subject::SubjectPattern;
     let Ok(inner) = SubjectPattern::parse(inner) else {
         return true;

@@ -13,8 +13,8 @@ pub(super) fn compare(before: &Look, look: &Look, vanishing: &mut bool, report: 
 }
 
 /// Messages that an interest stream dropped since no consumer wants them: they were published since the last look, and are
-/// neither delivered nor pending. Only for a stream with one consumer: others may have settled them. Redeliveries make the number
-/// too low.
+/// neither delivered nor pending. Only for a stream with one consumer; `interest.rs` counts with several. Redeliveries make the
+/// number too low.
 fn vanished(before: &Look, look: &Look, reported: &mut bool, report: &mut Report) {
     let (old, new) = (&before.stream.state, &look.stream.state);
     let published = new.last_seq.saturating_sub(old.last_seq);

@@ -2,12 +2,14 @@
 //! state as metrics and logs the [`Notice`]s. A notice comes only when something changes.
 
 mod changes;
+mod interest;
 mod lost;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
+pub(crate) use self::interest::Census;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 #[doc(hidden)]
 pub use crate::jetstream::api::Look;

@@ -85,7 +85,12 @@ impl FactsReader {
             Seen::Missing => has_namesake(&self.connection, consumer, None).await,
             Seen::Unseen(_) | Seen::NotAsked => false,
         };
+        let behind = match (facts.durable.found(), stream.found()) {
+            (Some(durable), Some(stream)) => self.connection.stream_behind(durable, stream).await,
+            (None, _) | (_, None) => Seen::NotAsked,
+        };
         let mut facts = Facts {
+            stream_behind_durable: behind.found().cloned(),
             without_jetstream: reader.without_jetstream.into_inner(),
             stream,
             consumers,

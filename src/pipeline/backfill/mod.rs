@@ -19,6 +19,8 @@ use crate::telemetry::{Health, Metrics, NotReady};
 
 /// How often a backfill checks whether it can still end.
 const HEALTH_CHECK: Duration = Duration::from_millis(250);
+/// The most warnings in the summary. The log has all of them.
+const MOST_WARNINGS: usize = 10;
 
 /// Where a backfill ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +82,7 @@ struct Shared {
     begun: Option<(Range, Arc<Metrics>)>,
     outcome: Outcome,
     given_back: usize,
+    warnings: Vec<String>,
 }
 
 impl Backfill {
@@ -103,6 +106,18 @@ impl Backfill {
             dead_letters: metrics.dead_letters_published.value(),
             given_back: shared.given_back,
         })
+    }
+
+    /// Why the destination may not have what the user expects, even if the backfill is complete.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.shared.lock().warnings.clone()
+    }
+
+    pub(super) fn note_warning(&self, text: &str) {
+        let warnings = &mut self.shared.lock().warnings;
+        if warnings.len() < MOST_WARNINGS {
+            warnings.push(text.to_owned());
+        }
     }
 
     /// Fixes the range, and returns its last message. `None`: there is nothing to do.

@@ -46,6 +46,9 @@ async fn inspect(
     let Some(newest) = members.iter().max_by_key(|member| member.created) else {
         check.findings.push(missing(settings, &pattern));
         check.past = NEW;
+        if settings.index.is_fixed() {
+            check.to_be_created.push(format!("index {pattern}"));
+        }
         return Ok(check);
     };
     check.findings.extend(unsynced(settings, newest));

@@ -17,6 +17,7 @@ use super::error::RequestError;
 use super::mapping::Mapping;
 use super::{ElasticsearchSettings, index_name};
 use crate::base::clock::Timestamp;
+use crate::delivery::{SinkNotice, SinkNotices};
 
 /// After this time jetsink checks again whether an index exists.
 const FRESH: Duration = Duration::from_secs(10);
@@ -78,7 +79,10 @@ pub(super) async fn describe(cluster: &Cluster, name: &str) -> Result<Vec<Member
 /// The names that were prepared lately. Aliases and data streams are never among them, since they
 /// can roll over at any time.
 #[derive(Default)]
-pub(super) struct Indices(Mutex<HashMap<String, Known>>);
+pub(super) struct Indices {
+    known: Mutex<HashMap<String, Known>>,
+    pub(super) notices: SinkNotices,
+}
 
 #[derive(Clone)]
 struct Known {
@@ -95,7 +99,7 @@ impl Indices {
         settings: &ElasticsearchSettings,
         name: &str,
     ) -> Result<Vec<Member>, RequestError> {
-        let known = self.0.lock().get(name).cloned();
+        let known = self.known.lock().get(name).cloned();
         if known
             .as_ref()
             .is_some_and(|known| known.checked_at.elapsed() < FRESH)
@@ -110,8 +114,10 @@ impl Indices {
             }
             members => members?,
         };
-        if members.is_empty() {
+        let is_missing = members.is_empty();
+        if is_missing {
             create(cluster, settings, name).await?;
+            self.note_new(settings, name);
             members = describe(cluster, name).await?;
         }
         let Some(index) = members.iter().find(|member| member.name == name) else {
@@ -119,6 +125,10 @@ impl Indices {
         };
         let previous = known.and_then(|known| known.uuid);
         if previous.as_ref() != Some(&index.uuid) {
+            if previous.is_some() && !is_missing {
+                // Somebody has deleted the index, and the cluster has created it for a document.
+                self.note_new(settings, name);
+            }
             let mapping = Mapping::read(cluster, name).await?;
             if let Some(additions) = mapping.additions(settings) {
                 add_to_mapping(cluster, name, &additions).await?;
@@ -133,8 +143,16 @@ impl Indices {
         Ok(Vec::new())
     }
 
+    /// With a template, new indices are normal.
+    fn note_new(&self, settings: &ElasticsearchSettings, name: &str) {
+        if settings.index.is_fixed() {
+            let name = format!("index {name}");
+            self.notices.add(SinkNotice::NewDestination { name });
+        }
+    }
+
     fn note(&self, name: &str, uuid: Option<String>) {
-        let mut known = self.0.lock();
+        let mut known = self.known.lock();
         if known.len() >= MAX_KNOWN {
             known.clear();
         }

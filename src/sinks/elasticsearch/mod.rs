@@ -33,7 +33,9 @@ use self::indices::Indices;
 use self::response::Diverted;
 use self::writer::BulkWriter;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::driver;
@@ -134,6 +136,10 @@ impl Sink for ElasticsearchSink {
             let count = lookup::count(&cluster, &self.settings, stream, sequences, stored_at).await;
             lookup::unless_unreadable(count).ok()
         })
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.indices.notices.take()
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -10,6 +10,7 @@ mod aside;
 mod compare;
 mod compress;
 mod damaged;
+mod forgotten;
 mod index;
 mod index_reader;
 mod indexed;
@@ -30,12 +31,14 @@ mod strays;
 pub(super) mod tests;
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use settings::{Compression, FileSettings};
 
 use super::OpenError;
 use crate::base::clock::Timestamp;
+use crate::delivery::SinkNotices;
 use crate::disposition::Fault;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::disk::{DiskSink, EncodedBatch, FileFailure, Outcome, Store};
@@ -97,6 +100,10 @@ impl Store for SegmentStore {
 
     fn note_ack_floor(&mut self, sequence: u64) {
         self.forget_up_to(sequence);
+    }
+
+    fn notices(&self) -> Arc<SinkNotices> {
+        Arc::clone(&self.notices)
     }
 
     fn close(&mut self, deadline: Duration) -> Result<(), Fault> {

@@ -6,11 +6,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::compress::Closed;
+use super::forgotten::Forgotten;
 use super::memory::SegmentKey;
 use super::removed::restore;
 use super::segment::{Segment, give_final_name};
 use super::segments::SegmentStore;
 use super::settings::Compression;
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::disposition::Fault;
 use crate::sinks::kit::disk::{FileFailure, Folder, side_by_side};
 
@@ -149,8 +151,27 @@ impl SegmentStore {
         if expired.is_empty() {
             return;
         }
+        self.note_forgotten(&expired, floor);
         if let Err(failure) = self.memory.forget(&expired, &self.state) {
             tracing::warn!(%failure, "jetsink cannot delete old indexes yet; it tries again");
+        }
+    }
+
+    /// Saves up to where the sink is about to forget its messages.
+    fn note_forgotten(&mut self, expired: &[SegmentKey], floor: u64) {
+        let segments = expired.iter().filter_map(|key| self.memory.segment(*key));
+        let highest = segments.map(|facts| facts.highest).max().unwrap_or(0);
+        // The durable has gone back, so these messages are no longer settled.
+        if highest > floor {
+            return;
+        }
+        self.forgotten = Forgotten {
+            // An earlier sequence above the floor belongs to an earlier stream.
+            sequence: highest.max(self.forgotten.sequence).min(floor),
+            settled_by: SystemClock.now().0,
+        };
+        if let Err(failure) = self.forgotten.save(&self.state) {
+            tracing::debug!(%failure, "jetsink cannot save which messages it has forgotten");
         }
     }
 

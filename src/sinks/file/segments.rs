@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::compress::{Closed, Compressor, compressed_names, tell_of_copies};
 use super::damaged::Damaged;
+use super::forgotten::Forgotten;
 use super::index::{Cut, Header};
 use super::indexed::Ends;
 use super::memory::{Memory, index_name};
@@ -22,6 +23,7 @@ use super::rotation::Unnamed;
 use super::segment::{Segment, SegmentFiles, final_name, open_name};
 use super::settings::{Compression, FileSettings};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::delivery::{SinkNotice, SinkNotices};
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
@@ -44,6 +46,8 @@ pub(super) struct SegmentStore {
     pub(super) base: Arc<Folder>,
     pub(super) state: Arc<Folder>,
     pub(super) memory: Memory,
+    pub(super) forgotten: Forgotten,
+    pub(super) notices: Arc<SinkNotices>,
     pub(super) segments: HashMap<Arc<str>, Segment>,
     damaged: Vec<Damaged>,
     pub(super) unnamed: Vec<Unnamed>,
@@ -110,6 +114,8 @@ impl SegmentStore {
         } = found;
         let mut store = Self {
             settings: Arc::new(settings.clone()),
+            forgotten: Forgotten::read(&state).unwrap_or_default(),
+            notices: Arc::default(),
             stream,
             base,
             state,
@@ -203,6 +209,7 @@ impl SegmentStore {
             }
             parts.retain(|part| !part.lines.is_empty());
         }
+        self.warn_of_forgotten(&parts);
         let mut parts = VecDeque::from(parts);
         let mut repeats = 0;
         while !parts.is_empty() {
@@ -215,6 +222,21 @@ impl SegmentStore {
                 .for_each(|part| parts.push_front(part));
         }
         outcome
+    }
+
+    /// Adds a notice if these parts have a message that was settled and then forgotten.
+    fn warn_of_forgotten(&self, parts: &[Part]) {
+        let mut lines = parts.iter().flat_map(|part| &part.lines);
+        if lines.any(|line| self.forgotten.covers(line.identity)) {
+            let detail = format!(
+                "the durable delivers messages that were settled more than \
+                 sink.file.dedup_horizon ago, so the files in {} can get them a second time: the \
+                 durable was reset or created again, or the server has lost its state. jetsink \
+                 audit lists the duplicates",
+                self.base.path().display()
+            );
+            self.notices.add(SinkNotice::NeedsAttention { detail });
+        }
     }
 
     /// Writes parts of different partitions side by side. With `may_repeat` it returns the parts to write again at once, since an

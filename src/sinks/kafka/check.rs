@@ -30,17 +30,11 @@ pub(super) async fn destination(
         journal: JournalTopic::new(&settings, source),
         clients: Arc::clone(&clients),
         settings,
-        findings: Vec::new(),
+        check: DestinationCheck::default(),
     };
-    let findings = off_runtime(move || inspection.run()).await;
+    let check = off_runtime(move || inspection.run()).await;
     clients.wait_until_destroyed(CLOSE_TIMEOUT).await;
-    match findings {
-        Ok(findings) => DestinationCheck {
-            findings,
-            ..DestinationCheck::default()
-        },
-        Err(error) => DestinationCheck::down(&error.to_string()),
-    }
+    check.unwrap_or_else(|error| DestinationCheck::down(&error.to_string()))
 }
 
 /// The settings of a topic. Empty if the user may not read them.
@@ -68,24 +62,29 @@ struct Inspection {
     settings: KafkaSettings,
     journal: JournalTopic,
     clients: Arc<Clients>,
-    findings: Vec<Finding>,
+    check: DestinationCheck,
 }
 
 impl Inspection {
-    fn run(mut self) -> Result<Vec<Finding>, KafkaSinkError> {
+    fn run(mut self) -> Result<DestinationCheck, KafkaSinkError> {
         let producer = Producer::new(&self.clients, None)?;
         if self.settings.topic.is_fixed() {
             let topic = self.settings.topic.prefix().to_owned();
             let config = self.read(&topic, producer.replicas(&topic)?)?;
             self.assess_topic(&topic, &config);
+            if producer.is_new(&topic) {
+                self.check.to_be_created.push(format!("topic {topic}"));
+            }
         } else {
             producer.brokers()?;
         }
         if !self.settings.transactional {
             let seen = "Kafka gets each message at least once: a redelivery is stored again, unless \
                         sink.kafka.transactional = true";
-            self.findings.push(Finding::info(Code::SinkGuarantee, seen));
-            return Ok(self.findings);
+            self.check
+                .findings
+                .push(Finding::info(Code::SinkGuarantee, seen));
+            return Ok(self.check);
         }
         let topic = self.journal.names.topic.clone();
         let state = match producer.replicas(&topic) {
@@ -103,8 +102,10 @@ impl Inspection {
             "Kafka's readers get each message once if they set isolation.level=read_committed, \
              which is not the Java client's default; the journal {state} topic {topic}"
         );
-        self.findings.push(Finding::info(Code::SinkGuarantee, seen));
-        Ok(self.findings)
+        self.check
+            .findings
+            .push(Finding::info(Code::SinkGuarantee, seen));
+        Ok(self.check)
     }
 
     /// Reads the settings of a topic, and assesses whether it keeps what it has confirmed.
@@ -122,7 +123,7 @@ impl Inspection {
                 "the settings of topic {topic} are not checked: that needs the DescribeConfigs \
                  permission"
             );
-            self.findings.push(Finding::info(Code::NotSeen, seen));
+            self.check.findings.push(Finding::info(Code::NotSeen, seen));
         }
         let is_synced = config.number("flush.messages") == Some(1);
         if replicas == 1 && !is_synced {
@@ -147,7 +148,7 @@ impl Inspection {
 
     fn assess_topic(&mut self, topic: &str, config: &TopicConfig) {
         if config.is_compacted() && self.settings.key.is_none() {
-            self.findings.push(Finding::refusal(
+            self.check.findings.push(Finding::refusal(
                 Code::SinkTopic,
                 format!("topic {topic} is compacted, and so refuses every record without a key"),
                 "set sink.kafka.key, such as \"{subject}\"",
@@ -174,7 +175,9 @@ impl Inspection {
                 "with sink.kafka.timestamp = \"stored\", topic {topic} can delete a message at once \
                  if it is older than its retention.ms={milliseconds}"
             );
-            self.findings.push(Finding::info(Code::SinkTopic, seen));
+            self.check
+                .findings
+                .push(Finding::info(Code::SinkTopic, seen));
         }
     }
 
@@ -185,7 +188,8 @@ impl Inspection {
         let bytes = config.limit("retention.bytes");
         if config.is_compacted() {
             let seen = format!("the journal topic {topic} is compacted, which removes its entries");
-            self.findings
+            self.check
+                .findings
                 .push(Finding::refusal(Code::SinkTopic, seen, remedy));
         } else if config.limit("retention.ms").is_some()
             || bytes.is_some_and(|bytes| bytes < needed)
@@ -204,7 +208,8 @@ impl Inspection {
     }
 
     fn warn(&mut self, seen: String, remedy: impl Into<String>) {
-        self.findings
+        self.check
+            .findings
             .push(Finding::warning(Code::SinkTopic, seen, remedy));
     }
 }

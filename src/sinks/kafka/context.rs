@@ -1,5 +1,6 @@
 //! What librdkafka calls back: its log, its errors, and the delivery reports.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -136,7 +137,31 @@ pub(super) struct Reports {
 #[derive(Default)]
 struct ReportState {
     arrived: Vec<(usize, Delivery)>,
-    outstanding: usize,
+    /// The positions of all tickets, and of those that have had their report. Two lists cost each
+    /// record less than a set would.
+    issued: Vec<usize>,
+    reported: Vec<usize>,
+    /// The positions that [`Reports::fail`] has reported. Their tickets no longer count.
+    abandoned: HashSet<usize>,
+}
+
+impl ReportState {
+    const fn is_complete(&self) -> bool {
+        self.reported.len() == self.issued.len()
+    }
+
+    fn outstanding(&self) -> Vec<usize> {
+        let reported: HashSet<_> = self.reported.iter().collect();
+        let issued = self.issued.iter().copied();
+        issued
+            .filter(|position| !reported.contains(position))
+            .collect()
+    }
+
+    fn add(&mut self, position: usize, delivery: Delivery) {
+        self.arrived.push((position, delivery));
+        self.reported.push(position);
+    }
 }
 
 /// Travels with a record, and comes back with its delivery report.
@@ -147,7 +172,7 @@ pub(super) struct Ticket {
 
 impl Reports {
     pub(super) fn ticket(self: &Arc<Self>, position: usize) -> Box<Ticket> {
-        self.state.lock().outstanding += 1;
+        self.state.lock().issued.push(position);
         Box::new(Ticket {
             reports: Arc::clone(self),
             position,
@@ -157,7 +182,25 @@ impl Reports {
     /// The reports since the last call, and whether they are the last ones.
     pub(super) fn take(&self) -> (Vec<(usize, Delivery)>, bool) {
         let mut state = self.state.lock();
-        (std::mem::take(&mut state.arrived), state.outstanding == 0)
+        (std::mem::take(&mut state.arrived), state.is_complete())
+    }
+
+    /// The positions that have no report yet.
+    pub(super) fn outstanding(&self) -> Vec<usize> {
+        self.state.lock().outstanding()
+    }
+
+    /// Reports these outstanding records as failed, without waiting for librdkafka. They stay in
+    /// its queue, so their producer must not be used again.
+    pub(super) fn fail(&self, is_affected: impl Fn(usize) -> bool, code: Code) {
+        let mut state = self.state.lock();
+        for position in state.outstanding() {
+            if is_affected(position) {
+                state.abandoned.insert(position);
+                state.add(position, Err(code));
+                self.complete.notify_one();
+            }
+        }
     }
 
     /// Returns when a record has failed, or every ticket so far has come back. It can return early.
@@ -169,9 +212,11 @@ impl Reports {
 impl Ticket {
     pub(super) fn report(&self, delivery: Delivery) {
         let mut state = self.reports.state.lock();
-        state.arrived.push((self.position, delivery));
-        state.outstanding -= 1;
-        if state.outstanding == 0 || delivery.is_err() {
+        if state.abandoned.contains(&self.position) {
+            return;
+        }
+        state.add(self.position, delivery);
+        if state.is_complete() || delivery.is_err() {
             self.reports.complete.notify_one();
         }
     }

@@ -8,6 +8,7 @@
 mod check;
 mod clients;
 mod context;
+mod deleted;
 mod error;
 mod idempotent;
 mod journal;
@@ -23,18 +24,22 @@ mod transactions;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use settings::KafkaSettings;
 
 use self::clients::Clients;
+use self::deleted::DeletedTopics;
 use self::error::KafkaSinkError;
-use self::producer::SharedProducer;
+use self::producer::{Producer, SharedProducer};
 use self::record::{Encoder, Route};
 use self::request::Request;
 use self::transactions::Transactions;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
@@ -47,17 +52,25 @@ struct KafkaSink {
     /// Reads metadata, and without transactions also produces the records.
     producer: SharedProducer,
     transactions: Option<Transactions>,
+    deleted: DeletedTopics,
+    /// Whether the only topic was unusable since jetsink last checked that it has records.
+    may_be_new: AtomicBool,
+    notices: Arc<SinkNotices>,
 }
 
 impl KafkaSink {
     async fn open(settings: &KafkaSettings, source: &SourceNames) -> Result<Self, KafkaSinkError> {
         let clients = Arc::new(Clients::new(settings));
+        let notices = Arc::<SinkNotices>::default();
         let sink = Self {
             encoder: Encoder::new(settings),
             producer: SharedProducer::new(Arc::clone(&clients)),
-            transactions: settings
-                .transactional
-                .then(|| Transactions::new(settings, source, Arc::clone(&clients))),
+            transactions: settings.transactional.then(|| {
+                Transactions::new(settings, source, Arc::clone(&clients), Arc::clone(&notices))
+            }),
+            deleted: DeletedTopics::new(Arc::clone(&clients)),
+            may_be_new: AtomicBool::new(true),
+            notices,
             clients,
         };
         if let Err(error) = sink.reach_brokers().await {
@@ -71,18 +84,37 @@ impl KafkaSink {
     async fn reach_brokers(&self) -> Result<(), KafkaSinkError> {
         let lease = self.producer.lease().await?;
         let producer = Arc::clone(lease.producer());
-        let topic = self.encoder.topics().fixed().cloned();
-        clients::off_runtime(move || match topic {
-            Some(topic) => producer.replicas(&topic).map(drop),
-            None => producer.brokers().map(drop),
-        })
-        .await?;
+        match self.encoder.topics().fixed() {
+            Some(topic) => self.reach_topic(producer, Arc::clone(topic)).await?,
+            None => _ = clients::off_runtime(move || producer.brokers()).await?,
+        }
         lease.keep();
+        Ok(())
+    }
+
+    /// Asks for the only topic, and adds a notice if it is new.
+    async fn reach_topic(
+        &self,
+        producer: Arc<Producer>,
+        topic: Arc<str>,
+    ) -> Result<(), KafkaSinkError> {
+        let name = format!("topic {topic}");
+        let may_be_new = self.may_be_new.load(Ordering::Relaxed);
+        let is_new = clients::off_runtime(move || {
+            producer.replicas(&topic)?;
+            Ok(may_be_new && producer.is_new(&topic))
+        })
+        .await;
+        self.may_be_new.store(is_new.is_err(), Ordering::Relaxed);
+        if is_new? {
+            self.notices.add(SinkNotice::NewDestination { name });
+        }
         Ok(())
     }
 
     async fn disconnect(&self, deadline: Duration) {
         self.producer.discard();
+        self.deleted.disconnect();
         if let Some(transactions) = &self.transactions {
             transactions.disconnect();
         }
@@ -131,18 +163,20 @@ impl Writer for BatchWriter<'_> {
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
             let sink = self.sink;
-            let mut request = Request::new(&sink.encoder, routes, call, self.batch);
+            let mut request = Request::new(&sink.encoder, &sink.deleted, routes, call, self.batch);
             let lease = request.leave_out_missing_topics(&sink.producer).await?;
-            match &sink.transactions {
-                None => idempotent::store(&mut request, lease).await,
-                Some(transactions) => {
-                    let stored = transactions.store(&mut request).await;
-                    if !matches!(stored, Err(Fault::SinkDown { .. })) {
-                        lease.keep();
-                    }
-                    stored
-                }
+            let stored = match &sink.transactions {
+                None => idempotent::store(&mut request, lease.producer()).await,
+                Some(transactions) => transactions.store(&mut request).await,
+            };
+            if request.has_lost_topic {
+                sink.may_be_new.store(true, Ordering::Relaxed);
             }
+            // The producer still takes a deleted topic for known, and can have records for it.
+            if !request.has_lost_topic && !matches!(stored, Err(Fault::SinkDown { .. })) {
+                lease.keep();
+            }
+            stored
         })
     }
 }
@@ -199,6 +233,10 @@ impl Sink for KafkaSink {
             transactions.note_ack_floor(sequence);
         }
         Box::pin(std::future::ready(()))
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
     }
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

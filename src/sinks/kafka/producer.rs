@@ -1,12 +1,12 @@
 //! A producer: sends records, waits for their reports, and reads metadata.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode as Code;
-use rdkafka::metadata::Metadata;
+use rdkafka::metadata::{Metadata, MetadataTopic};
 use rdkafka::producer::{BaseRecord, Producer as _, PurgeConfig, ThreadedProducer};
 use tokio::time::{Instant, timeout};
 
@@ -21,6 +21,8 @@ const PROGRESS_CHECK: Duration = Duration::from_millis(250);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for another broker when one has refused the login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long jetsink tries to find out whether a topic is new.
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A record with its ticket.
 pub(super) type Outgoing<'a> = BaseRecord<'a, [u8], [u8], Box<Ticket>>;
@@ -89,6 +91,50 @@ impl Producer {
         let partitions = found.partitions().iter();
         let replicas = partitions.map(|partition| partition.replicas().len());
         Ok(replicas.min().unwrap_or_default())
+    }
+
+    /// Those of these topics that are missing or forbidden, each with its error. Blocks.
+    pub(super) fn unusable_topics(
+        &self,
+        topics: BTreeSet<Arc<str>>,
+    ) -> Result<Vec<(Arc<str>, Code)>, KafkaSinkError> {
+        let mut unusable = Vec::new();
+        for topic in topics {
+            match self.replicas(&topic) {
+                Ok(_) => {}
+                Err(KafkaSinkError::Topic { code, .. }) => unusable.push((topic, code)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(unusable)
+    }
+
+    /// Whether the topic has certainly never had a record. Retention does not lower the end
+    /// offsets. Blocks.
+    pub(super) fn is_new(&self, topic: &str) -> bool {
+        let deadline = Instant::now() + OFFSETS_TIMEOUT;
+        let end_offset = |partition| {
+            while let Some(limit) = deadline.checked_duration_since(Instant::now()) {
+                match self
+                    .client
+                    .client()
+                    .fetch_watermarks(topic, partition, limit)
+                {
+                    Ok((_, end)) => return Some(end),
+                    // A new topic has no leader for a moment.
+                    Err(_) => std::thread::sleep(PROGRESS_CHECK),
+                }
+            }
+            None
+        };
+        let metadata = self
+            .client
+            .client()
+            .fetch_metadata(Some(topic), OFFSETS_TIMEOUT);
+        let topics = metadata.iter().flat_map(Metadata::topics);
+        let mut partitions = topics.flat_map(MetadataTopic::partitions).peekable();
+        partitions.peek().is_some()
+            && partitions.all(|partition| end_offset(partition.id()) == Some(0))
     }
 
     fn metadata(&self, topic: Option<&str>) -> Result<Metadata, KafkaSinkError> {

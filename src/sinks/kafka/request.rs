@@ -10,8 +10,9 @@ use tokio::time::timeout;
 
 use super::clients::off_runtime;
 use super::context::Reports;
-use super::error::{Cause, KafkaSinkError, is_fenced};
-use super::producer::{Lease, Producer, SharedProducer};
+use super::deleted::DeletedTopics;
+use super::error::{Cause, KafkaSinkError, is_fenced, is_missing_topic};
+use super::producer::{Lease, Producer, SharedProducer, Until};
 use super::record::{Encoder, Route, Scratch, refusal};
 use crate::delivery::WriteBatch;
 use crate::disposition::Fault;
@@ -21,11 +22,14 @@ use crate::sinks::kit::driver::Call;
 /// One call.
 pub(super) struct Request<'a> {
     encoder: &'a Encoder,
+    deleted: &'a DeletedTopics,
     routes: &'a [Route],
     call: &'a Call<'a>,
     /// The positions that have no result yet, in order.
     pending: Vec<usize>,
     stops_at_first_failure: bool,
+    /// Records were sent to a topic that no longer exists.
+    pub(super) has_lost_topic: bool,
     /// The deadline of each wait. It is shorter than the driver's, whose timeout could count against
     /// a message, although only Kafka can cause one.
     pub(super) limit: Duration,
@@ -34,16 +38,19 @@ pub(super) struct Request<'a> {
 impl<'a> Request<'a> {
     pub(super) fn new(
         encoder: &'a Encoder,
+        deleted: &'a DeletedTopics,
         routes: &'a [Route],
         call: &'a Call<'a>,
         batch: &WriteBatch,
     ) -> Self {
         Self {
             encoder,
+            deleted,
             routes,
             call,
             pending: call.positions().collect(),
             stops_at_first_failure: batch.stops_at_first_failure(),
+            has_lost_topic: false,
             limit: batch.pacing().request_timeout / 4 * 3,
         }
     }
@@ -81,7 +88,7 @@ impl<'a> Request<'a> {
             return Ok(lease);
         }
         let producer = Arc::clone(lease.producer());
-        let lookup = off_runtime(move || missing_topics(&producer, unknown));
+        let lookup = off_runtime(move || producer.unusable_topics(unknown));
         let missing = timeout(self.limit, lookup).await;
         for (topic, code) in missing.map_err(|_| KafkaSinkError::TimedOut(self.limit))?? {
             self.leave_out_topic(&topic, code)?;
@@ -126,6 +133,21 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// As [`Producer::wait_for`], but the records of a deleted topic fail after about a second.
+    pub(super) async fn wait_for(
+        &self,
+        producer: &Producer,
+        reports: &Reports,
+        until: Until,
+        stored: impl FnMut(usize, i64) + Send,
+    ) -> Result<Vec<(usize, Code)>, KafkaSinkError> {
+        let topic_of = |position| self.topic(position);
+        tokio::select! {
+            failures = producer.wait_for(reports, until, self.limit, stored) => failures,
+            never = self.deleted.fail_their_records(reports, topic_of) => match never {},
+        }
+    }
+
     pub(super) fn report_stored(&self, position: usize) {
         self.call.report(position, Ok(()));
     }
@@ -154,27 +176,13 @@ impl<'a> Request<'a> {
         }
         let mut seen = BTreeSet::new();
         for (position, code) in with_cause(Cause::Topic) {
+            self.has_lost_topic |= is_missing_topic(code) || code == Code::UnknownPartition;
             if let Some(topic) = self.topic(position).filter(|topic| seen.insert(*topic)) {
                 self.leave_out_topic(topic, code)?;
             }
         }
         Ok(())
     }
-}
-
-fn missing_topics(
-    producer: &Producer,
-    topics: BTreeSet<Arc<str>>,
-) -> Result<Vec<(Arc<str>, Code)>, KafkaSinkError> {
-    let mut missing = Vec::new();
-    for topic in topics {
-        match producer.replicas(&topic) {
-            Ok(_) => {}
-            Err(KafkaSinkError::Topic { code, .. }) => missing.push((topic, code)),
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(missing)
 }
 
 fn refused_because(code: Code) -> String {

@@ -4,7 +4,7 @@
 //! takes over: it fences all earlier producers, which settles their open transaction, and then the
 //! journal says what is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,13 +24,16 @@ use super::producer::{Outgoing, Producer, Until};
 use super::request::{Request, shared_fault};
 use super::settings::KafkaSettings;
 use crate::base::clock::Timestamp;
+use crate::delivery::{SinkNotice, SinkNotices};
 use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
+use crate::message::envelope::{Identity, SourceNames};
 
 /// The deadline of fencing, and of a commit.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Stands for the journal's record among the positions of a request.
 const JOURNAL_POSITION: usize = usize::MAX;
+/// How many commits without a result are remembered.
+const MOST_IN_DOUBT: usize = 64;
 
 /// The transactional side of the sink.
 pub(super) struct Transactions {
@@ -39,6 +42,10 @@ pub(super) struct Transactions {
     /// Blocking calls own the guard, so a write that is dropped cannot overlap the next one.
     state: Arc<Mutex<State>>,
     ack_floor: AtomicU64,
+    /// The sequences of commits whose write has not learnt the result. Their messages are written
+    /// again as first deliveries, and the journal may rightly list them.
+    in_doubt: parking_lot::Mutex<VecDeque<RangeInclusive<u64>>>,
+    notices: Arc<SinkNotices>,
 }
 
 struct State {
@@ -72,6 +79,7 @@ impl Transactions {
         settings: &KafkaSettings,
         source: &SourceNames,
         clients: Arc<Clients>,
+        notices: Arc<SinkNotices>,
     ) -> Self {
         let state = State {
             journal: Journal::new(settings.journal_size),
@@ -82,6 +90,8 @@ impl Transactions {
             clients,
             state: Arc::new(Mutex::new(state)),
             ack_floor: AtomicU64::new(0),
+            in_doubt: parking_lot::Mutex::default(),
+            notices,
         }
     }
 
@@ -158,15 +168,18 @@ impl Transactions {
         let repeated = request.pending().len() - unstored.len();
         if repeated > 0 {
             debug!(repeated, "the journal lists messages of this batch");
+            self.note_skipped(request, &unstored);
         }
         let Some(entry) = Entry::listing(unstored.keys().copied()) else {
             state.idle = Some(producer);
             return Ok(());
         };
+        let sequences = entry.sequences();
         let mut positions: Vec<usize> = unstored.into_values().collect();
         positions.sort_unstable();
         let offset = self.produce(request, &positions, &entry, &producer).await?;
         let ack_floor = self.ack_floor.load(Ordering::Relaxed);
+        self.note_in_doubt(sequences.clone());
         off_runtime(move || {
             commit(&producer)?;
             state.journal.add_committed(entry, offset, ack_floor);
@@ -174,7 +187,36 @@ impl Transactions {
             Ok(())
         })
         .await?;
+        self.in_doubt.lock().retain(|other| *other != sequences);
         Ok(())
+    }
+
+    fn note_in_doubt(&self, sequences: RangeInclusive<u64>) {
+        let mut in_doubt = self.in_doubt.lock();
+        if in_doubt.len() == MOST_IN_DOUBT {
+            in_doubt.pop_front();
+        }
+        in_doubt.push_back(sequences);
+    }
+
+    /// Adds a notice if the journal lists a first delivery. The journal outlives the topic, so
+    /// the topic may not have that message.
+    fn note_skipped(&self, request: &Request<'_>, unstored: &BTreeMap<Identity, usize>) {
+        let in_doubt = self.in_doubt.lock();
+        let positions = request.pending().iter();
+        let skipped = positions
+            .filter_map(|position| request.message(*position))
+            .filter(|message| message.delivery_count == 1)
+            .filter(|message| !unstored.contains_key(&message.identity()))
+            .map(|message| message.stream_sequence)
+            .find(|sequence| !in_doubt.iter().any(|range| range.contains(sequence)));
+        if let Some(sequence) = skipped {
+            self.notices.add(SinkNotice::SkippedFirstDeliveries {
+                sequence,
+                memory: format!("the journal topic {}", self.topic.names.topic),
+                remedy: "use a durable of another name".into(),
+            });
+        }
     }
 
     /// Takes the idle producer out of the state, so that it is dropped unless it commits.
@@ -224,8 +266,8 @@ impl Transactions {
                 entry_offset = offset;
             }
         };
-        let mut failures = producer
-            .wait_for(&reports, Until::FirstFailure, request.limit, stored)
+        let mut failures = request
+            .wait_for(producer, &reports, Until::FirstFailure, stored)
             .await?;
         if failures.is_empty() {
             return Ok(entry_offset);

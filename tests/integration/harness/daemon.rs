@@ -126,7 +126,12 @@ impl Daemon {
     }
 
     /// Stops the daemon with SIGTERM. It must end with exit code 0.
-    pub(crate) async fn stop(mut self) {
+    pub(crate) async fn stop(self) {
+        self.log_after_stop().await;
+    }
+
+    /// As [`stop`](Self::stop). Returns its whole log.
+    pub(crate) async fn log_after_stop(mut self) -> String {
         self.signal(Signal::TERM);
         let code = self.exit_code(Duration::from_secs(40)).await;
         assert_eq!(
@@ -135,6 +140,7 @@ impl Daemon {
             "a stopped daemon exits with 0; its log:\n{}",
             self.log()
         );
+        self.log()
     }
 
     /// The answer of `/readyz`.
@@ -173,6 +179,20 @@ impl Daemon {
                 }
             },
         )
+        .await;
+    }
+
+    /// Waits until `/readyz?verbose` has this warning, with this text.
+    pub(crate) async fn warns(&mut self, warning: &str, text: &str) {
+        eventually(SOON, &format!("{warning} says {text:?}"), async || {
+            let body = self.readiness().await?.body;
+            let fits = |line: &str| line.contains(warning) && line.contains(text);
+            if body.lines().any(fits) {
+                Ok(())
+            } else {
+                Err(body)
+            }
+        })
         .await;
     }
 

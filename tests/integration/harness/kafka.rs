@@ -202,6 +202,19 @@ impl KafkaClient {
         .await;
     }
 
+    pub(crate) async fn delete_topic(self, name: &str) {
+        let admin: AdminClient<DefaultClientContext> = self.config().create().unwrap();
+        let options = AdminOptions::new().request_timeout(Some(SOON));
+        let deleted = admin.delete_topics(&[name], &options).await.unwrap();
+        assert!(deleted[0].is_ok(), "{deleted:?}");
+        eventually(SOON, "the topic is gone", async || {
+            (!self.has_topic(name))
+                .then_some(())
+                .ok_or_else(String::new)
+        })
+        .await;
+    }
+
     pub(crate) fn has_topic(self, name: &str) -> bool {
         let consumer: BaseConsumer = self.config().create().unwrap();
         let metadata = consumer.fetch_metadata(Some(name), SOON).unwrap();

@@ -2,6 +2,7 @@
 
 mod ack_denied;
 mod deleted_source;
+mod gone_backwards;
 mod low_max_deliver;
 mod removed_in_flight;
 mod revoked_permissions;

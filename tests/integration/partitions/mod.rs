@@ -1,6 +1,7 @@
 //! `consumer.partitions`: several daemons share the partitions of a stream.
 
 mod commands;
+mod count;
 mod failover;
 mod malformed;
 

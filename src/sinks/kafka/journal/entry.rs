@@ -4,6 +4,8 @@
 //! the order of sequences: the difference to the previous sequence, and the difference to the
 //! previous stored time in nanoseconds (zigzag). Both start from 0.
 
+use std::ops::RangeInclusive;
+
 use prost_reflect::prost::encoding::{decode_varint, encode_varint};
 
 use crate::base::clock::Timestamp;
@@ -61,6 +63,10 @@ impl Entry {
 
     pub(in crate::sinks::kafka) fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    pub(in crate::sinks::kafka) const fn sequences(&self) -> RangeInclusive<u64> {
+        self.lowest..=self.highest
     }
 
     pub(super) fn identities(&self) -> impl Iterator<Item = Identity> {

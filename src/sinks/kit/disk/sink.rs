@@ -18,7 +18,9 @@ use super::origin::{is_unused, known_stream, note_stream};
 use super::outcome::Outcome;
 use super::trouble::looks_writable;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
+use crate::delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
+};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::{Identity, SourceNames};
@@ -59,6 +61,11 @@ pub(in crate::sinks) trait Store: Debug + Send + 'static {
     /// Learns that everything up to this stream sequence is settled.
     fn note_ack_floor(&mut self, _sequence: u64) {}
 
+    /// Where the store leaves its notices. The sink takes them without waiting for the store.
+    fn notices(&self) -> Arc<SinkNotices> {
+        Arc::default()
+    }
+
     /// Finishes open files before jetsink stops.
     fn close(&mut self, _deadline: Duration) -> Result<(), Fault> {
         Ok(())
@@ -84,6 +91,7 @@ pub(in crate::sinks) struct DiskSink<S> {
     base: Arc<Folder>,
     /// A probe has written to the disk, and nothing has failed since. Then probes only look, so that an idle daemon writes nothing.
     is_proven: AtomicBool,
+    notices: Arc<SinkNotices>,
     pub(in crate::sinks) store: Arc<Mutex<S>>,
 }
 
@@ -142,6 +150,7 @@ impl<S: Store> DiskSink<S> {
             directory,
             base,
             is_proven: AtomicBool::new(false),
+            notices: store.notices(),
             store: Arc::new(Mutex::new(store)),
         })
     }
@@ -275,6 +284,10 @@ impl<S: Store> Sink for DiskSink<S> {
                 .with_store(move |store| store.note_ack_floor(sequence), |_| ())
                 .await;
         })
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
     }
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

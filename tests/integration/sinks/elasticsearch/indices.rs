@@ -1,5 +1,6 @@
 //! Names of indices, indices that take no documents, and rollovers.
 
+use jetsink::delivery::SinkNotice;
 use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::SinkSettings as _;
 use jetsink::testing::conformance::{message, messages, write_now};
@@ -122,4 +123,20 @@ pub(super) async fn an_alias_rolls_over(api: &Api) {
     let index = json!({ "aliases": { "rolling": { "is_write_index": true } } });
     api.send("PUT /rolling-000001", index).await;
     stores_once_across_rollovers(api, "rolling").await;
+}
+
+pub(super) async fn only_a_new_index_without_a_template_gets_a_notice(api: &Api) {
+    let keys = "index = 'noticed'";
+    let source = SourceNames::shared("ORDERS", "sink");
+    let settings = sink_settings(&api.url, keys);
+    let check = settings.check_destination(&source).await;
+    assert_eq!(check.to_be_created, ["index noticed"]);
+    let name = "index noticed".into();
+    let notices = open(&api.url, keys).await.take_notices();
+    assert_eq!(notices, [SinkNotice::NewDestination { name }]);
+    assert_eq!(open(&api.url, keys).await.take_notices(), []);
+
+    let sink = open(&api.url, "index = 'unnoticed-{timestamp:%Y}'").await;
+    assert_eq!(write_now(&*sink, messages([1])).await, []);
+    assert_eq!(sink.take_notices(), []);
 }

@@ -120,6 +120,7 @@ pub(crate) async fn at_opensearch() {
         mappings::a_wide_document_in_a_dynamic_mapping(api),
         indices::names_come_from_messages(api),
         indices::an_index_that_takes_nothing_holds_its_messages(api),
+        indices::only_a_new_index_without_a_template_gets_a_notice(api),
         indices::a_data_stream_rolls_over(api),
         indices::an_alias_rolls_over(api),
         keys::the_newest_message_wins(api),

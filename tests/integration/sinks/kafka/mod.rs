@@ -6,6 +6,7 @@
 )]
 
 mod daemon;
+mod deleted;
 mod journal;
 mod kills;
 mod records;
@@ -38,6 +39,8 @@ pub(crate) async fn with_a_broker() {
         parts.run("security", security::run(&kafka)),
         daemon::run(client, parts),
     );
+    // The other parts block this thread at times, which would spoil its measurements.
+    deleted::run(client, parts).await;
     for (name, transactional) in [("proxy", false), ("proxy with transactions", true)] {
         let list = super::networked::kafka::run(&mut kafka, transactional);
         parts.run(name, list).await;

@@ -1,0 +1,92 @@
+//! Whether the position of the durable fits its stream and its destination.
+
+use super::facts::Facts;
+use super::finding::{Code, Finding};
+use super::plan::Plan;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+
+pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
+    let Some(durable) = facts.durable.found() else {
+        return;
+    };
+    if let Some(stream) = &facts.stream_behind_durable {
+        findings.push(durable_ahead(stream, durable));
+    }
+    let names = plan.new_destinations.iter();
+    findings.extend(names.filter_map(|name| new_destination(name, durable)));
+}
+
+/// Whether the durable stands after the last message of the stream. Any delivery between the two
+/// requests has this effect too, unless the stream was read after the durable.
+pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
+    let position = durable.delivered.stream_seq;
+    // Somebody can create a durable that starts at a future sequence on purpose.
+    let start = durable.config.opt_start_seq;
+    let awaits_its_start = start.is_some_and(|start| position < start);
+    position > stream.state.last_seq && !awaits_its_start
+}
+
+/// The finding for a durable that is proven to be [ahead](is_ahead).
+pub(crate) fn durable_ahead(stream: &StreamInfo, durable: &ConsumerInfo) -> Finding {
+    let position = durable.delivered.stream_seq;
+    let seen = format!(
+        "durable {} stood at sequence {position} when stream {} ended at {}: the stream has lost \
+         messages, and the server does not deliver new ones with sequences up to {position}",
+        durable.name, stream.config.name, stream.state.last_seq
+    );
+    let remedy = "create the durable again with a start time before the loss \
+                  (docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream)";
+    Finding::warning(Code::DurableAhead, seen, remedy)
+}
+
+/// The finding for a destination that is new, such as `table orders`, if the durable is not.
+pub(crate) fn new_destination(name: &str, durable: &ConsumerInfo) -> Option<Finding> {
+    // The stream sequence of the ack floor is above 0 also if the durable only started late.
+    (durable.ack_floor.consumer_seq > 0).then(|| {
+        let seen = format!(
+            "{name} is new, but durable {} has already settled its messages up to stream sequence \
+             {}, and does not deliver them again",
+            durable.name, durable.ack_floor.stream_seq
+        );
+        let remedy = "to store those that the stream still has, use a new durable \
+                      (consumer.durable or --durable). If the destination is new on purpose, \
+                      nothing needs to be done";
+        Finding::warning(Code::DestinationNew, seen, remedy)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_position_after_the_end_of_the_stream_is_ahead() {
+        for (case, position, start, first, last, expected) in [
+            ("new", 0, None, 0, 0, false),
+            ("at the end", 110, None, 1, 110, false),
+            ("purged", 110, None, 111, 110, false),
+            ("future start", 499, Some(500), 1, 110, false),
+            ("lost tail", 111, None, 1, 110, true),
+            ("lost everything", 510, None, 0, 0, true),
+            ("lost tail after its start", 510, Some(500), 1, 110, true),
+        ] {
+            let mut stream = StreamInfo::default();
+            stream.state.first_seq = first;
+            stream.state.last_seq = last;
+            let mut durable = ConsumerInfo::default();
+            durable.delivered.stream_seq = position;
+            durable.config.opt_start_seq = start;
+            assert_eq!(is_ahead(&durable, &stream), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_durable_that_only_started_late_has_settled_nothing() {
+        let mut durable = ConsumerInfo::default();
+        durable.ack_floor.stream_seq = 70;
+        assert_eq!(new_destination("table t", &durable), None);
+        durable.ack_floor.consumer_seq = 1;
+        let finding = new_destination("table t", &durable).unwrap();
+        assert!(finding.seen.contains("sequence 70"), "{finding}");
+    }
+}

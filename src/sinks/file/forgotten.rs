@@ -1,0 +1,48 @@
+//! Up to where the sink has forgotten its messages, so that it can warn when they come again.
+//!
+//! The file `.jetsink/forgotten` has one line: a stream sequence, and a time in nanoseconds since
+//! 1970 at which all messages up to it were settled. A stream that reuses these sequences stores
+//! its messages after that time. A missing or damaged file costs only the warning.
+
+use std::io::Read as _;
+use std::os::unix::fs::FileExt as _;
+
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::sinks::kit::disk::{FileFailure, Folder};
+
+const NAME: &str = "forgotten";
+const MAX_BYTES: u64 = 64;
+
+/// The end of the messages that the sink no longer recognizes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Forgotten {
+    pub(super) sequence: u64,
+    pub(super) settled_by: i64,
+}
+
+impl Forgotten {
+    pub(super) fn read(state: &Folder) -> Option<Self> {
+        let mut text = String::new();
+        let file = state.open_to_read(NAME).ok()?;
+        file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
+        let (sequence, time) = text.trim().split_once(' ')?;
+        Some(Self {
+            sequence: sequence.parse().ok()?,
+            settled_by: time.parse().ok()?,
+        })
+    }
+
+    /// The line always has the same length, so one write replaces it.
+    pub(super) fn save(self, state: &Folder) -> Result<(), FileFailure> {
+        drop(state.open_or_create(NAME)?);
+        let line = format!("{:020} {:020}\n", self.sequence, self.settled_by);
+        let written = state.open(NAME)?.write_all_at(line.as_bytes(), 0);
+        written.map_err(|cause| FileFailure::new("write", &state.path().join(NAME), cause))
+    }
+
+    /// Whether this message was settled before the sink forgot it.
+    pub(super) fn covers(self, message: Identity) -> bool {
+        message.sequence <= self.sequence && message.stored_at < Timestamp(self.settled_by)
+    }
+}

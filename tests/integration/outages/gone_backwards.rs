@@ -1,0 +1,119 @@
+//! The stream has lost messages that its durable has delivered, or the durable its position.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::harness::{Daemon, RigPlan, SOON, ServerKind, eventually, records, small, stays};
+use crate::preflight::bench::Bench;
+
+/// Only the old server leaves the durable ahead.
+#[tokio::test]
+async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_skipped_messages() {
+    const MESSAGES: &str = "jetstream/$G/streams/SRC/msgs";
+    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut settings = rig.settings_with_usual_limits();
+    settings.set("delivery.watch_interval", "1s");
+    let mut daemon = Daemon::start(&settings, &[]);
+    rig.client.publish_many("src.a", small(5)).await;
+    rig.drained(SOON).await;
+    rig.server.stop().await;
+    let saved = rig.server.saved(MESSAGES);
+    rig.server.restart().await;
+    rig.client.publish_many("src.a", small(20)).await;
+    rig.drained(SOON).await;
+    rig.server.has_saved_the_ack_floor(25).await;
+    rig.server.stop().await;
+    rig.server.set_back(MESSAGES, &saved);
+    rig.server.restart().await;
+    let restarted_at = jiff::Timestamp::now().to_string();
+    rig.client.publish_many("src.new", small(3)).await;
+
+    daemon.not_ready_because("durable_ahead", SOON).await;
+    daemon.stop().await;
+    let sink = rig.sink();
+    let bench = Bench::on(rig.server, rig.client);
+    let figures = ["sequence 25", "ended at 8"];
+    let checked = bench.check(&settings).await;
+    checked.says("durable_ahead", "warning", &figures);
+    let backfill = bench.run(&settings, &["run", "--until-end"]).await.fine();
+    assert!(
+        backfill.err.contains("Warning: durable w stood at"),
+        "{backfill:?}"
+    );
+
+    // The warning outlasts the reason, since the skipped messages are still not stored.
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.not_ready_because("durable_ahead", SOON).await;
+    bench.client.publish_many("src.new", small(19)).await;
+    daemon.ready().await;
+    daemon.warns("new_messages_skipped", "ended at 8").await;
+    daemon.stop().await;
+
+    bench
+        .client
+        .api("CONSUMER.DELETE.SRC.w", &Value::Null)
+        .await;
+    settings
+        .set("consumer.deliver_policy", "start_time")
+        .set("consumer.start_time", restarted_at);
+    bench
+        .run(&settings, &["consumer", "apply", "--yes"])
+        .await
+        .fine();
+    let backfill = bench.run(&settings, &["run", "--until-end"]).await.fine();
+    assert!(!backfill.err.contains("Warning:"), "{backfill:?}");
+    assert_eq!(records(&sink).len(), 5 + 20 + 3 + 19);
+}
+
+#[tokio::test]
+async fn neither_a_steady_flow_nor_a_purge_looks_like_a_durable_that_is_ahead() {
+    let rig = RigPlan::patient().start().await;
+    let mut settings = rig.settings_with_usual_limits();
+    settings.set("delivery.watch_interval", "1s");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    stays(Duration::from_secs(3), "no false alarm", async || {
+        rig.client.publish_many("src.a", small(200)).await;
+        rig.client.api("STREAM.PURGE.SRC", &Value::Null).await;
+        let log = daemon.log();
+        if log.contains("durable_ahead") {
+            Err(log)
+        } else {
+            Ok(())
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_file_sink_warns_when_messages_that_it_has_forgotten_come_again() {
+    const DURABLE: &str = "jetstream/$G/streams/SRC/obs/w";
+    let mut rig = RigPlan::patient().start().await;
+    rig.server.stop().await;
+    let unused = rig.server.saved(DURABLE);
+    rig.server.restart().await;
+    let mut settings = rig.settings_with_usual_limits();
+    settings
+        .set("delivery.watch_interval", "1s")
+        .set("sink.file.rotate_age", "1s")
+        .set("sink.file.dedup_horizon", "1s");
+    rig.client.publish_many("src.a", small(5)).await;
+    let daemon = Daemon::start(&settings, &[]);
+    eventually(SOON, "the sink forgets the messages", async || {
+        std::fs::metadata(rig.sink().join(".jetsink/forgotten")).map_err(|error| error.to_string())
+    })
+    .await;
+    rig.client.publish_many("src.a", small(5)).await;
+    rig.drained(SOON).await;
+    let log = daemon.log_after_stop().await;
+    assert!(!log.contains("sink_needs_attention"), "{log}");
+
+    rig.server.stop().await;
+    rig.server.set_back(DURABLE, &unused);
+    rig.server.restart().await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.warns("sink_needs_attention", "dedup_horizon").await;
+    rig.drained(SOON).await;
+    assert!(records(&rig.sink()).len() >= 15);
+}

@@ -1,0 +1,126 @@
+//! Topics that are deleted, and created again.
+
+use std::time::Duration;
+
+use jetsink::delivery::SinkNotice;
+use jetsink::disposition::Fault;
+use jetsink::message::envelope::Envelope;
+use jetsink::testing::conformance::{message, messages, write_now};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::{Parts, check, open, to_topic, with_sink};
+use crate::harness::{Daemon, Isolation, KafkaClient, RigPlan, SOON, small};
+
+/// Without help, librdkafka keeps the records of a deleted topic for 30 s.
+const QUICKLY: Duration = Duration::from_secs(15);
+
+pub(super) async fn run(client: KafkaClient, parts: &Parts) {
+    for transactional in [false, true] {
+        let deleted = a_deleted_topic_holds_no_other_up(client, transactional);
+        parts.run("deleted topic", deleted).await;
+    }
+    let notices = only_a_first_delivery_and_an_unused_topic_get_notices(client);
+    parts.run("notices of a topic", notices).await;
+    let replay = a_replay_into_a_new_topic_gets_warnings(client);
+    parts.run("replay into a topic", replay).await;
+}
+
+async fn a_deleted_topic_holds_no_other_up(client: KafkaClient, transactional: bool) {
+    let topic = |tenant: &str| format!("tenants-{transactional}.{tenant}");
+    let batch = |first: u64| {
+        let tenants = (first..).zip(["kept", "deleted", "kept"]);
+        let envelopes = tenants.map(|(sequence, tenant)| Envelope {
+            subject: tenant.into(),
+            ..message(sequence)
+        });
+        envelopes.collect::<Vec<_>>()
+    };
+    client.create_topic(&topic("kept"), 1, &[]).await;
+    client.create_topic(&topic("deleted"), 1, &[]).await;
+    let more = format!("transactional = {transactional}");
+    let sink = open(&to_topic(client, &topic("{subject}"), &more), "tenants").await;
+    assert_eq!(write_now(&*sink, batch(1)).await, []);
+
+    client.delete_topic(&topic("deleted")).await;
+    for first in [4, 7] {
+        let began = Instant::now();
+        let failed = write_now(&*sink, batch(first)).await;
+        println!("transactional = {transactional}: {:.1?}", began.elapsed());
+        assert!(began.elapsed() < QUICKLY, "{:?}", began.elapsed());
+        let [(sequence, Fault::PlaceDown { place, .. })] = &failed[..] else {
+            panic!("{failed:?}");
+        };
+        assert_eq!(*sequence, first + 1);
+        assert_eq!(*place, format!("topic {}", topic("deleted")));
+    }
+    let kept = client.sequences(&topic("kept"), Isolation::Settled);
+    assert_eq!(kept, [1, 3, 4, 6, 7, 9]);
+
+    client.create_topic(&topic("deleted"), 1, &[]).await;
+    let waiting = vec![batch(4).remove(1), batch(7).remove(1)];
+    assert_eq!(write_now(&*sink, waiting).await, []);
+    let recreated = client.sequences(&topic("deleted"), Isolation::Settled);
+    assert_eq!(recreated, [5, 8]);
+    assert_eq!(sink.take_notices(), []);
+}
+
+async fn only_a_first_delivery_and_an_unused_topic_get_notices(client: KafkaClient) {
+    client.create_topic("notices", 3, &[]).await;
+    let lines = to_topic(client, "notices", "transactional = true");
+    assert_eq!(
+        check(&lines, "notices").await.to_be_created,
+        ["topic notices"]
+    );
+    let sink = open(&lines, "notices").await;
+    let name = "topic notices".into();
+    assert_eq!(sink.take_notices(), [SinkNotice::NewDestination { name }]);
+    assert_eq!(write_now(&*sink, messages([1, 2])).await, []);
+    assert!(check(&lines, "notices").await.to_be_created.is_empty());
+
+    let sink = open(&lines, "notices").await;
+    let redelivered = Envelope {
+        delivery_count: 2,
+        ..message(1)
+    };
+    assert_eq!(write_now(&*sink, vec![redelivered, message(3)]).await, []);
+    assert_eq!(sink.take_notices(), []);
+    assert_eq!(write_now(&*sink, messages([2])).await, []);
+    let notices = sink.take_notices();
+    let [SinkNotice::SkippedFirstDeliveries { sequence: 2, .. }] = notices[..] else {
+        panic!("{notices:?}");
+    };
+}
+
+async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
+    client.create_topic("replay", 1, &[]).await;
+    let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
+    let rig = plan.clone().start().await;
+    rig.client.publish_many("src.a", small(20)).await;
+    let more = "transactional = true\ntransactional_prefix = 'replay'";
+    let settings = with_sink(
+        rig.settings_with_usual_limits(),
+        &to_topic(client, "replay", more),
+    );
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    let log = daemon.log_after_stop().await;
+    assert!(
+        !log.contains("destination_new") && !log.contains("sink_skips"),
+        "{log}"
+    );
+
+    client.delete_topic("replay").await;
+    client.create_topic("replay", 3, &[]).await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.warns("destination_new", "topic replay is new").await;
+    daemon.stop().await;
+
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+    rig.client.create_consumer("SRC", &plan.durable).await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon
+        .warns("sink_skips_messages", "replay.SRC.w.journal")
+        .await;
+    daemon.stop().await;
+}
