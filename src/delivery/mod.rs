@@ -21,7 +21,9 @@
 
 mod admitted;
 mod batch;
+mod history;
 mod in_flight;
+mod notices;
 mod ports;
 mod received;
 mod rejected;
@@ -33,7 +35,9 @@ pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_
 pub(crate) use admitted::{Recollection, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub(crate) use batch::{Circumstances, Origin};
+pub use history::{StreamHistory, StreamUnavailable};
 pub(crate) use in_flight::{InFlight, LateResult};
+pub use notices::{SinkNotice, SinkNotices};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
     DeadLetterPublisher, Effect, Gate, Guarantee, Judgement, Presence, PublishReceipt, Settled,

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::batch::{WriteBatch, WriteReport};
+use super::history::StreamHistory;
+use super::notices::SinkNotice;
 use super::received::Received;
 use super::rejected::Rejection;
 use super::settlement::{Lease, Settlement};
@@ -45,6 +47,9 @@ pub trait Source: Send {
     /// Ends the open pulls, if the source can, at the next call of [`pull`](Self::pull). Otherwise they would take
     /// messages that other daemons could write. A message on its way comes again after the ack wait.
     fn withdraw(&mut self) {}
+
+    /// Limits how long the next pulls stay open. `None`: as long as the settings say.
+    fn limit_expiry(&mut self, _limit: Option<Duration>) {}
 
     /// Tells the source that jetsink stops and sends no more pulls. The source can then close the
     /// open ones as soon as the durable is idle. It logs a delivery that this may have cost.
@@ -119,7 +124,7 @@ pub enum SourceError {
 pub struct ConsumerFacts {
     /// Tells this durable from others of the same name.
     pub incarnation: Incarnation,
-    /// Pulls that wait at the server, including those of this process.
+    /// Pulls for messages that wait at the server, including those of this process.
     pub waiting_pulls: usize,
     /// Deliveries not settled.
     pub ack_pending: usize,
@@ -320,9 +325,21 @@ pub trait Sink: Send + Sync {
         self.note_stream(age.created.0)
     }
 
+    /// Follows each of these two calls. A sink that takes the higher sequence for the newer message
+    /// needs `history`, since a server that has lost writes uses their sequences again.
+    fn note_history(&self, _history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Learns that everything up to this stream sequence is settled. The sink can forget these messages some minutes later.
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
+    }
+
+    /// What the sink has noticed since the last call. jetsink asks after each bind, every second,
+    /// and at the end, and turns the notices into warnings. The method must not block.
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        Vec::new()
     }
 
     /// Finishes open work. Called once, after the last write. jetsink does not wait longer than `deadline`.
