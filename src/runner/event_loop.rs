@@ -25,7 +25,7 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::standstill::Position;
-use super::turns::{Turn, Turns};
+use super::turns::{Step, Turn, Turns};
 use super::unfinished::Unfinished;
 use crate::delivery::{Budget, ConsumerFacts, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
@@ -238,9 +238,11 @@ impl Runner {
     fn round_limits(&self) -> RoundLimits {
         // The last batch of a backfill must not wait for messages that nobody pulls.
         let has_all = self.most_wanted() == 0 && !self.intake.has_open_pulls();
+        // On probation a batch has lingered in the intake.
+        let is_complete = has_all || self.intake.is_on_probation();
         RoundLimits {
             is_breaker_open: self.dead_letters.is_breaker_open(),
-            intake_cap: if has_all { 0 } else { self.intake.cap() },
+            intake_cap: if is_complete { 0 } else { self.intake.cap() },
         }
     }
 
@@ -282,7 +284,7 @@ impl Runner {
     /// Cancel-safe: its only await point is the select.
     async fn handle_next_event(&mut self) -> Result<(), RunError> {
         let budget = self.update_flow();
-        let budget = self.wait_for_turn(budget);
+        let budget = self.take_turn(budget);
         let wake = self.next_wake();
         let output = &self.output;
         let can_write = output.is_routine_probe() || !(output.is_held() || output.is_narrowed());
@@ -338,24 +340,28 @@ impl Runner {
         }
     }
 
-    /// Empties the budget while another pipeline on probation has its turn.
-    fn wait_for_turn(&mut self, budget: Budget) -> Budget {
+    /// On probation, lets pulls and writes alternate. Returns how much can be pulled now.
+    fn take_turn(&mut self, budget: Budget) -> Budget {
         if !self.intake.is_on_probation() {
             self.turn.leave();
             return budget;
         }
-        // A catch-up collects only messages that can spare a delivery.
-        let harmless = self.output.tried() + self.intake.catch_up().collected();
-        let has_untried = self.in_hand.usage().batches.messages > harmless;
-        let is_exposed = self.intake.has_open_pulls() || (has_untried && !self.output.is_held());
-        let wants_to_pull = budget.messages > 0;
-        if self
-            .turn
-            .may_pull(wants_to_pull, is_exposed, Instant::now())
-        {
-            budget
-        } else {
-            Budget::default()
+        // A trial needs its few messages at once.
+        let is_urgent = self.dead_letters.is_breaker_open() || self.output.is_narrowed();
+        let workload = self.intake.workload(budget, is_urgent, &self.output);
+        match self.turn.next_step(workload, Instant::now()) {
+            // A catch-up limits its own pulls by the delivery counts.
+            Step::Pull if self.intake.catch_up().is_waiting() => budget,
+            Step::Pull => Budget {
+                messages: 1,
+                ..budget
+            },
+            Step::Write => {
+                self.intake.release_batch(&mut self.output);
+                self.wake_loop.notify_one();
+                Budget::default()
+            }
+            Step::Wait => Budget::default(),
         }
     }
 
@@ -376,12 +382,15 @@ impl Runner {
             .chain(of_monitor)
             .chain(of_backfill)
             .chain(self.intake.catch_up().next_wake(now))
+            .chain(self.turn.next_wake(now))
             .fold(now + TICK, Instant::min)
     }
 
     fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
         let now = Instant::now();
-        if !deliveries.is_empty() {
+        if deliveries.is_empty() {
+            self.turn.note_empty_pull(now);
+        } else {
             self.monitor.note_progress(now);
         }
         self.intake.catch_up_mut().observe(&deliveries, now);
@@ -408,7 +417,7 @@ impl Runner {
         let Some(facts) = self.monitor.accept(response, now)? else {
             return Ok(());
         };
-        self.intake.note_ack_floor(facts.ack_floor);
+        self.intake.note_durable(&facts, &mut self.output);
         let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
         let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
         self.dead_letters
@@ -419,7 +428,7 @@ impl Runner {
 
     fn situation(&self) -> Situation {
         Situation {
-            may_pull: !self.flow_control.is_paused() && !self.turn.is_waiting(),
+            may_pull: !self.flow_control.is_paused() && !self.turn.is_held_up(Instant::now()),
             set_aside: self.backfill.as_deref().map_or(0, Backfill::set_aside),
         }
     }
@@ -433,7 +442,7 @@ impl Runner {
             waits: self.flow_control.is_held_up()
                 || self.dead_letters.is_breaker_open()
                 || waits_for_dead_letter
-                || self.turn.is_waiting()
+                || self.turn.is_held_up(Instant::now())
                 || self.intake.catch_up().is_waiting()
                 || self.output.waits_for_destination(),
             open_pulls: self.intake.open_pulls(),
@@ -463,7 +472,12 @@ impl Runner {
         self.metrics.in_hand_bytes.set(batches.bytes + parked.bytes);
         self.metrics.parked_messages.set(parked.messages);
         self.metrics.parked_bytes.set(parked.bytes);
-        self.metrics.suspicion_pull_cap.set(self.intake.cap());
+        let pull_cap = if self.intake.is_on_probation() {
+            1
+        } else {
+            self.intake.cap()
+        };
+        self.metrics.suspicion_pull_cap.set(pull_cap);
     }
 
     fn follow_breaker(&mut self) {
@@ -604,6 +618,7 @@ impl Runner {
                 // good messages reach their crash limit.
                 if !self.intake.has_open_pulls() {
                     self.intake.finish();
+                    self.intake.release_gathered(&mut self.output);
                     self.intake.catch_up_mut().give_back(&mut self.output);
                     self.give_back_what_cannot_be_written();
                 }
@@ -777,7 +792,7 @@ mod tests {
             ),
             (
                 |runner| {
-                    let suspect = builders::envelope(1).delivery_count(4).received();
+                    let suspect = builders::envelope(1).delivery_count(7).received();
                     runner.output.push(suspect, Instant::now());
                 },
                 Pause::Suspect,

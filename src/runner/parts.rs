@@ -8,7 +8,7 @@ use super::binding::CurrentBinding;
 use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
 use super::in_hand::InHand;
-use super::intake::{CatchUp, Intake, Unread};
+use super::intake::{Intake, Unread};
 use super::output::{Blame, Checker, Output, Rounds, Writer};
 use super::ports::Ports;
 use super::settings::DeliverySettings;
@@ -68,9 +68,8 @@ impl Parts {
         let output = Output::new(rounds, settings, &in_hand, &delays, metrics);
 
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
-        let catch_up = CatchUp::new(settings, &binding, &in_hand, metrics);
         let intake = Intake::new(
-            unread, catch_up, &binding, &in_hand, &settler, &parking, metrics,
+            unread, settings, &binding, &in_hand, &settler, &parking, metrics,
         );
 
         Self {

@@ -1,7 +1,8 @@
-//! Pipelines of one process that are on probation after crashes take turns (adr/0016).
+//! A pipeline on probation works in turns: it pulls, and then writes what it has pulled (adr/0016).
 //!
-//! A crash costs every message in the process a delivery. If two pipelines each had one suspect in
-//! memory, the good one would reach the crash limit together with the bad one.
+//! A crash costs every message in the process a delivery, and any pull can bring a message that has
+//! none to spare. So no pull is open during the writes, and the pipelines of one process that are
+//! on probation wait for each other.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -12,69 +13,188 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
+/// How long a pull stays open on probation. The writes and the other pipelines wait for its end.
+pub(super) const PULL_EXPIRY: Duration = Duration::from_millis(100);
 /// How long a pipeline can send pulls in one turn.
-const PULL_TIME: Duration = Duration::from_secs(2);
-/// A turn ends after this time even if a pull or a write has not, so that a pipeline which is stuck
-/// holds no other up.
-const LONGEST_TURN: Duration = Duration::from_secs(60);
+const PULL_TIME: Duration = Duration::from_millis(500);
+/// How long the other pipelines wait for a write or a pull that does not end.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
+/// How long they wait for the write of a suspect, unless its sink has hung before.
+const LONG_WAIT: Duration = Duration::from_secs(60);
+/// Writes that finish no message for this long wait for their destination, so pulling goes on.
+const STALLED: Duration = Duration::from_secs(5);
 
 /// The queue of the pipelines of one process. Clones share it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Turns(Arc<Mutex<()>>);
 
 impl Turns {
     pub(crate) fn new() -> Self {
-        Self(Arc::default())
+        Self::default()
     }
 }
 
-/// One pipeline's position in the queue.
+/// What a pipeline has pulled and not passed to its sink yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Batch {
+    Empty,
+    /// It waits for more messages, because of `delivery.linger`.
+    Lingering,
+    /// It takes the messages that the server has now, and is then written.
+    Due,
+    Full,
+    /// A message that cannot spare a delivery.
+    Suspect,
+}
+
+/// What a pipeline on probation has to do.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Workload {
+    pub(super) wants_to_pull: bool,
+    pub(super) has_open_pulls: bool,
+    pub(super) batch: Batch,
+    /// Messages that were passed on, and whose first write has not ended.
+    pub(super) unwritten: usize,
+}
+
+/// What a pipeline on probation may do now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Wait,
+    Pull,
+    /// Pass the batch to the sink.
+    Write,
+}
+
+/// One pipeline's position in the queue. By default the queue has no other pipeline.
 #[derive(Default)]
 pub(super) struct Turn {
-    /// `None`: the process has no other pipeline.
-    turns: Option<Turns>,
+    turns: Turns,
     state: State,
+    /// The last writes took longer than the other pipelines waited.
+    has_overrun: bool,
 }
 
 #[derive(Default)]
 enum State {
     #[default]
     Outside,
-    Waiting(BoxFuture<'static, OwnedMutexGuard<()>>),
-    Taken {
+    Waiting {
         since: Instant,
-        _guard: OwnedMutexGuard<()>,
+        lock: BoxFuture<'static, OwnedMutexGuard<()>>,
     },
+    Pulling {
+        /// No pull is sent from then on.
+        until: Instant,
+        guard: OwnedMutexGuard<()>,
+    },
+    Writing(Writing),
+}
+
+struct Writing {
+    /// The turn, and when it passes on although the writes have not ended.
+    guard: Option<(OwnedMutexGuard<()>, Instant)>,
+    /// The lowest number of unwritten messages so far.
+    unwritten: usize,
+    /// When that number was reached.
+    progressed: Instant,
 }
 
 impl Turn {
     pub(super) fn among(turns: Turns) -> Self {
         Self {
-            turns: Some(turns),
-            state: State::Outside,
+            turns,
+            ..Self::default()
         }
     }
 
-    /// Whether a pipeline on probation may pull now. Queues it, or passes its turn on.
-    ///
-    /// `is_exposed`: a pull is open, or a message in memory has not been through the sink yet.
-    pub(super) fn may_pull(&mut self, wants_to: bool, is_exposed: bool, now: Instant) -> bool {
-        let Some(Turns(queue)) = &self.turns else {
-            return true;
+    /// Queues the pipeline, moves its turn on, or ends it.
+    pub(super) fn next_step(&mut self, workload: Workload, now: Instant) -> Step {
+        if let Some(step) = self.continue_turn(workload, now) {
+            return step;
+        }
+        if !workload.wants_to_pull && workload.batch == Batch::Empty {
+            return Step::Wait;
+        }
+        let Turns(queue) = &self.turns;
+        self.state = match Arc::clone(queue).try_lock_owned() {
+            Ok(guard) => State::pulling(guard, now),
+            Err(_) => State::Waiting {
+                since: now,
+                lock: Arc::clone(queue).lock_owned().boxed(),
+            },
         };
-        if let State::Taken { since, .. } = self.state {
-            let age = now.duration_since(since);
-            if age < PULL_TIME && (wants_to || is_exposed) {
-                return true;
+        self.continue_turn(workload, now).unwrap_or(Step::Wait)
+    }
+
+    /// `None`: the pipeline is outside the queue now.
+    fn continue_turn(&mut self, workload: Workload, now: Instant) -> Option<Step> {
+        match std::mem::take(&mut self.state) {
+            State::Outside => None,
+            waiting @ State::Waiting { .. } => {
+                self.state = waiting;
+                Some(Step::Wait)
             }
-            if !is_exposed || age >= LONGEST_TURN {
-                self.state = State::Outside;
-            }
+            State::Pulling { until, guard } => self.continue_pulling(until, guard, workload, now),
+            State::Writing(writing) => self.continue_writing(writing, workload.unwritten, now),
         }
-        if wants_to && matches!(self.state, State::Outside) {
-            self.state = State::Waiting(Arc::clone(queue).lock_owned().boxed());
+    }
+
+    fn continue_pulling(
+        &mut self,
+        until: Instant,
+        guard: OwnedMutexGuard<()>,
+        workload: Workload,
+        now: Instant,
+    ) -> Option<Step> {
+        let has_room = !matches!(workload.batch, Batch::Full | Batch::Suspect);
+        let may_pull = workload.wants_to_pull && has_room && now < until;
+        if may_pull || (workload.has_open_pulls && now < until + SHORT_WAIT) {
+            self.state = State::Pulling { until, guard };
+            return Some(if may_pull { Step::Pull } else { Step::Wait });
         }
-        false
+        let wait = match workload.batch {
+            Batch::Empty => return None,
+            Batch::Lingering if workload.wants_to_pull => return None,
+            Batch::Suspect if !self.has_overrun => LONG_WAIT,
+            Batch::Lingering | Batch::Due | Batch::Full | Batch::Suspect => SHORT_WAIT,
+        };
+        self.state = State::Writing(Writing {
+            guard: Some((guard, now + wait)),
+            unwritten: usize::MAX,
+            progressed: now,
+        });
+        Some(Step::Write)
+    }
+
+    fn continue_writing(
+        &mut self,
+        mut writing: Writing,
+        unwritten: usize,
+        now: Instant,
+    ) -> Option<Step> {
+        if unwritten < writing.unwritten {
+            writing.unwritten = unwritten;
+            writing.progressed = now;
+        }
+        if unwritten == 0 {
+            self.has_overrun &= writing.guard.is_none();
+            return None;
+        }
+        writing.guard.take_if(|(_, until)| *until <= now);
+        if writing.guard.is_none() && now >= writing.progressed + STALLED {
+            self.has_overrun = true;
+            return None;
+        }
+        self.state = State::Writing(writing);
+        Some(Step::Wait)
+    }
+
+    /// The server has no message now, so this turn sends no more pulls.
+    pub(super) fn note_empty_pull(&mut self, now: Instant) {
+        if let State::Pulling { until, .. } = &mut self.state {
+            *until = now.min(*until);
+        }
     }
 
     /// Leaves the queue, or ends the turn.
@@ -82,18 +202,144 @@ impl Turn {
         self.state = State::Outside;
     }
 
-    pub(super) const fn is_waiting(&self) -> bool {
-        matches!(self.state, State::Waiting(_))
+    /// Whether other pipelines have kept this one from pulling for longer than a usual turn.
+    pub(super) fn is_held_up(&self, now: Instant) -> bool {
+        matches!(self.state, State::Waiting { since, .. } if now >= since + PULL_TIME)
+    }
+
+    /// When the turn can move on without an event.
+    pub(super) fn next_wake(&self, now: Instant) -> Option<Instant> {
+        let wake = match &self.state {
+            State::Outside | State::Waiting { .. } => None,
+            State::Pulling { until, .. } => Some(*until),
+            State::Writing(writing) => writing.guard.as_ref().map(|(_, until)| *until),
+        };
+        wake.filter(|wake| *wake > now)
     }
 
     /// Returns when a turn that the pipeline waits for begins. Cancel-safe.
     pub(super) async fn begins(&mut self) {
-        let State::Waiting(lock) = &mut self.state else {
+        let State::Waiting { lock, .. } = &mut self.state else {
             return pending().await;
         };
-        self.state = State::Taken {
-            _guard: lock.await,
-            since: Instant::now(),
+        let guard = lock.await;
+        self.state = State::pulling(guard, Instant::now());
+    }
+}
+
+impl State {
+    fn pulling(guard: OwnedMutexGuard<()>, now: Instant) -> Self {
+        Self::Pulling {
+            until: now + PULL_TIME,
+            guard,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn with(batch: Batch, unwritten: usize) -> Workload {
+        Workload {
+            wants_to_pull: true,
+            has_open_pulls: false,
+            batch,
+            unwritten,
+        }
+    }
+
+    /// Two pipelines. The first has begun to write this batch, and the second waits.
+    fn writing(batch: Batch, now: Instant) -> [Turn; 2] {
+        let turns = Turns::new();
+        let mut first = Turn::among(turns.clone());
+        let mut second = Turn::among(turns);
+        assert_eq!(first.next_step(with(batch, 0), now), Step::Write);
+        assert_eq!(second.next_step(with(Batch::Empty, 0), now), Step::Wait);
+        assert!(!begins(&mut second));
+        [first, second]
+    }
+
+    fn begins(turn: &mut Turn) -> bool {
+        turn.begins().now_or_never().is_some()
+    }
+
+    #[test]
+    fn a_batch_is_written_when_the_server_has_no_more_and_no_pull_is_open() {
+        let now = Instant::now();
+        let mut turn = Turn::default();
+        assert_eq!(turn.next_step(with(Batch::Due, 0), now), Step::Pull);
+        turn.note_empty_pull(now);
+        let open = Workload {
+            has_open_pulls: true,
+            ..with(Batch::Due, 0)
         };
+        assert_eq!(turn.next_step(open, now), Step::Wait);
+        assert_eq!(turn.next_step(with(Batch::Due, 0), now), Step::Write);
+        assert_eq!(turn.next_step(with(Batch::Empty, 9), now), Step::Wait);
+        assert_eq!(turn.next_step(with(Batch::Empty, 0), now), Step::Pull);
+    }
+
+    #[test]
+    fn a_batch_lingers_over_many_turns_unless_no_message_can_come() {
+        let now = Instant::now();
+        let mut turn = Turn::default();
+        let lingering = with(Batch::Lingering, 0);
+        for turns in 0..3 {
+            assert_eq!(
+                turn.next_step(lingering, now + turns * PULL_TIME),
+                Step::Pull
+            );
+        }
+        let without_room = Workload {
+            wants_to_pull: false,
+            ..lingering
+        };
+        assert_eq!(turn.next_step(without_room, now), Step::Write);
+    }
+
+    #[test]
+    fn a_write_that_hangs_holds_up_its_neighbour_briefly() {
+        let now = Instant::now();
+        let [mut hung, mut healthy] = writing(Batch::Full, now);
+        assert_eq!(
+            hung.next_step(with(Batch::Empty, 9), now + SHORT_WAIT),
+            Step::Wait
+        );
+        assert!(begins(&mut healthy));
+    }
+
+    #[test]
+    fn a_suspect_holds_up_its_neighbour_for_long_but_only_once_if_its_sink_hangs() {
+        let now = Instant::now();
+        let [mut hung, mut healthy] = writing(Batch::Suspect, now);
+        hung.next_step(with(Batch::Empty, 1), now + LONG_WAIT / 2);
+        assert!(!begins(&mut healthy));
+        let now = now + LONG_WAIT;
+        hung.next_step(with(Batch::Empty, 1), now);
+        assert!(begins(&mut healthy));
+
+        healthy.leave();
+        hung.leave();
+        assert_eq!(hung.next_step(with(Batch::Suspect, 1), now), Step::Write);
+        assert_eq!(hung.next_wake(now), Some(now + SHORT_WAIT));
+    }
+
+    #[test]
+    fn nothing_is_pulled_while_slow_writes_make_progress() {
+        let mut now = Instant::now();
+        let mut turn = Turn::default();
+        assert_eq!(turn.next_step(with(Batch::Full, 0), now), Step::Write);
+        for unwritten in [9, 8, 7] {
+            now += STALLED;
+            assert_eq!(
+                turn.next_step(with(Batch::Empty, unwritten), now),
+                Step::Wait
+            );
+        }
+        assert_eq!(
+            turn.next_step(with(Batch::Empty, 7), now + STALLED),
+            Step::Pull
+        );
     }
 }

@@ -393,6 +393,10 @@ impl Source for IsolatingSource {
         self.source.withdraw();
     }
 
+    fn limit_expiry(&mut self, limit: Option<Duration>) {
+        self.source.limit_expiry(limit);
+    }
+
     fn close_when_idle(&mut self) {
         self.source.close_when_idle();
     }

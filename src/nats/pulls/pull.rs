@@ -53,6 +53,8 @@ type Verification = BoxFuture<'static, Result<Arc<ConsumerInfo>, Lost>>;
 pub(in crate::nats) struct PullSource {
     pub(super) bound: BoundConsumer,
     pub(super) settings: PullSettings,
+    /// How long the next pull stays open. The loop can make it shorter than the setting.
+    expires: Duration,
     /// The subject of pull requests.
     subject: String,
     pub(super) inbox: Inbox,
@@ -133,6 +135,7 @@ impl PullSource {
                 expires,
                 ..settings
             },
+            expires,
             subject: connection.api.subject(&operation),
             pace: Pace::new(Rng::random()),
             inbox,
@@ -333,7 +336,7 @@ impl PullSource {
                 self.denials_seen = denials;
             }
             self.responses.asked(self.pulls.count());
-            self.pulls.sent(ask, now, self.settings.expires + GRACE);
+            self.pulls.sent(ask, now, self.expires + GRACE);
             self.throughput
                 .sent(self.pulls.messages_left(), is_alone, now);
         }
@@ -379,8 +382,8 @@ impl PullSource {
         Bytes::from(format!(
             "{{\"batch\":{},\"expires\":{},\"idle_heartbeat\":{},\"max_bytes\":{}{}}}",
             ask.messages,
-            self.settings.expires.as_nanos(),
-            if self.settings.expires < SHORT {
+            self.expires.as_nanos(),
+            if self.expires < SHORT.max(self.settings.expires) {
                 0
             } else {
                 self.heartbeat().as_nanos()
@@ -447,6 +450,11 @@ impl Source for PullSource {
 
     fn withdraw(&mut self) {
         self.withdraws = self.pulls.count() > 0;
+    }
+
+    fn limit_expiry(&mut self, limit: Option<Duration>) {
+        let configured = self.settings.expires;
+        self.expires = limit.map_or(configured, |limit| limit.min(configured));
     }
 
     fn close_when_idle(&mut self) {

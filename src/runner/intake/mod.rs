@@ -1,6 +1,7 @@
 //! Intake: pulls deliveries, takes them into memory, and decides where each goes.
 
 mod catch_up;
+mod gathered;
 mod suspicion;
 mod unread;
 
@@ -10,18 +11,23 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-pub(super) use self::catch_up::{CatchUp, Situation};
+use self::catch_up::CatchUp;
+pub(super) use self::catch_up::Situation;
+use self::gathered::Gathered;
 use self::suspicion::Suspicion;
 pub(super) use self::unread::Unread;
 use super::binding::{CurrentBinding, Durable, Unbound};
 use super::dead_letters::Parking;
+use super::delivery_count::suspect_from;
 use super::in_hand::{Arrival, InHand};
 use super::outcome::RunError;
 use super::output::Output;
+use super::settings::DeliverySettings;
 use super::settlement::{Redelivery, Settler};
+use super::turns::{Batch, PULL_EXPIRY, Workload};
 use super::work::Work;
 use crate::base::reason::ReasonCode;
-use crate::delivery::{Budget, Marker, Received, Source, SourceError};
+use crate::delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
 use crate::message::envelope::Body;
 use crate::telemetry::Metrics;
 
@@ -32,6 +38,7 @@ pub(super) struct Intake {
     ending: Option<SourceError>,
     suspicion: Suspicion,
     catch_up: CatchUp,
+    gathered: Gathered,
     /// How many messages the batches can have together.
     permits: usize,
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
@@ -65,7 +72,7 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread: Unread,
-        catch_up: CatchUp,
+        settings: &DeliverySettings,
         binding: &Arc<CurrentBinding>,
         in_hand: &Arc<InHand>,
         settler: &Arc<Settler>,
@@ -76,7 +83,8 @@ impl Intake {
             source: Box::new(Unbound),
             ending: None,
             suspicion: Suspicion::new(0, binding.crash_limit()),
-            catch_up,
+            catch_up: CatchUp::new(settings, binding, in_hand, metrics),
+            gathered: Gathered::new(settings),
             permits: 0,
             stream_makes_markers: false,
             sink_takes_markers: unread.sink_takes_markers(),
@@ -100,6 +108,8 @@ impl Intake {
         crash_limit: u64,
         output: &mut Output,
     ) {
+        self.release_gathered(output);
+        output.set_suspect_from(suspect_from(crash_limit));
         self.catch_up.bind(durable, crash_limit, output);
         self.permits = permits;
         self.stream_makes_markers = durable.stream_makes_markers;
@@ -137,6 +147,8 @@ impl Intake {
 
     /// Pulls within `budget`, until something happens. Cancel-safe.
     pub(super) async fn next_event(&mut self, budget: Budget) -> Result<IntakeEvent, RunError> {
+        self.source
+            .limit_expiry(self.is_on_probation().then_some(PULL_EXPIRY));
         tokio::select! {
             biased;
             Some(result) = self.tasks.join_next() => {
@@ -172,6 +184,10 @@ impl Intake {
     /// Takes the deliveries of one pull into memory, and passes those to be written to `output`.
     pub(super) fn accept(&mut self, deliveries: Vec<Received>, output: &mut Output, now: Instant) {
         self.count(&deliveries, now);
+        if !self.is_on_probation() || self.catch_up.is_waiting() {
+            // They came before these deliveries.
+            self.release_gathered(output);
+        }
         let mut markers = Vec::new();
         let drops_markers = self.stream_makes_markers && !self.sink_takes_markers;
         for delivery in deliveries {
@@ -255,8 +271,55 @@ impl Intake {
             self.tasks
                 .spawn(async move { unread.settle(received).await.err() });
         } else if let Some(received) = self.catch_up.hold(received, now) {
-            output.push(received, now);
+            let deliveries = received.envelope().delivery_count;
+            if !self.is_on_probation() {
+                output.push(received, now);
+            } else if self.suspicion.is_suspect(deliveries) {
+                self.gathered.push_suspect(received);
+            } else {
+                self.gathered.push(received, now);
+            }
         }
+    }
+
+    /// What the turns of a probation depend on. `is_urgent`: the output cannot wait for a batch.
+    pub(super) fn workload(&self, budget: Budget, is_urgent: bool, output: &Output) -> Workload {
+        let mut batch = self.gathered.next_batch(Instant::now());
+        let mut harmless = output.tried() + self.gathered.len();
+        if self.catch_up.has_suspect() {
+            batch = Batch::Suspect;
+        } else {
+            harmless += self.catch_up.collected();
+        }
+        if is_urgent && matches!(batch, Batch::Lingering | Batch::Due) {
+            batch = Batch::Full;
+        }
+        let in_flight = self.in_hand.usage().batches.messages;
+        let unwritten = in_flight.saturating_sub(harmless);
+        Workload {
+            wants_to_pull: budget.messages > 0,
+            has_open_pulls: self.has_open_pulls(),
+            batch,
+            unwritten: if output.is_held() { 0 } else { unwritten },
+        }
+    }
+
+    /// Passes the next batch of a probation to `output`.
+    pub(super) fn release_batch(&mut self, output: &mut Output) {
+        self.gathered.release_next(output, Instant::now());
+    }
+
+    /// Passes everything to `output` that was gathered on probation.
+    pub(super) fn release_gathered(&mut self, output: &mut Output) {
+        if self.gathered.len() > 0 {
+            self.gathered.release_all(output, Instant::now());
+        }
+    }
+
+    /// Passes all messages that are held back to `output`, which is about to drop them.
+    pub(super) fn release_after_freeze(&mut self, output: &mut Output) {
+        self.release_gathered(output);
+        self.catch_up.restart(output);
     }
 
     /// Routes the messages again for which the sink did not say whether it has them.
@@ -344,11 +407,21 @@ impl Intake {
         self.source.finish();
     }
 
-    pub(super) fn note_ack_floor(&mut self, ack_floor: u64) {
-        self.suspicion.settled_up_to(ack_floor);
+    /// Ends a probation if the state of the durable allows it.
+    pub(super) fn note_durable(&mut self, facts: &ConsumerFacts, output: &mut Output) {
+        if !self.is_on_probation() {
+            return;
+        }
+        let here = self.in_hand.unsettled(facts.incarnation);
+        let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
+        let has_missing = facts.redelivered > redelivered_here.count();
+        self.suspicion.note_durable(facts.ack_floor, has_missing);
+        if !self.is_on_probation() {
+            self.release_gathered(output);
+        }
     }
 
-    /// Whether jetsink takes one message at a time after crashes.
+    /// Whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.suspicion.is_on_probation()
     }

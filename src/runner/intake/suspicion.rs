@@ -7,8 +7,9 @@
 //! crashes again, their counts rise too.
 //!
 //! jetsink learns the count of a message only when it arrives, together with the others of the same
-//! pull. So after two crashes in a row the process is on probation: it takes one message at a time,
-//! also new ones, until everything that was unsettled at its start has come back.
+//! pull. So after two crashes in a row the process is on probation: each pull asks for one message,
+//! until everything that was unsettled at its start has come back. `gathered.rs` forms batches of
+//! them.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use crate::disposition::{Death, LeftBehind};
-use crate::runner::delivery_count::{ARRIVALS_LEFT, SUSPECT};
+use crate::runner::delivery_count::{ARRIVALS_LEFT, can_spare_a_delivery, suspect_from};
 
 /// How many messages can be in memory, according to the latest deliveries.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub(super) struct Suspicion {
     probation: Option<Probation>,
 }
 
-/// While this lasts, one message at a time is in memory.
+/// While this lasts, each pull asks for one message.
 #[derive(Debug)]
 struct Probation {
     /// Probation ends when everything up to this stream sequence is settled.
@@ -35,10 +36,15 @@ struct Probation {
     /// All earlier ack waits have ended by this time. From then on a pull without a redelivery ends
     /// the probation, since the server sends redeliveries first.
     lapsed: Instant,
+    /// Redelivered messages are unsettled, and not in memory. If another daemon crashes on them,
+    /// they come here, so the probation goes on until `latest_end`.
+    has_missing: bool,
+    latest_end: Instant,
 }
 
-/// From this delivery on, at most [`FEW`] messages are in memory.
-const DOUBTFUL: u64 = 3;
+/// At most [`FEW`] messages are in memory from this delivery on, or from the last one before a
+/// message is a suspect. So few neighbours follow a message that crashes the process any further.
+const DOUBTFUL: u64 = 6;
 const FEW: usize = 32;
 /// A server redelivers shortly after the ack wait has ended.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -72,18 +78,20 @@ impl Suspicion {
             if self.probation.is_none() {
                 info!(
                     delivered = left.delivered,
-                    "earlier crashes or lost connections left messages unsettled: jetsink takes one message at a time for now"
+                    "earlier crashes or lost connections left messages unsettled: jetsink pulls one message at a time for now"
                 );
             }
             self.probation = Some(Probation {
                 delivered: left.delivered,
                 lapsed,
+                has_missing: false,
+                latest_end: now + LONGEST_PROBATION,
             });
             self.cap = 1;
         }
     }
 
-    /// Whether jetsink takes one message at a time after crashes.
+    /// Whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.probation.is_some()
     }
@@ -93,10 +101,23 @@ impl Suspicion {
         self.cap = 1;
     }
 
-    /// Notes the ack floor of the durable.
-    pub(super) fn settled_up_to(&mut self, ack_floor: u64) {
+    /// Notes the ack floor of the durable, and whether redelivered messages are unsettled that are
+    /// not in memory.
+    pub(super) fn note_durable(&mut self, ack_floor: u64, has_missing: bool) {
         self.probation
             .take_if(|probation| probation.delivered <= ack_floor);
+        if let Some(probation) = &mut self.probation {
+            probation.has_missing = has_missing;
+        }
+    }
+
+    /// Whether a message with this delivery count must be written alone.
+    pub(super) fn is_suspect(&self, deliveries: u64) -> bool {
+        if self.is_on_probation() {
+            !can_spare_a_delivery(deliveries, self.crash_limit)
+        } else {
+            deliveries >= suspect_from(self.crash_limit)
+        }
     }
 
     /// Notes the result of one pull: `highest` is the highest delivery count, 0 when the pull was
@@ -104,13 +125,13 @@ impl Suspicion {
     /// with the next pull, which must not be larger then.
     pub(super) fn arrived(&mut self, highest: u64, now: Instant) {
         self.probation
-            .take_if(|probation| highest <= 1 && probation.lapsed <= now);
-        if highest == 0 || self.is_on_probation() {
+            .take_if(|probation| highest <= 1 && probation.has_expired(now));
+        if highest == 0 {
             return;
         }
-        self.cap = if highest >= SUSPECT {
+        self.cap = if self.is_suspect(highest) {
             1
-        } else if highest >= DOUBTFUL {
+        } else if highest >= DOUBTFUL.min(suspect_from(self.crash_limit) - 1) {
             self.cap.saturating_mul(2).min(FEW)
         } else {
             self.cap.saturating_mul(2).min(self.ceiling)
@@ -125,8 +146,8 @@ impl Suspicion {
     /// How many more messages can arrive while `in_flight` are in memory. `tried` of them were
     /// already handed to the sink, and the process still runs, so they are not to blame. They do
     /// not count, since a message that waits for its next try must not stop all others. But on
-    /// probation they count until all earlier ack waits have ended: a message that crashes the
-    /// process must then be alone.
+    /// probation they count until all earlier ack waits have ended: a suspect must not wait
+    /// for its next try while another one crashes the process.
     pub(super) fn room(&self, in_flight: usize, tried: usize, now: Instant) -> usize {
         let all_count = self
             .probation
@@ -137,6 +158,12 @@ impl Suspicion {
         } else {
             in_flight.saturating_sub(tried)
         })
+    }
+}
+
+impl Probation {
+    fn has_expired(&self, now: Instant) -> bool {
+        self.lapsed <= now && (!self.has_missing || self.latest_end <= now)
     }
 }
 
@@ -176,11 +203,23 @@ mod tests {
     }
 
     #[test]
-    fn a_third_delivery_narrows_to_a_few_and_a_fourth_to_one() {
-        let mut suspicion = Suspicion::new(2000, 10);
-        arrivals(&mut suspicion, &[2; 20]);
-        assert_eq!(suspicion.cap(), 2000);
-        assert_eq!(arrivals(&mut suspicion, &[3, 4, 0, 1]), [32, 1, 1, 2]);
+    fn the_cap_narrows_to_a_few_and_then_to_one_near_the_crash_limit() {
+        for (crash_limit, doubtful, suspect) in [(10, 6, 7), (100, 6, 97), (8, 4, 5), (5, 3, 4)] {
+            let mut suspicion = Suspicion::new(2000, crash_limit);
+            arrivals(&mut suspicion, &[doubtful - 1; 20]);
+            assert_eq!(suspicion.cap(), 2000);
+            let counts = [doubtful, suspect - 1, suspect, 0, 1];
+            assert_eq!(arrivals(&mut suspicion, &counts), [32, 32, 1, 1, 2]);
+        }
+    }
+
+    #[test]
+    fn on_probation_a_message_is_alone_only_if_it_cannot_spare_a_delivery() {
+        for (crash_limit, first_suspect) in [(10, 7), (7, 4), (6, 3), (4, 3), (3, 2)] {
+            let suspicion = beginning(crash_limit, LEFT);
+            let found = (1..).find(|deliveries| suspicion.is_suspect(*deliveries));
+            assert_eq!(found, Some(first_suspect), "{crash_limit}");
+        }
     }
 
     #[test]
@@ -211,24 +250,33 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn on_probation_one_comes_at_a_time_until_every_ack_wait_has_passed() {
+    async fn probation_lasts_until_every_ack_wait_has_passed_and_no_redelivery_comes() {
         let mut suspicion = beginning(10, LEFT);
-        assert_eq!(arrivals(&mut suspicion, &[1, 2, 1, 0, 1]), [1; 5]);
+        arrivals(&mut suspicion, &[1, 2, 1, 0, 1]);
         tokio::time::advance(Duration::from_secs(3)).await;
-        assert_eq!(
-            arrivals(&mut suspicion, &[2, 3, 2]),
-            [1; 3],
-            "redeliveries still come"
-        );
-        assert_eq!(arrivals(&mut suspicion, &[1, 1]), [2, 4]);
+        arrivals(&mut suspicion, &[2, 3, 2]);
+        assert!(suspicion.is_on_probation());
+        arrivals(&mut suspicion, &[1]);
+        assert!(!suspicion.is_on_probation());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn redeliveries_to_another_daemon_prolong_the_probation_for_a_limited_time() {
+        let mut suspicion = beginning(10, LEFT);
+        suspicion.note_durable(0, true);
+        for is_on_probation in [true, false] {
+            tokio::time::advance(LONGEST_PROBATION / 2).await;
+            arrivals(&mut suspicion, &[0]);
+            assert_eq!(suspicion.is_on_probation(), is_on_probation);
+        }
     }
 
     #[test]
     fn probation_ends_when_all_that_was_delivered_is_settled() {
         let mut suspicion = beginning(10, LEFT);
-        suspicion.settled_up_to(9);
+        suspicion.note_durable(9, true);
         assert!(suspicion.is_on_probation());
-        suspicion.settled_up_to(10);
+        suspicion.note_durable(10, true);
         assert!(!suspicion.is_on_probation());
     }
 }

@@ -174,6 +174,11 @@ impl Output {
         self.queues.suspects.extend(suspects);
     }
 
+    /// Sets the delivery count from which a message is written alone.
+    pub(super) const fn set_suspect_from(&mut self, deliveries: u64) {
+        self.queues.suspect_from = deliveries;
+    }
+
     /// Sets whether newer messages wait for one that is written alone.
     pub(super) const fn keep_suspects_in_order(&mut self, keeps: bool) {
         self.queues.keeps_suspects_in_order = keeps;

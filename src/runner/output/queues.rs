@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::lanes::Lanes;
 use crate::delivery::{Received, SinkLimits};
 use crate::runner::attempts::Cause;
-use crate::runner::delivery_count::is_suspect;
+use crate::runner::delivery_count::suspect_from;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{Tried, Work};
 
@@ -20,6 +20,8 @@ pub(super) struct Queues {
     pub(super) retries: Vec<Tried>,
     /// Messages that were delivered so often that each is written alone.
     pub(super) suspects: VecDeque<Received>,
+    /// The delivery count from which a message is a suspect.
+    pub(super) suspect_from: u64,
     /// `delivery.strict`: failed records keep their position in their lane.
     strict: bool,
     /// No message overtakes a suspect. Those behind it are written alone too.
@@ -32,6 +34,7 @@ impl Queues {
             lanes: Lanes::new(settings, limits),
             retries: Vec::new(),
             suspects: VecDeque::new(),
+            suspect_from: suspect_from(settings.crash_limit),
             strict: settings.strict,
             keeps_suspects_in_order: false,
         }
@@ -48,7 +51,7 @@ impl Queues {
 
     fn is_written_alone(&self, received: &Received) -> bool {
         let is_older = |suspect: &Received| suspect.identity() < received.identity();
-        is_suspect(received.envelope().delivery_count)
+        received.envelope().delivery_count >= self.suspect_from
             || (self.keeps_suspects_in_order && self.suspects.front().is_some_and(is_older))
     }
 

@@ -118,7 +118,7 @@ impl CatchUp {
         self.last_delivery = Some(0);
     }
 
-    pub(super) const fn keeps_order(&self) -> bool {
+    pub(in crate::runner) const fn keeps_order(&self) -> bool {
         self.durable.is_some()
     }
 
@@ -280,7 +280,9 @@ impl CatchUp {
         // Only a message that was unsettled here before and after the request is surely counted.
         let mut here = self.in_hand.unsettled(facts.incarnation);
         here.retain(|(identity, _)| {
-            identity.sequence > facts.ack_floor && response.in_memory_before.contains(identity)
+            // After a reset the server no longer counts what it had delivered before.
+            (facts.ack_floor + 1..=facts.delivered).contains(&identity.sequence)
+                && response.in_memory_before.contains(identity)
         });
         let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
         let only_collected = self.in_hand.usage().batches.messages <= self.collected.len();
@@ -334,8 +336,20 @@ impl CatchUp {
         messages.into_iter().map(Work::New).collect()
     }
 
-    pub(in crate::runner) const fn collected(&self) -> usize {
+    /// Ends a wait, since all messages in memory are about to be dropped. The next delivery begins
+    /// a new one.
+    pub(super) fn restart(&mut self, output: &mut Output) {
+        output.put_back(self.end_wait());
+        self.note_given_back();
+    }
+
+    pub(super) const fn collected(&self) -> usize {
         self.collected.len()
+    }
+
+    /// Whether a collected message is close to the crash limit. The next response ends the wait.
+    pub(super) fn has_suspect(&self) -> bool {
+        self.wait().is_some_and(Wait::has_suspect)
     }
 
     /// When the loop must wake for a pull or a request.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::runner::binding::Durable;
-use crate::runner::delivery_count::{ARRIVALS_LEFT, may_lapse};
+use crate::runner::delivery_count::can_spare_a_delivery;
 
 /// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(300);
@@ -55,12 +55,9 @@ impl Rules {
         }
     }
 
-    /// Whether a message with this delivery count can share the memory with others. If one of them
-    /// crashes the process, all lose a delivery, and good ones must not reach the crash limit.
+    /// Whether a message with this delivery count can share the memory with others.
     pub(super) const fn may_collect(&self, deliveries: u64) -> bool {
-        deliveries <= 1
-            || (deliveries == 2 && self.crash_limit > ARRIVALS_LEFT)
-            || may_lapse(deliveries, self.crash_limit)
+        can_spare_a_delivery(deliveries, self.crash_limit)
     }
 }
 
@@ -284,6 +281,11 @@ impl Wait {
     /// When a pull or a request can become due.
     pub(super) const fn wakes(&self) -> [Instant; 3] {
         [self.next_pull, self.next_request, self.due]
+    }
+
+    /// Whether a collected message is close to the crash limit.
+    pub(super) fn has_suspect(&self) -> bool {
+        self.pace == Pace::None
     }
 
     pub(super) const fn next_request(&self) -> Instant {

@@ -1,0 +1,86 @@
+//! The messages that were pulled one by one on probation, and wait to be written together.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::delivery::{Budget, Received};
+use crate::runner::output::Output;
+use crate::runner::settings::DeliverySettings;
+use crate::runner::turns::Batch;
+
+/// Nothing has read these messages yet, so none of them can crash the process.
+#[derive(Debug)]
+pub(super) struct Gathered {
+    /// Messages that cannot spare a delivery.
+    suspects: Vec<Received>,
+    others: Vec<Received>,
+    /// The size of `others`.
+    bytes: usize,
+    /// When `others` has lingered long enough.
+    due: Option<Instant>,
+    /// The limits of a batch.
+    limits: Budget,
+    linger: Duration,
+}
+
+impl Gathered {
+    pub(super) const fn new(settings: &DeliverySettings) -> Self {
+        Self {
+            suspects: Vec::new(),
+            others: Vec::new(),
+            bytes: 0,
+            due: None,
+            limits: Budget {
+                messages: settings.batch_size,
+                bytes: settings.batch_bytes,
+            },
+            linger: settings.linger,
+        }
+    }
+
+    pub(super) fn push_suspect(&mut self, received: Received) {
+        self.suspects.push(received);
+    }
+
+    pub(super) fn push(&mut self, received: Received, now: Instant) {
+        self.due.get_or_insert(now + self.linger);
+        self.bytes += received.envelope().weight();
+        self.others.push(received);
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.suspects.len() + self.others.len()
+    }
+
+    /// What [`release_next`](Self::release_next) would pass on.
+    pub(super) fn next_batch(&self, now: Instant) -> Batch {
+        let is_full = self.others.len() >= self.limits.messages || self.bytes >= self.limits.bytes;
+        match self.due {
+            _ if !self.suspects.is_empty() => Batch::Suspect,
+            None => Batch::Empty,
+            Some(_) if is_full => Batch::Full,
+            Some(due) if due <= now => Batch::Due,
+            Some(_) => Batch::Lingering,
+        }
+    }
+
+    /// Passes the suspects to `output`, or the others if there is no suspect. The suspects go first,
+    /// since one of the others could crash the process while they wait.
+    pub(super) fn release_next(&mut self, output: &mut Output, now: Instant) {
+        if self.suspects.is_empty() {
+            self.release_all(output, now);
+        } else {
+            output.push_suspects(std::mem::take(&mut self.suspects));
+        }
+    }
+
+    pub(super) fn release_all(&mut self, output: &mut Output, now: Instant) {
+        self.bytes = 0;
+        self.due = None;
+        for received in std::mem::take(&mut self.others) {
+            output.push(received, now);
+        }
+        output.push_suspects(std::mem::take(&mut self.suspects));
+    }
+}
