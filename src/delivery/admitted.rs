@@ -305,8 +305,9 @@ pub(crate) async fn write_paced(
     let batch = WriteBatch::new(records, order, pacing);
     let report = tokio::select! {
         biased;
-        report = sink.write(&batch, turn) => report,
+        // After a freeze both are ready, and the sink must send nothing more.
         why = end => WriteReport::all(&batch, &Fault::transient(format!("{why}; its outcome is unknown"))),
+        report = sink.write(&batch, turn) => report,
     };
     let slots = report.into_slots(batch.len());
     let mut outcome = WriteOutcome {

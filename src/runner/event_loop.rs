@@ -8,12 +8,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::backfill::Backfill;
 use super::binding::{Binding, Bound, CurrentBinding};
 use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
 use super::flow_control::{FlowControl, View};
+use super::freeze::Recovery;
 use super::in_hand::{InHand, Load};
 use super::intake::{Intake, IntakeEvent, Situation};
 use super::limits::{fit_crash_limit, fit_memory};
@@ -150,6 +151,10 @@ impl Runner {
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
+        let keeps_order = self.intake.catch_up().keeps_order();
+        self.settler
+            .freeze()
+            .watch(keeps_order.then_some(durable.ack_wait), now);
         self.dead_letters.note_new_binding();
         self.monitor.bind(durable.max_ack_pending, now);
         if let Some(backfill) = &mut self.backfill {
@@ -183,6 +188,7 @@ impl Runner {
     fn unbind(&mut self) {
         self.binding.clear();
         self.monitor.unbind();
+        self.settler.freeze().watch(None, Instant::now());
         let rest = self.intake.unbind();
         self.accept_deliveries(rest);
     }
@@ -220,7 +226,8 @@ impl Runner {
 
     /// Starts every round that can start now.
     fn dispatch(&mut self) {
-        if self.output.is_held() {
+        self.recover_from_freeze();
+        if self.settler.freeze().is_recovering() || self.output.is_held() {
             return;
         }
         self.output.abandon_listed();
@@ -233,6 +240,27 @@ impl Runner {
         let now = Instant::now();
         self.intake.route_undecided(&mut self.output, now);
         self.output.start_rounds(self.round_limits(), now);
+    }
+
+    /// After a freeze, drops the messages in memory once all have left the socket and the sink.
+    fn recover_from_freeze(&mut self) {
+        let now = Instant::now();
+        let freeze = self.settler.freeze();
+        match freeze.check(now) {
+            Some(Recovery::Draining { until }) if until <= now && !self.output.is_writing() => {
+                self.intake.release_after_freeze(&mut self.output);
+                let messages = self.output.drop_unsent();
+                if messages > 0 {
+                    warn!(
+                        messages,
+                        "jetsink was frozen for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
+                    );
+                }
+                freeze.continue_with((messages > 0).then_some(Recovery::Dropping));
+            }
+            Some(Recovery::Dropping) if !self.output.is_giving_back() => freeze.continue_with(None),
+            Some(Recovery::Draining { .. } | Recovery::Dropping) | None => {}
+        }
     }
 
     fn round_limits(&self) -> RoundLimits {
@@ -334,6 +362,9 @@ impl Runner {
             monitor: &self.monitor,
             in_hand: &self.in_hand,
         });
+        if self.settler.freeze().is_recovering() {
+            return Budget::default();
+        }
         Budget {
             messages: budget.messages.min(self.most_wanted()),
             ..budget
@@ -383,6 +414,7 @@ impl Runner {
             .chain(of_backfill)
             .chain(self.intake.catch_up().next_wake(now))
             .chain(self.turn.next_wake(now))
+            .chain(self.settler.freeze().next_check(now))
             .fold(now + TICK, Instant::min)
     }
 

@@ -22,6 +22,7 @@ mod delays;
 mod delivery_count;
 mod event_loop;
 mod flow_control;
+mod freeze;
 mod in_hand;
 mod intake;
 mod limits;

@@ -57,7 +57,7 @@ impl Parts {
         let publish_queue =
             PublishQueue::new(&parking, &binding, &in_hand, clock, &delays, metrics);
 
-        let writer = Writer::new(sink, settings, settler.ownership(), metrics, &wake_loop);
+        let writer = Writer::new(sink, settings, &settler, metrics, &wake_loop);
         let writer = Arc::new(writer);
         let blame = Blame::new(
             settings, &writer, &settler, &parking, &in_hand, &delays, metrics,

@@ -501,13 +501,29 @@ impl Output {
 
     /// Gives these messages back. Those that the stream perhaps no longer has are queued.
     pub(super) fn give_back(&mut self, work: Vec<Work>) {
+        self.start_giving_back(work, Redelivery::Now);
+    }
+
+    /// Drops the waiting messages that the stream still has. A nak would take them from a daemon
+    /// that is writing them. Returns how many it tries to drop.
+    pub(super) fn drop_unsent(&mut self) -> usize {
+        let settler = &self.rounds.settler;
+        let work = self
+            .queues
+            .take_if(|work| settler.may_drop(&work.envelope().identity()));
+        let count = work.len();
+        self.start_giving_back(work, Redelivery::Silently);
+        count
+    }
+
+    fn start_giving_back(&mut self, work: Vec<Work>, redelivery: Redelivery) {
         if work.is_empty() {
             return;
         }
         self.giving_back += 1;
         let settler = Arc::clone(&self.rounds.settler);
         self.tasks
-            .spawn(async move { Finished::Kept(settler.give_back(work, Redelivery::Now).await) });
+            .spawn(async move { Finished::Kept(settler.give_back(work, redelivery).await) });
     }
 
     // The state, for the other parts

@@ -12,8 +12,9 @@ use crate::delivery::{
 };
 use crate::disposition::Fault;
 use crate::disposition::backpressure::{Pacer, Pacing};
+use crate::runner::freeze::Freeze;
 use crate::runner::settings::DeliverySettings;
-use crate::runner::settlement::Ownership;
+use crate::runner::settlement::{Ownership, Settler};
 use crate::telemetry::Metrics;
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
@@ -32,6 +33,7 @@ pub(in crate::runner) struct Writer {
     timeout: Duration,
     /// `None` if the sink does not need it.
     ownership: Option<Arc<Ownership>>,
+    freeze: Arc<Freeze>,
     pacer: Arc<Pacer>,
     writes: Writes,
     metrics: Arc<Metrics>,
@@ -42,7 +44,7 @@ impl Writer {
     pub(in crate::runner) fn new(
         sink: &Arc<dyn Sink>,
         settings: &DeliverySettings,
-        ownership: Option<Arc<Ownership>>,
+        settler: &Settler,
         metrics: &Arc<Metrics>,
         wake_loop: &Arc<Notify>,
     ) -> Self {
@@ -55,7 +57,8 @@ impl Writer {
             sink: Arc::clone(sink),
             order,
             timeout: settings.write_timeout,
-            ownership,
+            ownership: settler.ownership(),
+            freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             writes: Writes::new(Instant::now()),
             metrics: Arc::clone(metrics),
@@ -104,6 +107,13 @@ impl Writer {
                 biased;
                 why = ownership.ended() => why,
                 why = deadline => why,
+            }
+        };
+        let end = async {
+            tokio::select! {
+                biased;
+                why = self.freeze.noticed() => why,
+                why = end => why,
             }
         };
         let began = Instant::now();

@@ -17,7 +17,8 @@ use self::sender::Sender;
 use super::attempts::{History, Ledger};
 use super::binding::CurrentBinding;
 use super::delays::Delays;
-use super::delivery_count::may_be_given_back;
+use super::delivery_count::{is_read_again, may_be_given_back};
+use super::freeze::Freeze;
 use super::in_hand::InHand;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
@@ -50,6 +51,7 @@ pub(super) struct Settler {
     sender: Sender,
     /// `None` if the sink does not need it.
     ownership: Option<Arc<Ownership>>,
+    freeze: Arc<Freeze>,
     /// How often the records that were given back have failed.
     ledger: Mutex<Ledger>,
     /// `dead_letter.ack_term_after_publish`.
@@ -86,6 +88,7 @@ impl Settler {
                 Arc::clone(wake_loop),
             ),
             ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
+            freeze: Arc::default(),
             ledger: Mutex::default(),
             terminates: settings.ack_term_after_publish,
             in_progress_cap: settings.in_progress_cap,
@@ -216,6 +219,13 @@ impl Settler {
             .is_some_and(|deliveries| may_be_given_back(deliveries, crash_limit))
     }
 
+    /// Whether this message is written if jetsink drops it and the server delivers it again.
+    pub(super) fn may_drop(&self, identity: &Identity) -> bool {
+        let crash_limit = self.binding.crash_limit();
+        self.deliveries_if_returnable(identity)
+            .is_some_and(|deliveries| is_read_again(deliveries, crash_limit))
+    }
+
     fn deliveries_if_returnable(&self, identity: &Identity) -> Option<u64> {
         let durable = self.binding.get()?.durable;
         // The server would deliver the message out of order, and no later one could be
@@ -280,6 +290,11 @@ impl Settler {
     /// `None` if the sink does not need it.
     pub(super) fn ownership(&self) -> Option<Arc<Ownership>> {
         self.ownership.clone()
+    }
+
+    /// Notices when the process has extended no lease because it was frozen.
+    pub(super) const fn freeze(&self) -> &Arc<Freeze> {
+        &self.freeze
     }
 
     /// Returns the messages that jetsink can write. It drops those that the server has perhaps

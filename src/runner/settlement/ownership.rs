@@ -9,10 +9,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::delivery::Guarantee;
+use crate::runner::freeze::SOCKET_DRAIN;
 use crate::runner::settings::DeliverySettings;
-
-/// Time to read the deliveries that have waited in the socket.
-const SOCKET_DRAIN: Duration = Duration::from_secs(1);
 
 /// Until when the server certainly gives another daemon no message that jetsink holds.
 #[derive(Debug)]

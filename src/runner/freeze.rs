@@ -1,0 +1,137 @@
+//! Notices that the process stood still for longer than the ack wait
+//! (docs/internals/guarantees.md#a-frozen-daemon).
+//!
+//! Another daemon can have stored its messages meanwhile, and newer ones. Writing them now would
+//! put old values over new ones.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// Time to read the deliveries that have waited in the socket. They only look new.
+pub(super) const SOCKET_DRAIN: Duration = Duration::from_secs(1);
+/// How often the loop runs in one ack wait, at least.
+const CHECKS: u32 = 4;
+
+/// The loop and its writes share it, since any of them can be the first to run after a freeze.
+#[derive(Debug, Default)]
+pub(super) struct Freeze {
+    state: Mutex<State>,
+    recovery_began: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None`: no order is kept, so a freeze does not matter.
+    watch: Option<Watch>,
+    recovery: Option<Recovery>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Watch {
+    ack_wait: Duration,
+    last_check: Instant,
+}
+
+/// The steps after a freeze. Nothing is pulled or written during them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recovery {
+    /// The writes end, and the old deliveries arrive until this time.
+    Draining { until: Instant },
+    /// jetsink asks the stream which messages it can drop.
+    Dropping,
+}
+
+impl Freeze {
+    /// Watches for freezes that are longer than this ack wait, or for none.
+    pub(super) fn watch(&self, ack_wait: Option<Duration>, now: Instant) {
+        self.state.lock().watch = ack_wait.map(|ack_wait| Watch {
+            ack_wait,
+            last_check: now,
+        });
+    }
+
+    /// Notes that the process runs. Returns the step of the recovery, if there is one.
+    pub(super) fn check(&self, now: Instant) -> Option<Recovery> {
+        let mut state = self.state.lock();
+        let was_frozen = state.watch.as_mut().is_some_and(|watch| {
+            let last_check = std::mem::replace(&mut watch.last_check, now);
+            now > last_check + watch.ack_wait
+        });
+        if was_frozen {
+            let until = now + SOCKET_DRAIN;
+            state.recovery = Some(Recovery::Draining { until });
+            self.recovery_began.notify_waiters();
+        }
+        state.recovery
+    }
+
+    /// Moves the recovery to its next step, or ends it.
+    pub(super) fn continue_with(&self, recovery: Option<Recovery>) {
+        self.state.lock().recovery = recovery;
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.state.lock().recovery.is_some()
+    }
+
+    /// When the loop must run again.
+    pub(super) fn next_check(&self, now: Instant) -> Option<Instant> {
+        let state = self.state.lock();
+        match state.recovery {
+            Some(Recovery::Draining { until }) if until > now => Some(until),
+            Some(_) | None => state.watch.map(|watch| now + watch.ack_wait / CHECKS),
+        }
+    }
+
+    /// Waits until a write must end because of a freeze, and returns the reason. Each poll reads the
+    /// clock, so poll it before the write.
+    pub(super) async fn noticed(&self) -> String {
+        let mut began = pin!(self.recovery_began.notified());
+        poll_fn(|context| match self.check(Instant::now()) {
+            Some(_) => Poll::Ready(()),
+            None => began.as_mut().poll(context),
+        })
+        .await;
+        "jetsink was frozen for longer than the ack wait, so it ended the write".into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::time::advance;
+
+    use super::*;
+
+    const ACK_WAIT: Duration = Duration::from_secs(10);
+
+    #[test]
+    fn only_a_gap_above_the_ack_wait_is_a_freeze() {
+        let freeze = Freeze::default();
+        let start = Instant::now();
+        assert_eq!(freeze.check(start + 9 * ACK_WAIT), None);
+        freeze.watch(Some(ACK_WAIT), start);
+        assert_eq!(freeze.check(start + ACK_WAIT), None);
+        assert_eq!(freeze.check(start + 2 * ACK_WAIT), None);
+        let now = start + 4 * ACK_WAIT;
+        let until = now + SOCKET_DRAIN;
+        assert_eq!(freeze.check(now), Some(Recovery::Draining { until }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_notices_a_freeze_before_the_loop_does() {
+        let freeze = Freeze::default();
+        freeze.watch(Some(ACK_WAIT), Instant::now());
+        let mut noticed = pin!(freeze.noticed());
+        assert!(noticed.as_mut().now_or_never().is_none());
+        advance(2 * ACK_WAIT).await;
+        assert!(noticed.now_or_never().is_some());
+        assert!(freeze.is_recovering());
+    }
+}
