@@ -13,7 +13,7 @@ use crate::runner::binding::{Bound, CurrentBinding};
 use crate::runner::delays::Delays;
 use crate::telemetry::Metrics;
 
-/// After this many tries jetsink asks the server whether the durable is still the same one.
+/// After this many tries jetsink asks the server whether the durable was replaced or reset.
 const TRIES: u32 = 3;
 
 /// Sends acks, terms and naks through the current binding.
@@ -50,8 +50,9 @@ impl Sender {
     }
 
     /// Sends settlements until the server confirms them, or until they turn out to belong to a
-    /// durable that was replaced. While the server does not confirm, pulling stops and readiness
-    /// names the reason. While no durable is bound, the settlements wait for the next binding.
+    /// durable that was replaced or reset. While the server does not confirm, pulling stops and
+    /// readiness names the reason. While no durable is bound, the settlements wait for the next
+    /// binding.
     pub(super) async fn send(&self, settlements: Vec<Settlement>) {
         if settlements.is_empty() {
             return;
@@ -76,20 +77,19 @@ impl Sender {
                     ended = Some(bound);
                     rest
                 }
-                Settled::Unconfirmed(rest) => {
+                Settled::Unconfirmed(mut rest) => {
                     tries += 1;
                     self.count_unconfirmed(&rest);
                     if tries >= TRIES {
-                        if bound
-                            .watch
-                            .facts()
-                            .await
-                            .is_ok_and(|facts| facts.incarnation != bound.durable.incarnation)
-                        {
-                            ended = Some(bound);
-                        } else {
-                            unconfirmed.announce(tries);
-                            sleep(self.delays.retry(tries - TRIES + 1)).await;
+                        match bound.watch.facts().await {
+                            Ok(facts) if facts.incarnation != bound.durable.incarnation => {
+                                ended = Some(bound);
+                            }
+                            Ok(facts) if self.drop_void(&mut rest, facts.delivered, &bound) => {}
+                            Ok(_) | Err(_) => {
+                                unconfirmed.announce(tries);
+                                sleep(self.delays.retry(tries - TRIES + 1)).await;
+                            }
                         }
                     }
                     rest
@@ -112,6 +112,28 @@ impl Sender {
             );
         }
         settlements
+    }
+
+    /// Drops settlements above the last sequence that the durable has `delivered`, and returns
+    /// whether there were any. A reset has moved the durable behind them, so the server ignores
+    /// them and delivers their messages again.
+    fn drop_void(&self, settlements: &mut Vec<Settlement>, delivered: u64, bound: &Bound) -> bool {
+        // jetsink resets such a durable itself, and then waits for the messages to come again.
+        if bound.durable.settles_together {
+            return false;
+        }
+        let before = settlements.len();
+        settlements.retain(|settlement| settlement.identity().sequence <= delivered);
+        let dropped = before - settlements.len();
+        if dropped > 0 {
+            self.metrics.deliveries_dropped.add(dropped);
+            info!(
+                settlements = dropped,
+                delivered,
+                "the durable was reset to an earlier sequence: jetsink drops the acknowledgements of later messages, which the server will deliver again"
+            );
+        }
+        dropped > 0
     }
 
     /// Gives messages back. Needs no confirmation, since without a nak the server delivers them
