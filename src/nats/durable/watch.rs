@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
 use crate::jetstream::api::{AccountInfo, ConsumerInfo, Look, StreamInfo};
@@ -70,6 +70,25 @@ impl BoundConsumer {
         Ok((stream, api.consumer(&names.stream, &names.consumer).await?))
     }
 
+    /// Reads the durable. Its waiting pulls do not include the one with which this daemon renews
+    /// its pin, which would look like another daemon's.
+    async fn ask_without_renewal(&self) -> Result<ConsumerInfo, ApiError> {
+        let mut asked = Instant::now();
+        let mut info = self.guard.ask().await?;
+        if let Some(end) = self.own_pulls.renewal_end_after(asked)
+            && info.num_waiting == 1
+        {
+            // The pull can also be that of another daemon, which a second request shows.
+            sleep_until(end).await;
+            asked = Instant::now();
+            info = self.guard.ask().await?;
+        }
+        if self.own_pulls.renewal_end_after(asked).is_some() {
+            info.num_waiting = info.num_waiting.saturating_sub(1);
+        }
+        Ok(info)
+    }
+
     /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without an answer the next check decides.
     async fn check_stream_for_ack_all(&self) -> Result<(), SourceError> {
         let Ok(stream) = self.connection.api.stream(&self.names.stream).await else {
@@ -106,7 +125,7 @@ impl ConsumerWatch for BoundConsumer {
             if let Some(ended) = self.guard.ended() {
                 return Err(ended.into());
             }
-            let info = match self.guard.ask().await {
+            let info = match self.ask_without_renewal().await {
                 Ok(info) if self.guard.is_same(&info) => info,
                 Ok(_) | Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound) => {
                     return Err(Lost::Gone.into());

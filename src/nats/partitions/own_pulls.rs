@@ -52,11 +52,15 @@ impl OwnPulls {
         }
         let (asked, open) = (Instant::now(), self.open());
         let response = request.await;
-        let state = self.0.state.lock();
-        let has_renewed = state
-            .last_renewal
-            .is_some_and(|sent| sent + RENEWAL_LIFETIME > asked);
-        (response, open.max(state.open) + usize::from(has_renewed))
+        let has_renewed = self.renewal_end_after(asked).is_some();
+        (response, open.max(self.open()) + usize::from(has_renewed))
+    }
+
+    /// When the last pull that renews the pin ends, if the server can have counted it at `time` or
+    /// since.
+    pub(in crate::nats) fn renewal_end_after(&self, time: Instant) -> Option<Instant> {
+        let sent = self.0.state.lock().last_renewal?;
+        Some(sent + RENEWAL_LIFETIME).filter(|end| *end > time)
     }
 
     fn open(&self) -> usize {
