@@ -58,6 +58,8 @@ pub(crate) use partitions::occupancy::{Occupancy, OccupancyReader};
 pub(crate) use partitions::own_pulls::OwnPulls;
 pub use probe::facts::FactsReader;
 pub use probe::permissions::try_permissions;
+#[cfg(feature = "testing")]
+pub(crate) use pulls::open_pulls::{End, GRACE, OpenPulls, PullLimits};
 pub use pulls::pull::PullSettings;
 pub use settings::{
     AckPolicy, AdvisorySettings, BindMode, ConnectionSettings, ConsumerSettings, ConsumerStorage,

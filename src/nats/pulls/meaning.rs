@@ -113,6 +113,7 @@ impl PullSource {
             .observer
             .count(&|metrics| metrics.pull_statuses.increment(class));
         let of_any_size = self.pulls.is_of_any_size();
+        let open_before = self.pulls.count();
         let mut end = End::Empty;
         if class.ends_pull() {
             let number = message
@@ -125,9 +126,8 @@ impl PullSource {
                 .headers
                 .as_ref()
                 .and_then(|headers| headers.get("Nats-Pending-Messages"));
-            end = self
-                .pulls
-                .ended(number, unused.and_then(|count| count.as_str().parse().ok()));
+            let unused = unused.and_then(|count| count.as_str().parse().ok());
+            end = self.pulls.ended(number, unused, Instant::now());
         }
         if end != End::Unknown && matches!(class, PullStatus::Expired | PullStatus::MessageTooLarge)
         {
@@ -140,6 +140,13 @@ impl PullSource {
             }
             // The pull is of an earlier connection.
             _ if end == End::Unknown => Heard::Nothing,
+            // The messages of this pull tell the loop of its end. It would take the status for an empty pull.
+            PullStatus::BatchCompleted | PullStatus::MessageTooLarge
+                if end == End::Served && self.pulls.count() == open_before =>
+            {
+                self.served();
+                Heard::Nothing
+            }
             PullStatus::Expired | PullStatus::NoMessages | PullStatus::BatchCompleted => {
                 self.served();
                 if end == End::Empty && self.settings.expires < BRIEF {
@@ -168,6 +175,7 @@ impl PullSource {
                 self.fail(description, false)
             }
             PullStatus::LeadershipChange | PullStatus::ServerShutdown => {
+                self.pulls.forget_ended();
                 self.pace.moved();
                 Heard::Failed(SourceError::Again {
                     detail: description.to_owned(),

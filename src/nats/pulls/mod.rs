@@ -11,7 +11,7 @@ mod congestion;
 mod inbox;
 mod large;
 mod meaning;
-mod open_pulls;
+pub(super) mod open_pulls;
 mod pace;
 mod pin;
 pub(super) mod pull;

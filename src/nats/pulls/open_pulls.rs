@@ -1,10 +1,13 @@
 //! Counts how much the open pulls may still bring. Pure.
 //!
 //! A message does not name its pull, and the server serves open pulls in turn. So each message is counted for the oldest pull
-//! that expects one. When a pull ends, the server tells how much of it was not used, and the difference moves to the other pull.
-//! The sum is exact, and only the sum matters.
+//! that expects one. When a pull ends, the server tells how much of it was not used, which corrects the count. The sum is exact,
+//! and only the sum matters.
 //!
 //! A pull that is full by this count can still be open at the server. It is kept until the server announces its end.
+//!
+//! A pull that has ended at the server can still be open by this count: a replicated durable sends the status at once, and each
+//! message only when a quorum has stored its delivery.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,12 +23,15 @@ const MOST_OPEN: usize = 2;
 /// The most pulls that are kept. Servers of 2.9 do not announce the end of a pull that they have filled.
 const MOST_KEPT: usize = 16;
 
+/// How long the messages of a pull can follow the status that ends it. They never come if the durable loses its leader.
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The `max_bytes` of a pull without this limit.
 const ANY_SIZE: usize = 0;
 
 /// How a pull ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(crate) enum End {
     /// The pull is not known. Nothing follows from its end.
     Unknown,
     /// It brought nothing.
@@ -36,26 +42,26 @@ pub(super) enum End {
 
 /// What a pull asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ask {
-    pub(super) number: u64,
-    pub(super) messages: usize,
-    pub(super) bytes: usize,
+pub(crate) struct Ask {
+    pub(crate) number: u64,
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
 }
 
 /// The limits of a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PullLimits {
+pub(crate) struct PullLimits {
     /// The most messages, by the settings and `max_batch` of the durable.
-    pub(super) messages: usize,
+    pub(crate) messages: usize,
     /// The most bytes, by the settings and `max_bytes` of the durable.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// The size of the largest message, with its subjects. The server may never serve a smaller pull.
-    pub(super) largest_message: usize,
+    pub(crate) largest_message: usize,
     /// The most open pulls of all daemons (`max_waiting`).
-    pub(super) waiting: usize,
+    pub(crate) waiting: usize,
 }
 
-/// A pull whose end the server has not announced yet. It is open while it may bring more.
+/// A pull is open while it may bring more.
 #[derive(Clone, Copy, Debug)]
 struct Pull {
     ask: Ask,
@@ -63,10 +69,12 @@ struct Pull {
     bytes_left: usize,
     sent: Instant,
     deadline: Instant,
+    /// The server has announced its end, so the messages that are left are on their way.
+    has_ended: bool,
 }
 
-#[derive(Debug)]
-pub(super) struct OpenPulls {
+#[derive(Clone, Debug)]
+pub(crate) struct OpenPulls {
     pulls: VecDeque<Pull>,
     limits: PullLimits,
     last_number: u64,
@@ -74,7 +82,7 @@ pub(super) struct OpenPulls {
 }
 
 impl OpenPulls {
-    pub(super) const fn new(limits: PullLimits) -> Self {
+    pub(crate) const fn new(limits: PullLimits) -> Self {
         Self {
             pulls: VecDeque::new(),
             limits,
@@ -96,7 +104,7 @@ impl OpenPulls {
     }
 
     /// The next pull, if one may be sent now. `budget` is the free room in memory.
-    pub(super) fn next(&self, budget: Budget) -> Option<Ask> {
+    pub(crate) fn next(&self, budget: Budget) -> Option<Ask> {
         if self.count() >= MOST_OPEN.min(self.limits.waiting.max(1)) {
             return None;
         }
@@ -112,7 +120,7 @@ impl OpenPulls {
             return None;
         }
         if let Some(first) = self.open().next() {
-            let is_half_served = first.messages_left <= first.ask.messages / 2;
+            let is_half_served = first.has_ended || first.messages_left <= first.ask.messages / 2;
             let is_worthwhile = messages >= first.ask.messages / 2;
             if !is_half_served || !is_worthwhile {
                 return None;
@@ -146,7 +154,7 @@ impl OpenPulls {
     }
 
     /// The pull was sent.
-    pub(super) fn sent(&mut self, ask: Ask, now: Instant, lasts: Duration) {
+    pub(crate) fn sent(&mut self, ask: Ask, now: Instant, lasts: Duration) {
         self.last_number = ask.number;
         self.pulls.push_back(Pull {
             ask,
@@ -154,6 +162,7 @@ impl OpenPulls {
             bytes_left: ask.bytes,
             sent: now,
             deadline: now + lasts,
+            has_ended: false,
         });
         if self.pulls.len() > MOST_KEPT {
             self.pulls.pop_front();
@@ -161,42 +170,64 @@ impl OpenPulls {
     }
 
     /// A message has arrived.
-    pub(super) fn arrived(&mut self, bytes: usize) {
+    pub(crate) fn arrived(&mut self, bytes: usize) {
         if let Some(pull) = self.pulls.iter_mut().find(|pull| pull.messages_left > 0) {
             pull.messages_left -= 1;
             pull.bytes_left = pull.bytes_left.saturating_sub(bytes);
+            if pull.messages_left == 0 {
+                self.remove_finished();
+            }
         }
     }
 
     /// The server has announced the end of a pull. `unused` is the number of messages that it did not send, if it is known.
-    pub(super) fn ended(&mut self, number: u64, unused: Option<usize>) -> End {
-        let place = self.pulls.iter().position(|pull| pull.ask.number == number);
-        let Some(ended) = place.and_then(|place| self.pulls.remove(place)) else {
+    pub(crate) fn ended(&mut self, number: u64, unused: Option<usize>, now: Instant) -> End {
+        let is_named = |pull: &&mut Pull| pull.ask.number == number && !pull.has_ended;
+        let Some(pull) = self.pulls.iter_mut().find(is_named) else {
             return End::Unknown;
         };
-        let (asked, counted) = (ended.ask.messages, ended.messages_left);
-        let unused = unused.map(|unused| unused.min(asked));
-        let other = self.pulls.iter_mut().find(|pull| pull.messages_left > 0);
-        if let (Some(unused), Some(other)) = (unused, other) {
-            // Messages that were counted for the wrong one of the two pulls.
-            other.messages_left = (other.messages_left + counted)
-                .saturating_sub(unused)
-                .min(other.ask.messages);
+        let asked = pull.ask.messages;
+        let unused = unused.unwrap_or(pull.messages_left).min(asked);
+        // Messages that were counted for this pull, although they came by another one.
+        let mut miscounted = unused.saturating_sub(pull.messages_left);
+        pull.messages_left = pull.messages_left.saturating_sub(unused);
+        pull.has_ended = true;
+        pull.deadline = pull.deadline.max(now + QUORUM_TIMEOUT);
+        for other in &mut self.pulls {
+            let moved = miscounted.min(other.messages_left);
+            other.messages_left -= moved;
+            miscounted -= moved;
         }
-        if unused.unwrap_or(counted) < asked {
+        self.remove_finished();
+        if unused < asked {
             End::Served
         } else {
             End::Empty
         }
     }
 
+    fn remove_finished(&mut self) {
+        self.pulls
+            .retain(|pull| !pull.has_ended || pull.messages_left > 0);
+    }
+
+    /// Whether messages are missing of a pull that has ended.
+    pub(super) fn awaits_quorum(&self) -> bool {
+        self.open().any(|pull| pull.has_ended)
+    }
+
+    /// The durable has lost its leader, and with it the messages that waited for a quorum.
+    pub(super) fn forget_ended(&mut self) {
+        self.pulls.retain(|pull| !pull.has_ended);
+    }
+
     /// Forgets all pulls, as the server does after a reconnect.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.pulls.clear();
     }
 
     /// Forgets pulls whose end is overdue.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.pulls.retain(|pull| pull.deadline > now);
     }
 
@@ -216,12 +247,12 @@ impl OpenPulls {
         self.pulls.iter().filter(|pull| pull.messages_left > 0)
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.open().count()
     }
 
     /// When the next pull is given up.
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.open().map(|pull| pull.deadline).min()
     }
 
@@ -235,7 +266,7 @@ impl OpenPulls {
 }
 
 /// A pull is given up this long after it has expired at the server.
-pub(super) const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -298,7 +329,7 @@ mod tests {
         let mut pulls = OpenPulls::new(LIMITS);
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         assert_eq!(pulls.next_of_any_size(BUDGET, 1), None);
-        assert_eq!(pulls.ended(1, Some(1000)), End::Empty);
+        assert_eq!(pulls.ended(1, Some(1000), Instant::now()), End::Empty);
         assert_eq!(
             pulls.next_of_any_size(
                 Budget {
@@ -333,9 +364,9 @@ mod tests {
             pulls.arrived(1);
         }
         assert_eq!(pulls.messages_left(), 11);
-        assert_eq!(pulls.ended(1, Some(3)), End::Served);
+        assert_eq!(pulls.ended(1, Some(3), Instant::now()), End::Served);
         assert_eq!(pulls.messages_left(), 8);
-        assert_eq!(pulls.ended(2, Some(8)), End::Served);
+        assert_eq!(pulls.ended(2, Some(8), Instant::now()), End::Served);
         assert_eq!(pulls.count(), 0);
     }
 
@@ -353,8 +384,42 @@ mod tests {
         pulls.arrived(1);
         pulls.arrived(1);
         assert_eq!((pulls.count(), pulls.messages_left()), (1, 4));
-        assert_eq!(pulls.ended(1, Some(2)), End::Served);
+        assert_eq!(pulls.ended(1, Some(2), Instant::now()), End::Served);
         assert_eq!((pulls.count(), pulls.messages_left()), (1, 2));
+    }
+
+    #[test]
+    fn messages_that_their_status_has_overtaken_keep_their_room() {
+        let now = Instant::now();
+        let room = Budget {
+            messages: 10,
+            ..BUDGET
+        };
+        // The pull is full, or the next message is too large for it.
+        for unused in [0, 4] {
+            let mut pulls = OpenPulls::new(LIMITS);
+            pulls.sent(pulls.next(room).unwrap(), now, LASTS);
+            assert_eq!(pulls.ended(1, Some(unused), now), End::Served);
+            assert_eq!(pulls.messages_left(), 10 - unused);
+            assert!(pulls.next(room).is_none_or(|ask| ask.messages <= unused));
+            for _ in unused..10 {
+                assert!(pulls.awaits_quorum());
+                pulls.arrived(1);
+            }
+            assert_eq!(pulls.count(), 0);
+        }
+    }
+
+    #[test]
+    fn overtaken_messages_that_never_come_are_given_up() {
+        let now = Instant::now();
+        let mut pulls = OpenPulls::new(LIMITS);
+        pulls.sent(pulls.next(BUDGET).unwrap(), now, GRACE);
+        pulls.ended(1, Some(0), now);
+        pulls.expire(now + GRACE);
+        assert_eq!(pulls.count(), 1);
+        pulls.expire(now + QUORUM_TIMEOUT);
+        assert_eq!(pulls.count(), 0);
     }
 
     #[test]
@@ -363,9 +428,9 @@ mod tests {
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
         pulls.forget();
         pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
-        assert_eq!(pulls.ended(1, Some(1000)), End::Unknown);
+        assert_eq!(pulls.ended(1, Some(1000), Instant::now()), End::Unknown);
         assert_eq!((pulls.count(), pulls.messages_left()), (1, 1000));
-        assert_eq!(pulls.ended(2, Some(1000)), End::Empty);
+        assert_eq!(pulls.ended(2, Some(1000), Instant::now()), End::Empty);
         assert_eq!(pulls.count(), 0);
     }
 
@@ -395,7 +460,7 @@ mod tests {
                     Step::Arrive(bytes) => pulls.arrived(bytes),
                     Step::End(number, unused) => {
                         let before = pulls.messages_left();
-                        let end = pulls.ended(number, unused);
+                        let end = pulls.ended(number, unused, Instant::now());
                         prop_assert!(end != End::Unknown || pulls.messages_left() == before);
                     }
                     Step::Forget => pulls.forget(),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::closing::Closing;
 use super::congestion::Congestion;
 use super::inbox::{Inbox, dead};
-use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits};
+use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits, QUORUM_TIMEOUT};
 use super::pace::Pace;
 use super::pin::GroupPin;
 use super::responses::Responses;
@@ -409,10 +409,16 @@ impl PullSource {
 
     /// How long the server may be silent while a pull is open.
     pub(super) fn patience(&self) -> Duration {
-        if self.settings.expires < SHORT {
+        let usual = if self.settings.expires < SHORT {
             SHORT
         } else {
             2 * self.heartbeat()
+        };
+        // A pull that has ended gets no heartbeats.
+        if self.pulls.awaits_quorum() {
+            usual.max(QUORUM_TIMEOUT)
+        } else {
+            usual
         }
     }
 
