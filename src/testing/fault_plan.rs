@@ -35,6 +35,10 @@ pub enum Disturbance {
     RollBack,
     /// The stream is restored to an earlier state while the daemons run.
     SetBack,
+    /// The server loses its last so many messages in a power cut, and uses their sequences again.
+    LoseWrites(u64),
+    /// The durable is reset to so many messages before its first unsettled one.
+    Reset(u64),
 }
 
 /// A disturbance and its time.
@@ -65,6 +69,20 @@ impl FaultPlan {
             .collect();
         faults.sort_by_key(|fault| fault.at);
         Self { faults }
+    }
+
+    /// Adds up to three faults after which the server goes backwards, all before `horizon`.
+    pub fn add_rewinds(&mut self, rng: &mut Rng, horizon: Duration) {
+        for _ in 0..=rng.below(3) {
+            let disturbance = if rng.below(3) == 0 {
+                Disturbance::LoseWrites(1 + rng.below(40))
+            } else {
+                Disturbance::Reset(rng.below(40))
+            };
+            let at = horizon.mul_f64(rng.fraction());
+            self.faults.push(PlannedFault { at, disturbance });
+        }
+        self.faults.sort_by_key(|fault| fault.at);
     }
 }
 

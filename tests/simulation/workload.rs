@@ -67,9 +67,10 @@ impl Case {
         let rng = &mut Rng::seeded(seed);
         let horizon = Duration::from_secs(20 + rng.below(60));
         let count = rng.below(14);
-        let plan = FaultPlan::seeded(rng, horizon, count);
+        let mut plan = FaultPlan::seeded(rng, horizon, count);
         let few_attempts = rng.below(2) == 0;
         let mut setup = setup(seed, few_attempts, rng);
+        vary_server(seed, &mut setup, &mut plan, horizon);
         let is_harmless = |fault: &PlannedFault| {
             matches!(
                 fault.disturbance,
@@ -124,7 +125,11 @@ impl Case {
         let rewinds = self.plan.faults.iter().any(|fault| {
             matches!(
                 fault.disturbance,
-                Disturbance::RecreateConsumer | Disturbance::RollBack | Disturbance::SetBack
+                Disturbance::RecreateConsumer
+                    | Disturbance::RollBack
+                    | Disturbance::SetBack
+                    | Disturbance::LoseWrites(_)
+                    | Disturbance::Reset(_)
             )
         });
         // A daemon that has lost the ownership of its messages drops them.
@@ -227,6 +232,21 @@ fn setup(seed: u64, few_attempts: bool, rng: &mut Rng) -> Setup {
         seed,
         daemons: if strict { 1 } else { pick(rng, &[1, 1, 2]) },
         own_warehouses: false,
+    }
+}
+
+/// Some seeds have a replicated durable, and some a server that goes backwards, except those of
+/// `seeds.txt`. This has a generator of its own, so that it changes nothing else of a case.
+fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Duration) {
+    if crate::seeds::that_failed_once().contains(&seed) {
+        return;
+    }
+    let rng = &mut Rng::seeded(seed.rotate_left(32));
+    if rng.below(4) == 0 {
+        setup.durable.quorum_latency = Some(Duration::from_millis(pick(rng, &[1, 20, 700])));
+    }
+    if rng.below(4) == 0 {
+        plan.add_rewinds(rng, horizon);
     }
 }
 
@@ -437,6 +457,16 @@ impl Run {
                 self.set_back();
                 self.mends
                     .push((now + Duration::from_secs(1), Mend::ReconnectAll));
+            }
+            Disturbance::LoseWrites(count) => {
+                self.world.server.lose_writes(*count);
+                self.mends
+                    .push((now + Duration::from_secs(1), Mend::ReconnectAll));
+            }
+            Disturbance::Reset(back) => {
+                let ack_floor = self.world.server.facts().map_or(0, |facts| facts.ack_floor);
+                let sequence = ack_floor.saturating_sub(*back) + 1;
+                self.world.server.reset_consumer(sequence);
             }
         }
         if self.snapshot.is_none() {

@@ -58,11 +58,13 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "stages",
             "telemetry",
         ],
-        // The conformance suite runs the loop in front of a sink.
+        // The conformance suite runs the loop in front of a sink. The model of the server is pulled
+        // from with the client's own count of open pulls.
         "testing" => &[
             "conformance",
             "delivery",
             "disposition",
+            "nats",
             "runner",
             "telemetry",
         ],

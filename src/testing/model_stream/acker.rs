@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::durable::Durable;
 use super::state::{Command, State, Verb};
 use super::{ConnectionId, ModelServer};
 use crate::delivery::{Acker, BoxFuture, Confirm, Lease, Settled, Settlement, SettlementKind};
@@ -137,7 +138,9 @@ impl State {
         }
         let latency = self.network.settlement_latency;
         let cut = self.rng.fraction() < self.network.lost_settlements;
-        let unanswered = self.rng.fraction() < self.network.lost_confirmations;
+        let delivered = self.durable.as_ref().map_or(0, Durable::delivered);
+        let is_void = commands.last().is_some_and(|last| last.is_void(delivered));
+        let unanswered = self.rng.fraction() < self.network.lost_confirmations || is_void;
         if cut {
             let keep = self.rng.below(commands.len() as u64);
             commands.truncate(usize::try_from(keep).unwrap_or(0));

@@ -26,6 +26,9 @@ pub struct DurableConfig {
     pub max_ack_pending: usize,
     /// A restarted server forgets what was settled and delivered in its last 20 ms.
     pub forgetful: bool,
+    /// For a replicated durable, how long each delivery waits for a quorum. The status that ends a
+    /// pull before its expiry does not wait, and overtakes them.
+    pub quorum_latency: Option<Duration>,
 }
 
 impl Default for DurableConfig {
@@ -36,6 +39,7 @@ impl Default for DurableConfig {
             max_deliver: None,
             max_ack_pending: 1000,
             forgetful: false,
+            quorum_latency: None,
         }
     }
 }
@@ -63,8 +67,12 @@ struct Memory {
 #[derive(Clone, Debug)]
 pub(super) struct Pull {
     pub(super) connection: ConnectionId,
+    /// Tells the pulls of a connection apart, where the client counts them.
+    pub(super) number: u64,
     pub(super) messages: usize,
     pub(super) bytes: usize,
+    /// The next message is larger than `bytes`, which ends the pull.
+    pub(super) is_too_small: bool,
     pub(super) expires_at: Instant,
 }
 
@@ -120,6 +128,25 @@ impl Durable {
         {
             self.memory = self.disk.clone();
         }
+        self.dirty_since = None;
+    }
+
+    /// Goes on at this stream sequence, and forgets all deliveries. The pulls stay open.
+    pub(super) fn reset(&mut self, sequence: u64) {
+        self.memory = Memory {
+            delivered: sequence.saturating_sub(1),
+            ..Memory::default()
+        };
+        self.dirty_since = None;
+    }
+
+    /// Forgets that it has delivered messages after this stream sequence.
+    pub(super) fn cut_back(&mut self, last: u64, now: Instant) {
+        let lost: Vec<u64> = self.pending().filter(|sequence| *sequence > last).collect();
+        for sequence in lost {
+            self.forget(sequence, now);
+        }
+        self.memory.delivered = self.memory.delivered.min(last);
         self.dirty_since = None;
     }
 

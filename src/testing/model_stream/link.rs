@@ -14,6 +14,14 @@ use super::state::{Link, State};
 use super::{ConnectionId, ModelServer};
 use crate::delivery::{Acker, ConsumerWatch, DeadLetterPublisher, Source};
 use crate::message::envelope::Incarnation;
+use crate::nats::{OpenPulls, PullLimits};
+
+const PULL_LIMITS: PullLimits = PullLimits {
+    messages: 1000,
+    bytes: 8 << 20,
+    largest_message: 1024,
+    waiting: 512,
+};
 
 /// One daemon's connection to the server.
 #[derive(Clone, Debug)]
@@ -132,6 +140,10 @@ impl State {
             broken: false,
             inbox: std::collections::VecDeque::new(),
             outbox: Vec::new(),
+            counted: self
+                .durable_config
+                .quorum_latency
+                .map(|_| OpenPulls::new(PULL_LIMITS)),
         };
         self.links.insert(id, link);
         id
@@ -144,6 +156,9 @@ impl State {
         if let Some(link) = self.links.get_mut(&id) {
             link.up = false;
             link.cuts += 1;
+            if let Some(counted) = &mut link.counted {
+                counted.forget();
+            }
             link.inbox.retain(|(at, _)| *at <= now);
         }
     }

@@ -224,6 +224,36 @@ impl ModelServer {
         });
     }
 
+    /// Kills the server as a power cut does: the stream loses its last `count` messages, and new
+    /// ones get their sequences. The durable goes back to the end of the stream at most. It has a
+    /// new incarnation, as the daemons' check of its position gives it.
+    pub fn lose_writes(&self, count: u64) {
+        self.kill_server();
+        self.with(|state, now| {
+            let incarnation = state.next_incarnation();
+            let Some(stream) = &mut state.stream else {
+                return;
+            };
+            let lost = stream.truncate(count);
+            let last = stream.last_sequence();
+            if let Some(durable) = &mut state.durable {
+                durable.cut_back(last, now);
+                durable.incarnation = incarnation;
+            }
+            state.removed(lost.into_iter(), now);
+        });
+    }
+
+    /// `nats consumer reset`: the same durable goes on at this sequence, and all deliveries count
+    /// as first ones.
+    pub fn reset_consumer(&self, sequence: u64) {
+        self.with(|state, _| {
+            if let Some(durable) = &mut state.durable {
+                durable.reset(sequence);
+            }
+        });
+    }
+
     /// Every connection works again, unless its client has stopped.
     pub fn reconnect_all(&self) {
         self.with(|state, now| {

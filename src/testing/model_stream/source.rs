@@ -11,6 +11,7 @@ use crate::delivery::{
     BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
 };
 use crate::message::envelope::Identity;
+use crate::nats::{End, GRACE, OpenPulls};
 use crate::testing::builders;
 use crate::testing::journal::Step;
 
@@ -26,6 +27,7 @@ pub(super) struct ModelSource {
     server: ModelServer,
     id: ConnectionId,
     expires: Duration,
+    expiry_limit: Option<Duration>,
 }
 
 impl ModelSource {
@@ -34,17 +36,19 @@ impl ModelSource {
             server,
             id,
             expires,
+            expiry_limit: None,
         }
     }
 
     async fn receive(&self, budget: Budget) -> Result<Vec<Received>, SourceError> {
         let give_up = Instant::now() + FLOOR;
+        let expires = self.expires.min(self.expiry_limit.unwrap_or(Duration::MAX));
         loop {
             let mut changed = std::pin::pin!(self.server.changed.notified());
             changed.as_mut().enable();
             let until = match self
                 .server
-                .look(|state, now| state.pull(self.id, budget, self.expires, now))
+                .look(|state, now| state.pull(self.id, budget, expires, now))
             {
                 Found::Deliveries(deliveries) => {
                     self.note_taken_in(&deliveries);
@@ -91,6 +95,10 @@ impl Source for ModelSource {
         self.server.look(|state, _| state.open_pulls(self.id))
     }
 
+    fn limit_expiry(&mut self, limit: Option<Duration>) {
+        self.expiry_limit = limit;
+    }
+
     fn take_rest(&mut self) -> Vec<Received> {
         let (rest, _) = self
             .server
@@ -124,12 +132,19 @@ impl State {
         Presence::Stored
     }
 
+    fn counted(&self, id: ConnectionId) -> Option<&OpenPulls> {
+        self.links.get(&id)?.counted.as_ref()
+    }
+
     fn open_pulls(&self, id: ConnectionId) -> usize {
+        if let Some(counted) = self.counted(id) {
+            return counted.count();
+        }
         let open = self.durable.iter().flat_map(|durable| &durable.pulls);
         let ending = self.links.get(&id).into_iter().flat_map(|link| &link.inbox);
         open.filter(|pull| pull.connection == id).count()
             + ending
-                .filter(|(_, frame)| matches!(frame, Frame::PullEnded))
+                .filter(|(_, frame)| matches!(frame, Frame::PullEnded { .. }))
                 .count()
     }
 
@@ -185,7 +200,9 @@ impl State {
             .get(&id)
             .and_then(|link| link.inbox.front())
             .map(|(at, _)| *at);
-        Found::Nothing([arrival, self.next_due()].into_iter().flatten().min())
+        let deadline = self.counted(id).and_then(OpenPulls::next_deadline);
+        let wakes = [arrival.or(deadline), self.next_due()];
+        Found::Nothing(wakes.into_iter().flatten().min())
     }
 
     /// Frames that have arrived: deliveries, and whether a pull has ended.
@@ -197,32 +214,74 @@ impl State {
         while link.inbox.front().is_some_and(|(at, _)| *at <= now) {
             match link.inbox.pop_front() {
                 Some((_, Frame::Delivery(envelope, incarnation))) => {
+                    if let Some(counted) = &mut link.counted {
+                        counted.arrived(envelope.weight());
+                    }
                     found.push(builders::received(*envelope, incarnation));
                 }
-                Some((_, Frame::PullEnded)) => ended = true,
+                Some((_, Frame::PullEnded { number, unused })) => {
+                    ended |= link.counted.as_mut().is_none_or(|counted| {
+                        let before = counted.count();
+                        counted.ended(number, Some(unused), now) == End::Empty
+                            || counted.count() < before
+                    });
+                }
                 None => break,
             }
+        }
+        // The real source also keeps its pulls while a slow link still carries data.
+        if let Some(counted) = link.counted.as_mut().filter(|_| link.inbox.is_empty()) {
+            let before = counted.count();
+            counted.expire(now);
+            ended |= counted.count() < before;
         }
         (found, ended)
     }
 
     /// Sends one more pull for what the budget leaves free.
     fn ask(&mut self, id: ConnectionId, budget: Budget, expires: Duration, now: Instant) {
-        let outstanding = self.outstanding(id);
-        let messages = budget.messages.saturating_sub(outstanding.messages);
-        let bytes = budget.bytes.saturating_sub(outstanding.bytes);
-        if messages == 0 || bytes < self.largest || self.open_pulls(id) >= MOST_OPEN_PULLS {
+        let Some((number, size)) = self.next_pull(id, budget, expires, now) else {
             return;
-        }
+        };
         if let Some(durable) = &mut self.durable {
             durable.pulls.push_back(Pull {
                 connection: id,
-                messages,
-                bytes,
+                number,
+                messages: size.messages,
+                bytes: size.bytes,
+                is_too_small: false,
                 expires_at: now + expires,
             });
         }
         self.advance(now);
+    }
+
+    /// The number and the size of a pull that is sent now, if the budget allows one.
+    fn next_pull(
+        &mut self,
+        id: ConnectionId,
+        budget: Budget,
+        expires: Duration,
+        now: Instant,
+    ) -> Option<(u64, Budget)> {
+        if let Some(counted) = &mut self.links.get_mut(&id)?.counted {
+            let ask = counted.next(budget)?;
+            let size = Budget {
+                messages: ask.messages,
+                bytes: ask.bytes,
+            };
+            return (size.bytes >= self.largest).then(|| {
+                counted.sent(ask, now, expires + GRACE);
+                (ask.number, size)
+            });
+        }
+        let outstanding = self.outstanding(id);
+        let size = Budget {
+            messages: budget.messages.saturating_sub(outstanding.messages),
+            bytes: budget.bytes.saturating_sub(outstanding.bytes),
+        };
+        let fits = size.messages > 0 && size.bytes >= self.largest;
+        (fits && self.open_pulls(id) < MOST_OPEN_PULLS).then_some((0, size))
     }
 }
 

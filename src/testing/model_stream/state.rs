@@ -15,6 +15,7 @@ use crate::disposition::Rng;
 use crate::message::envelope::{
     Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames,
 };
+use crate::nats::OpenPulls;
 use crate::testing::builders::reply_subject;
 use crate::testing::clock::ModelClock;
 use crate::testing::journal::{Journal, Step};
@@ -30,6 +31,14 @@ pub(super) struct Command {
     pub(super) verb: Verb,
 }
 
+impl Command {
+    /// The server ignores an ack or a term above the last sequence that it has delivered, and does
+    /// not confirm it.
+    pub(super) const fn is_void(&self, delivered: u64) -> bool {
+        matches!(self.verb, Verb::Settle) && self.sequence > delivered
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Verb {
     /// An ack or a term.
@@ -42,7 +51,7 @@ pub(super) enum Verb {
 #[derive(Clone, Debug)]
 pub(super) enum Frame {
     Delivery(Box<Envelope>, Incarnation),
-    PullEnded,
+    PullEnded { number: u64, unused: usize },
 }
 
 /// One connection of a daemon, with the data on its way.
@@ -60,6 +69,9 @@ pub(super) struct Link {
     pub(super) inbox: VecDeque<(Instant, Frame)>,
     /// Commands that the client keeps until the connection works again.
     pub(super) outbox: Vec<Command>,
+    /// For a replicated durable, the client's count of its pulls. Otherwise the source sees the
+    /// pulls at the server.
+    pub(super) counted: Option<OpenPulls>,
 }
 
 #[derive(Debug)]
@@ -191,7 +203,7 @@ impl State {
         let (Some(durable), Some(stream)) = (&mut self.durable, &mut self.stream) else {
             return;
         };
-        if durable.incarnation != command.incarnation {
+        if durable.incarnation != command.incarnation || command.is_void(durable.delivered()) {
             return;
         }
         match command.verb {
@@ -231,7 +243,7 @@ impl State {
                 return;
             };
             if message.weight() > pull.bytes {
-                pull.messages = 0;
+                pull.is_too_small = true;
                 durable.pulls.push_front(pull);
                 continue;
             }
@@ -279,20 +291,41 @@ impl State {
         };
         let mut ended = Vec::new();
         durable.pulls.retain(|pull| {
-            let open = pull.expires_at > now && pull.messages > 0;
+            let open = pull.expires_at > now && pull.messages > 0 && !pull.is_too_small;
             if !open {
-                ended.push(pull.connection);
+                ended.push(pull.clone());
             }
             open
         });
-        for connection in ended {
-            self.put(connection, Frame::PullEnded, now);
+        for pull in ended {
+            let status = Frame::PullEnded {
+                number: pull.number,
+                unused: pull.messages,
+            };
+            if self.durable_config.quorum_latency.is_some() && pull.expires_at > now {
+                self.put_ahead(pull.connection, status, now);
+            } else {
+                self.put(pull.connection, status, now);
+            }
         }
     }
 
-    /// Puts a frame on the wire: frames of one connection arrive in order.
+    /// Puts a frame on the wire, ahead of the deliveries that wait for a quorum.
+    fn put_ahead(&mut self, connection: ConnectionId, frame: Frame, now: Instant) {
+        let at = now + self.network.delivery_latency;
+        let link = self.links.get_mut(&connection);
+        if let Some(link) = link.filter(|link| link.up && link.alive) {
+            let index = link.inbox.partition_point(|(other, _)| *other <= at);
+            link.inbox.insert(index, (at, frame));
+        }
+    }
+
+    /// Puts a frame on the wire, behind all others of its connection.
     fn put(&mut self, connection: ConnectionId, frame: Frame, now: Instant) {
         let mut at = now + self.network.delivery_latency;
+        if matches!(frame, Frame::Delivery(..)) {
+            at += self.durable_config.quorum_latency.unwrap_or_default();
+        }
         if self.network.late_deliveries > 0.0 && self.rng.fraction() < self.network.late_deliveries
         {
             at += self.network.lateness.mul_f64(self.rng.fraction());

@@ -154,6 +154,22 @@ impl Stream {
         self.messages.remove(&sequence).is_some()
     }
 
+    /// Forgets its last `count` sequences, and gives them to the next messages. Returns the
+    /// messages that it had under them.
+    pub(super) fn truncate(&mut self, count: u64) -> Vec<Identity> {
+        self.last_sequence = self.last_sequence.saturating_sub(count);
+        let lost = self
+            .identities()
+            .filter(|identity| identity.sequence > self.last_sequence)
+            .collect();
+        self.messages.split_off(&(self.last_sequence + 1));
+        lost
+    }
+
+    pub(super) const fn last_sequence(&self) -> u64 {
+        self.last_sequence
+    }
+
     /// Removes every message; sequences go on.
     pub(super) fn purge(&mut self) -> Vec<Identity> {
         let messages = std::mem::take(&mut self.messages);

@@ -45,6 +45,8 @@ enum Move {
     Pull(usize),
     /// Settles the n-th message in memory, counted in a circle. Does nothing when there is none.
     Say(usize, Verb),
+    /// Resets the durable to this sequence, and drops the messages in memory.
+    Reset(u64),
 }
 
 #[derive(Clone, Debug)]
@@ -147,9 +149,31 @@ fn by_hand() -> Schedule {
     }
 }
 
+/// A reset behind messages that are settled, redelivered and in flight.
+fn with_reset() -> Schedule {
+    Schedule {
+        name: "reset".into(),
+        max_deliver: None,
+        max_ack_pending: 1000,
+        work_queue: false,
+        turns: vec![
+            vec![Move::Publish; 6],
+            vec![
+                Move::Pull(5),
+                Move::Say(0, Verb::Ack),
+                Move::Say(0, Verb::Ack),
+                Move::Say(0, Verb::Nak),
+            ],
+            vec![Move::Pull(1), Move::Reset(2)],
+            vec![Move::Pull(3), Move::Say(0, Verb::Ack)],
+        ],
+    }
+}
+
 #[test]
 fn the_model_does_what_the_real_server_does() {
-    let schedules: Vec<_> = std::iter::once(by_hand())
+    let schedules: Vec<_> = [by_hand(), with_reset()]
+        .into_iter()
         .chain((1..=20).map(Schedule::seeded))
         .collect();
     let expected = tokio::runtime::Builder::new_multi_thread()

@@ -64,6 +64,10 @@ pub(super) async fn play(schedule: &Schedule) -> Seen {
                 Move::Publish => drop(player.server.publish("src.a", Headers::new(), "{}")),
                 Move::Pull(batch) => seen.pulls.push(player.pull(*batch).await),
                 Move::Say(index, verb) => player.say(*index, *verb).await,
+                Move::Reset(sequence) => {
+                    player.server.reset_consumer(*sequence);
+                    player.in_hand.clear();
+                }
             }
         }
     }

@@ -28,7 +28,7 @@ pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<Seen> {
         .await
         .expect("it connects");
     let mut seen = Vec::with_capacity(schedules.len());
-    for group in schedules.chunks(21) {
+    for group in schedules.chunks(22) {
         seen.extend(join_all(group.iter().map(|schedule| play_in_time(&client, schedule))).await);
     }
     seen
@@ -105,6 +105,12 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> 
                 }
                 Move::Pull(batch) => seen.pulls.push(player.pull(*batch).await),
                 Move::Say(index, verb) => player.say(*index, *verb).await,
+                Move::Reset(sequence) => {
+                    let subject = format!("$JS.API.CONSUMER.RESET.{name}.w");
+                    let reset = client.request(subject, format!("{{\"seq\":{sequence}}}").into());
+                    reset.await.expect("the server answers");
+                    player.in_hand.clear();
+                }
             }
         }
         if Instant::now() > start + TURN * turn + LATEST {

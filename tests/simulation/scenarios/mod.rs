@@ -6,6 +6,7 @@ mod crashes;
 mod dead_letters_down;
 mod long_outages;
 mod order;
+mod server;
 mod several_daemons;
 mod sink_trouble;
 mod stopping;
