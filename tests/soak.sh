@@ -12,6 +12,7 @@ long() { printf '\n=== %s ===\n' "$*"; cargo test "$@" -- --nocapture; }
 JETSINK_SOAK_SECONDS=${1:-1800} JETSINK_SOAK_SEED=${2:-1} long --test stress soak
 JETSINK_OUTAGE_SECONDS=600 long --test stress outage
 JETSINK_KILLS=30 JETSINK_PARTITION_MESSAGES=200000 JETSINK_MARGIN_SECONDS=5 long --test stress partitions
+JETSINK_KILLS=10 long --test stress pinned
 JETSINK_CRASHES=210 JETSINK_DEAD_LETTER_CRASHES=1000 JETSINK_TEN_KINDS=10 long --test failpoints
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
 JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration at_slow_servers::kafka

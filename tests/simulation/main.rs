@@ -9,6 +9,8 @@ mod blame;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
+mod process;
+#[cfg(test)]
 mod real_server;
 #[cfg(test)]
 mod scenarios;

@@ -21,6 +21,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::process::Process;
+
 /// The settings of a world.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
@@ -68,18 +70,13 @@ const GROW_HEADER: &str = "Test-Grow";
 /// daemon on poisoned ones.
 struct DeadlyGate {
     poison: HashSet<u64>,
-    connection: ModelConnection,
-    sink: Arc<ScriptedSink>,
-    died: Arc<AtomicBool>,
+    process: Process,
 }
 
 impl Gate for DeadlyGate {
     fn judge(&self, envelope: &Envelope) -> Judgement {
         if self.poison.contains(&envelope.stream_sequence) {
-            // From here on the daemon has no effect any more. The supervisor removes it.
-            self.connection.kill();
-            self.sink.kill();
-            self.died.store(true, Ordering::SeqCst);
+            self.process.crash();
         }
         let mut judgement = HeaderGate.judge(envelope);
         if envelope.headers.get(SKIP_HEADER).is_some() {
@@ -192,6 +189,8 @@ pub(crate) struct World {
     pub(crate) daemons: Vec<Option<Daemon>>,
     /// Messages that crash each daemon that reads them.
     pub(crate) poison: HashSet<u64>,
+    /// Messages that crash each daemon that writes them.
+    pub(crate) write_poison: HashSet<u64>,
     /// Published messages that the transform skips.
     pub(crate) skipped: Mutex<HashSet<Identity>>,
     /// When a daemon that is down is started again.
@@ -224,6 +223,7 @@ impl World {
             warehouses,
             daemons: (0..setup.daemons).map(|_| None).collect(),
             poison: HashSet::new(),
+            write_poison: HashSet::new(),
             skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
             crashes: 0,
@@ -289,15 +289,18 @@ impl World {
         let connection = self.server.connect(self.setup.expires);
         let sink = self.warehouses[slot].open();
         let died = Arc::new(AtomicBool::new(false));
-        let gate = DeadlyGate {
-            poison: self.poison.clone(),
+        let process = Process {
             connection: connection.clone(),
             sink: Arc::clone(&sink),
             died: Arc::clone(&died),
         };
+        let gate = DeadlyGate {
+            poison: self.poison.clone(),
+            process: process.clone(),
+        };
         let ports = Ports {
             gate: Arc::new(gate),
-            sink: Arc::<ScriptedSink>::clone(&sink),
+            sink: process.sink_that_crashes_on(&self.write_poison),
             clock: Arc::new(self.server.clock()),
             spans: None,
         };

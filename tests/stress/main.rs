@@ -25,6 +25,8 @@ mod outcome;
 #[cfg(test)]
 mod partitions;
 #[cfg(test)]
+mod pinned;
+#[cfg(test)]
 mod recovery;
 #[cfg(test)]
 mod soak;

@@ -318,6 +318,54 @@ async fn a_pipeline_that_hangs_blocks_neither_the_others_nor_the_stop() {
     assert!(daemon.log().contains("the pipeline does not stop"));
 }
 
+/// Leaves so many deliveries of a durable unsettled.
+async fn pull_and_drop(rig: &Rig, durable: &str, count: usize) {
+    let client = rig.client.core();
+    let inbox = client.new_inbox();
+    let deliveries = client.subscribe(inbox.clone()).await.unwrap();
+    let pull = format!("$JS.API.CONSUMER.MSG.NEXT.SRC.{durable}");
+    let sent = client.publish_with_reply(pull, inbox, count.to_string().into());
+    sent.await.unwrap();
+    let delivered = timeout(SOON, deliveries.take(count).count()).await;
+    assert_eq!(delivered, Ok(count));
+}
+
+#[tokio::test]
+async fn a_hung_pipeline_on_probation_does_not_stall_its_neighbour() {
+    const MESSAGES: usize = 100;
+    let plan = RigPlan::patient();
+    let rig = plan.clone().start().await;
+    rig.client.publish_many("src.a", small(MESSAGES)).await;
+    let hung = Endpoint::start();
+    hung.slow_down(Duration::from_secs(3_600));
+    let healthy = Endpoint::start();
+    let folder = Folder::new(&rig, "");
+    for (name, endpoint) in [("hung", &hung), ("healthy", &healthy)] {
+        let mut durable = plan.durable.clone();
+        durable["durable_name"] = name.into();
+        rig.client.create_consumer("SRC", &durable).await;
+        let text = format!(
+            "extends = '../common.toml'\n\
+             consumer = {{ stream = 'SRC', durable = '{name}' }}\n\
+             delivery = {{ batch_size = 50, crash_limit = 10, write_timeout = '10m' }}\n\
+             sink = {{ type = 'http', http.url = '{}', http.batch = 'ndjson' }}\n",
+            endpoint.url()
+        );
+        folder.write(name, &text);
+    }
+    // As two crashes leave them.
+    for name in ["hung", "healthy", "hung", "healthy"] {
+        pull_and_drop(&rig, name, MESSAGES).await;
+    }
+
+    let mut daemon = Daemon::start_folder(&folder.path, &[]);
+    rig.settled("SRC", "healthy", Duration::from_secs(40)).await;
+    assert_eq!(daemon.log().matches("one message at a time").count(), 2);
+    let requests = healthy.accepted().len();
+    assert!(requests <= MESSAGES / 4, "{requests} requests");
+    daemon.kill();
+}
+
 #[tokio::test]
 async fn pipelines_on_probation_never_have_messages_in_flight_together() {
     const WRITE: Duration = Duration::from_millis(200);
@@ -342,14 +390,7 @@ async fn pipelines_on_probation_never_have_messages_in_flight_together() {
         durable["durable_name"] = name.into();
         rig.client.create_consumer("SRC", &durable).await;
         // Unsettled deliveries, as a crash leaves them. The rig's crash limit makes one enough.
-        let client = rig.client.core();
-        let inbox = client.new_inbox();
-        let deliveries = client.subscribe(inbox.clone()).await.unwrap();
-        let pull = format!("$JS.API.CONSUMER.MSG.NEXT.SRC.{name}");
-        let sent = client.publish_with_reply(pull, inbox, "3".into()).await;
-        sent.unwrap();
-        let delivered = timeout(SOON, deliveries.take(3).count()).await;
-        assert_eq!(delivered, Ok(3));
+        pull_and_drop(&rig, name, 3).await;
         let text = format!(
             "extends = '../common.toml'\n\
              consumer = {{ stream = 'SRC', durable = '{name}', expires = '1s' }}\n\

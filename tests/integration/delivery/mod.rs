@@ -7,4 +7,5 @@ mod interest;
 mod markers;
 mod pinned;
 mod pull_limits;
+mod reset;
 mod skipped;

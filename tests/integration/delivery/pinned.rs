@@ -6,13 +6,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::harness::wait::stays;
 use crate::harness::{
-    Daemon, RawClient, Record, Rig, RigPlan, SOON, ServerKind, Settings, Tmpfs, Trace, eventually,
-    on_both, records, sequences, small,
+    Daemon, Endpoint, RawClient, Record, Rig, RigPlan, SOON, ServerKind, Settings, Tmpfs, Trace,
+    eventually, on_both, records, sequences, small,
 };
 
 /// `priority_timeout` of the durable: how long the pinned daemon may be silent.
@@ -490,4 +493,83 @@ async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
     third.stop().await;
     assert_eq!(pin().await, Value::Null);
     assert_eq!(all_once(&rig, &expected).await, 0);
+}
+
+/// A strict daemon that posts each message to `url`.
+fn posting_to(rig: &Rig, url: &str) -> Settings {
+    let mut settings = settings(rig, "unused");
+    settings
+        .unset("sink.file")
+        .set("sink.type", "http")
+        .set("sink.http.url", url)
+        .set("delivery.strict", true);
+    settings
+}
+
+#[tokio::test]
+async fn a_daemon_that_was_frozen_sends_no_old_message_after_newer_ones() {
+    let rig = plan().start().await;
+    let endpoint = Endpoint::start();
+    endpoint.slow_down(Duration::from_millis(100));
+    let requests_of = |name: &str| {
+        let accepted = endpoint.accepted();
+        let own = accepted
+            .iter()
+            .filter(|request| request.target.ends_with(name));
+        own.count()
+    };
+    let start = |name: &str| {
+        let url = format!("{}/{name}", endpoint.url());
+        Daemon::start(&posting_to(&rig, &url), &[])
+    };
+    rig.client.publish_many("src.a", small(150)).await;
+    let frozen = start("a");
+    eventually(SOON, "the daemon has unsent messages", async || {
+        let in_memory = frozen.metrics().await?.sum("jetsink_in_hand_messages", &[]);
+        (in_memory >= 30.0)
+            .then_some(())
+            .ok_or_else(|| in_memory.to_string())
+    })
+    .await;
+    frozen.signal(Signal::STOP);
+    endpoint.slow_down(Duration::ZERO);
+    let standby = start("b");
+    rig.drained(SOON).await;
+    let before = requests_of("a");
+
+    frozen.signal(Signal::CONT);
+    frozen.logs("drops the unsent messages").await;
+    standby.stop().await;
+    rig.client.publish("src.a", "{}").await;
+    rig.drained(SOON).await;
+    frozen.stop().await;
+    // One request can have been on its way to the socket.
+    let since = requests_of("a") - before;
+    assert!((1..=2).contains(&since), "{since} requests");
+}
+
+#[tokio::test]
+async fn a_lone_daemon_does_not_take_the_renewal_of_its_pin_for_another_daemon() {
+    // The pulls that renew the pin follow each other without a pause.
+    let plan = plan()
+        .durable("priority_timeout", 300_000_000_u64)
+        .durable("ack_wait", 1_000_000_000_u64);
+    let rig = plan.start().await;
+    let endpoint = Endpoint::start();
+    endpoint.answer(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
+    let mut daemon = Daemon::start(&posting_to(&rig, &endpoint.url()), &[]);
+    daemon.ready().await;
+    rig.client.publish_many("src.a", small(5)).await;
+    stays(
+        Duration::from_secs(5),
+        "it keeps its messages",
+        async || {
+            let log = daemon.log();
+            (!log.contains("gives them back")).then_some(()).ok_or(log)
+        },
+    )
+    .await;
+    endpoint.answer(|_| StatusCode::NO_CONTENT.into_response());
+    rig.drained(SOON).await;
+    daemon.stop().await;
 }

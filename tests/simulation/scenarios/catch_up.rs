@@ -2,13 +2,14 @@
 //! messages lasts for ever.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jetsink::runner::DeliverySettings;
 use jetsink::telemetry::NotReady;
 use jetsink::testing::Step;
 use jetsink::testing::model_stream::{DurableConfig, Network};
-use tokio::time::Instant;
+use tokio::time::{Instant, advance};
 
 use super::{count, dead_letter_sequences, publish, settle_and_check, stored_sequences, until};
 use crate::world::{Setup, World};
@@ -114,6 +115,24 @@ async fn crashes_and_stops_while_catching_up_keep_the_order() {
     world.warehouses[0].set_latency(Duration::from_millis(1));
     world.start(0);
     settle(&mut world).await;
+    assert_in_order(&world, 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_daemon_that_was_frozen_drops_its_messages_and_keeps_the_order() {
+    let mut world = World::new(setup());
+    publish(&world, 1_000);
+    world.warehouses[0].set_latency(Duration::from_millis(500));
+    world.start(0);
+    until(&mut world, LONG, "the memory is full", |world| {
+        world.in_hand() == 200
+    })
+    .await;
+    let metrics = Arc::clone(&world.daemons[0].as_ref().unwrap().metrics);
+    advance(2 * ACK_WAIT).await;
+    let took = settle(&mut world).await;
+    assert!(took < 2 * ACK_WAIT, "{took:?}");
+    assert!(metrics.deliveries_dropped.value() >= 150);
     assert_in_order(&world, 1_000);
 }
 

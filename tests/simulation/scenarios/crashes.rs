@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::Rng;
+use jetsink::envelope::Identity;
 use jetsink::reason::ReasonCode;
 use jetsink::testing::model_stream::{DurableConfig, Network};
 use jetsink::testing::{Conduct, Step};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{count, dead_letter_sequences, publish, settle_and_check, until, world_with};
+use crate::workload::pick;
 use crate::world::{Setup, World};
 
 const ACK_WAIT: Duration = Duration::from_secs(10);
@@ -33,8 +35,8 @@ async fn three_crashes_with_two_thousand_in_hand_are_no_livelock() {
         world.warehouses[0].set_latency(Duration::from_secs(60));
         let loaded = |world: &World| {
             let pending = world.server.facts().map_or(0, |facts| facts.ack_pending);
-            // The third daemon is on probation: it takes one message at a time.
-            pending == 2_000 && world.in_hand() >= if crash == 2 { 1 } else { 1_000 }
+            // The third daemon is on probation: it has one batch in memory.
+            pending == 2_000 && world.in_hand() >= if crash == 2 { 500 } else { 1_000 }
         };
         if crash == 0 {
             until(
@@ -75,20 +77,74 @@ async fn three_crashes_with_two_thousand_in_hand_are_no_livelock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_come_one_at_a_time_after_crashes_wait_for_no_others() {
-    let mut setup = setup();
-    setup.delivery.linger = Duration::from_secs(10);
-    let mut world = world_with(setup, 200);
-    for _ in 0..2 {
-        until(&mut world, ACK_WAIT * 3, "many are in memory", |world| {
-            world.in_hand() >= 100
-        })
-        .await;
-        world.crash(0, Duration::from_secs(1));
-        world.pass(Duration::from_secs(1)).await;
+async fn messages_with_deliveries_to_spare_are_written_together_after_crashes() {
+    for (crashes, linger, most_writes) in [(2, 10, 2), (4, 10, 2), (2, 0, 5), (4, 0, 5)] {
+        let mut setup = setup();
+        setup.delivery.linger = Duration::from_secs(60);
+        setup.delivery.batch_size = 2_000;
+        let mut world = world_with(setup, 1_000);
+        for _ in 0..crashes {
+            until(&mut world, ACK_WAIT * 3, "all are in memory", |world| {
+                world.in_hand() == 1_000
+            })
+            .await;
+            world.crash(0, Duration::from_secs(1));
+        }
+        world.setup.delivery.linger = Duration::from_secs(linger);
+        let before = world.warehouses[0].writes();
+        settle_and_check(&mut world, ACK_WAIT * 4, HashSet::new(), HashSet::new()).await;
+        assert_eq!(world.warehouses[0].len(), 1_000);
+        let writes = world.warehouses[0].writes() - before;
+        assert!(writes <= most_writes, "{crashes} crashes: {writes} writes");
     }
-    settle_and_check(&mut world, ACK_WAIT * 6, HashSet::new(), HashSet::new()).await;
-    assert_eq!(world.warehouses[0].len(), 200);
+}
+
+/// Up to three messages crash a check or a write, in a stream that keeps growing.
+#[tokio::test(start_paused = true)]
+async fn messages_that_crash_a_check_or_a_write_cost_no_neighbour_a_dead_letter() {
+    for seed in 1..=12 {
+        let rng = &mut Rng::seeded(seed);
+        let mut setup = Setup { seed, ..setup() };
+        setup.delivery.crash_limit = pick(rng, &[3, 4, 6, 10, 10, 14]);
+        setup.delivery.batch_size = pick(rng, &[5, 500]);
+        setup.delivery.linger = Duration::from_secs(pick(rng, &[0, 0, 3]));
+        setup.delivery.strict = rng.below(4) == 0;
+        setup.durable.quorum_latency = pick(rng, &[None, Some(Duration::from_millis(2))]);
+        let mut world = World::new(setup);
+        let messages = publish(&world, 60);
+        let poison: HashSet<_> = (0..=rng.below(3)).map(|_| pick(rng, &messages)).collect();
+        let sequences = poison.iter().map(|identity| identity.sequence).collect();
+        if seed % 2 == 0 {
+            world.poison = sequences;
+        } else {
+            world.write_poison = sequences;
+        }
+        assert_only_poison_is_dead_lettered(world, poison).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_crashes_several_daemons_in_turn_costs_no_neighbour_a_dead_letter() {
+    for daemons in [2, 3] {
+        let mut world = World::new(Setup { daemons, ..setup() });
+        let poison = publish(&world, 300)[100];
+        world.write_poison.insert(poison.sequence);
+        assert_only_poison_is_dead_lettered(world, HashSet::from([poison])).await;
+    }
+}
+
+/// Starts the daemons, and publishes good messages until the poison has its dead letters.
+async fn assert_only_poison_is_dead_lettered(mut world: World, poison: HashSet<Identity>) {
+    let mut expected: Vec<_> = poison.iter().map(|identity| identity.sequence).collect();
+    expected.sort_unstable();
+    world.start_all();
+    let end = Instant::now() + Duration::from_secs(1_800);
+    while world.server.dead_letters().len() < poison.len() && Instant::now() < end {
+        publish(&world, 1);
+        world.pass(Duration::from_millis(400)).await;
+    }
+    settle_and_check(&mut world, Duration::from_secs(600), HashSet::new(), poison).await;
+    assert_eq!(dead_letter_sequences(&world), expected, "{:?}", world.setup);
 }
 
 /// One message crashes each daemon that reads it. The other messages must not pay for it.
@@ -174,12 +230,10 @@ async fn poison_anywhere_is_dead_lettered_and_its_neighbours_are_not() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn poison_at_the_crash_limit_stays_unread_through_a_handover() {
-    let mut setup = setup();
+/// A world whose first daemon has poison at the crash limit, and whose sink hangs when it is asked
+/// whether it has the message.
+async fn with_undecided_poison(mut setup: Setup) -> (World, Identity) {
     setup.delivery.crash_limit = 3;
-    setup.daemons = 2;
-    setup.own_warehouses = true;
     let mut world = World::new(setup);
     let poison = publish(&world, 1)[0];
     world.poison.insert(poison.sequence);
@@ -188,16 +242,51 @@ async fn poison_at_the_crash_limit_stays_unread_through_a_handover() {
         world.crashes == 2
     })
     .await;
-    world.pass(ACK_WAIT / 2).await;
-    // The sink cannot say whether it has the message. Then another daemon waits for work.
+    // After the last probe of the idle sink, so that the daemon still pulls.
+    world.pass(ACK_WAIT - Duration::from_secs(1)).await;
     world.warehouses[0].set_conduct(Conduct::Hangs);
-    world.pass(ACK_WAIT).await;
+    world.pass(ACK_WAIT / 2).await;
+    assert_eq!(world.in_hand(), 1);
+    (world, poison)
+}
+
+#[tokio::test(start_paused = true)]
+async fn poison_at_the_crash_limit_stays_unread_through_a_handover() {
+    let mut setup = setup();
+    setup.daemons = 2;
+    setup.own_warehouses = true;
+    let (mut world, poison) = with_undecided_poison(setup).await;
     world.start(1);
     world.pass(Duration::from_secs(300)).await;
     world.warehouses[0].set_conduct(Conduct::Works);
     assert!(world.settle_down(Duration::from_secs(600)).await);
     assert_eq!(dead_letter_sequences(&world), [poison.sequence]);
     assert_eq!(world.crashes, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn poison_at_the_crash_limit_stays_unread_through_a_stop() {
+    // A message that the stream no longer has cannot be given back.
+    for is_purged in [false, true] {
+        let mut setup = setup();
+        setup.delivery.write_timeout = Duration::from_secs(2);
+        let (mut world, poison) = with_undecided_poison(setup).await;
+        if is_purged {
+            world.server.purge();
+        }
+        // The daemon would read the message as soon as the sink answers again.
+        let warehouse = world.warehouses[0].clone();
+        let repair = async {
+            sleep(Duration::from_secs(1)).await;
+            warehouse.set_conduct(Conduct::Works);
+        };
+        let (ended, ()) = tokio::join!(world.stop(0), repair);
+        assert!(ended.is_some_and(|ended| ended.drained), "{ended:?}");
+        world.start(0);
+        assert!(world.settle_down(Duration::from_secs(600)).await);
+        assert_eq!(dead_letter_sequences(&world), [poison.sequence]);
+        assert_eq!(world.crashes, 2);
+    }
 }
 
 /// No ack reaches the server. So it delivers every message again until the crash limit, although the messages are stored.

@@ -1,0 +1,57 @@
+//! `nats consumer reset` (server 2.14 and later) while the daemon runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::harness::{Daemon, Endpoint, RigPlan, SOON, eventually};
+
+const MESSAGES: u64 = 300;
+
+fn numbers(endpoint: &Endpoint) -> Vec<u64> {
+    let mut numbers = Vec::new();
+    for request in endpoint.accepted() {
+        let lines = std::str::from_utf8(&request.body).unwrap().lines();
+        numbers.extend(lines.map(|line| line.parse::<u64>().unwrap()));
+    }
+    numbers
+}
+
+#[tokio::test]
+async fn a_reset_with_messages_in_flight_replays_the_stream() {
+    let rig = RigPlan::patient().start().await;
+    let bodies = (1..=MESSAGES).map(|sequence| sequence.to_string().into_bytes());
+    rig.client.publish_many("src.a", bodies.collect()).await;
+    let endpoint = Endpoint::start();
+    endpoint.slow_down(Duration::from_millis(200));
+    let mut settings = rig.settings_with_usual_limits();
+    settings
+        .unset("sink.file")
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url())
+        .set("sink.http.batch", "ndjson");
+    let daemon = Daemon::start(&settings, &[]);
+    let before = eventually(SOON, "some messages are stored", async || {
+        let stored = numbers(&endpoint).len();
+        (stored >= 80)
+            .then_some(stored)
+            .ok_or_else(|| stored.to_string())
+    })
+    .await;
+
+    let reset = json!({ "seq": 10 });
+    rig.client.api("CONSUMER.RESET.SRC.w", &reset).await;
+    endpoint.slow_down(Duration::ZERO);
+    rig.drained(SOON).await;
+    let since: BTreeSet<u64> = numbers(&endpoint).into_iter().skip(before).collect();
+    // A message that comes again while it is still in memory is not written twice.
+    assert!(
+        (10..=60).all(|sequence| since.contains(&sequence)),
+        "{since:?}"
+    );
+    let all: BTreeSet<u64> = numbers(&endpoint).into_iter().collect();
+    assert!(all.into_iter().eq(1..=MESSAGES));
+    assert!(!daemon.log().contains("does not confirm acknowledgements"));
+    daemon.stop().await;
+}
