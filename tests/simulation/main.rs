@@ -11,6 +11,8 @@ mod destinations;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
+mod process;
+#[cfg(test)]
 mod real_server;
 #[cfg(test)]
 mod scenarios;

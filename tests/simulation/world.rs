@@ -22,6 +22,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::process::Process;
+
 /// The settings of a world.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
@@ -69,18 +71,13 @@ const GROW_HEADER: &str = "Test-Grow";
 /// daemon on poisoned ones.
 struct DeadlyGate {
     poison: HashSet<u64>,
-    connection: ModelConnection,
-    sink: Arc<ScriptedSink>,
-    died: Arc<AtomicBool>,
+    process: Process,
 }
 
 impl Gate for DeadlyGate {
     fn judge(&self, envelope: &Envelope) -> Judgement {
         if self.poison.contains(&envelope.stream_sequence) {
-            // From here on the daemon has no effect any more. The supervisor removes it.
-            self.connection.kill();
-            self.sink.kill();
-            self.died.store(true, Ordering::SeqCst);
+            self.process.crash();
         }
         let mut judgement = HeaderGate.judge(envelope);
         if envelope.headers.get(SKIP_HEADER).is_some() {
@@ -185,6 +182,14 @@ fn binding(
     }
 }
 
+/// A sink that sends each message to the scripted one in a request of its own.
+fn request_per_message(sink: &Arc<ScriptedSink>) -> Arc<dyn Sink> {
+    let sink = Arc::clone(sink);
+    Arc::new(RequestPerMessage::new(Arc::new(move |envelope| {
+        Box::pin(Arc::clone(&sink).respond(envelope))
+    })))
+}
+
 /// The world.
 pub(crate) struct World {
     pub(crate) setup: Setup,
@@ -193,6 +198,8 @@ pub(crate) struct World {
     pub(crate) daemons: Vec<Option<Daemon>>,
     /// Messages that crash each daemon that reads them.
     pub(crate) poison: HashSet<u64>,
+    /// Messages that crash each daemon that writes them.
+    pub(crate) write_poison: HashSet<u64>,
     /// Published messages that the transform skips.
     pub(crate) skipped: Mutex<HashSet<Identity>>,
     /// When a daemon that is down is started again.
@@ -227,6 +234,7 @@ impl World {
             warehouses,
             daemons: (0..setup.daemons).map(|_| None).collect(),
             poison: HashSet::new(),
+            write_poison: HashSet::new(),
             skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
             has_destinations: false,
@@ -293,15 +301,22 @@ impl World {
         let connection = self.server.connect(self.setup.expires);
         let sink = self.warehouses[slot].open();
         let died = Arc::new(AtomicBool::new(false));
-        let gate = DeadlyGate {
-            poison: self.poison.clone(),
+        let process = Process {
             connection: connection.clone(),
             sink: Arc::clone(&sink),
             died: Arc::clone(&died),
         };
+        let gate = DeadlyGate {
+            poison: self.poison.clone(),
+            process: process.clone(),
+        };
         let ports = Ports {
             gate: Arc::new(gate),
-            sink: self.port_of(&sink),
+            sink: if self.has_destinations {
+                request_per_message(&sink)
+            } else {
+                process.sink_that_crashes_on(&self.write_poison)
+            },
             clock: Arc::new(self.server.clock()),
             spans: None,
         };
@@ -344,16 +359,6 @@ impl World {
             stop,
             task,
         });
-    }
-
-    fn port_of(&self, sink: &Arc<ScriptedSink>) -> Arc<dyn Sink> {
-        let sink = Arc::clone(sink);
-        if !self.has_destinations {
-            return sink;
-        }
-        Arc::new(RequestPerMessage::new(Arc::new(move |envelope| {
-            Box::pin(Arc::clone(&sink).respond(envelope))
-        })))
     }
 
     pub(crate) fn start_all(&mut self) {

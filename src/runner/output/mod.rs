@@ -200,6 +200,11 @@ impl Output {
         self.queues.suspects.extend(suspects);
     }
 
+    /// Sets the delivery count from which a message is written alone.
+    pub(super) const fn set_suspect_from(&mut self, deliveries: u64) {
+        self.queues.suspect_from = deliveries;
+    }
+
     /// Sets whether newer messages wait for one that is written alone.
     pub(super) const fn keep_suspects_in_order(&mut self, keeps: bool) {
         self.queues.keeps_suspects_in_order = keeps;
@@ -531,13 +536,29 @@ impl Output {
 
     /// Gives these messages back. Those that the stream perhaps no longer has are queued.
     pub(super) fn give_back(&mut self, work: Vec<Work>) {
+        self.start_giving_back(work, Redelivery::Now);
+    }
+
+    /// Drops the waiting messages that the stream still has. A nak would take them from a daemon
+    /// that is writing them. Returns how many it tries to drop.
+    pub(super) fn drop_unsent(&mut self) -> usize {
+        let settler = &self.rounds.settler;
+        let work = self
+            .queues
+            .take_if(|work| settler.may_drop(&work.envelope().identity()));
+        let count = work.len();
+        self.start_giving_back(work, Redelivery::Silently);
+        count
+    }
+
+    fn start_giving_back(&mut self, work: Vec<Work>, redelivery: Redelivery) {
         if work.is_empty() {
             return;
         }
         self.giving_back += 1;
         let settler = Arc::clone(&self.rounds.settler);
         self.tasks
-            .spawn(async move { Finished::Kept(settler.give_back(work, Redelivery::Now).await) });
+            .spawn(async move { Finished::Kept(settler.give_back(work, redelivery).await) });
     }
 
     // The state, for the other parts

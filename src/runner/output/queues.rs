@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::lanes::Lanes;
 use crate::delivery::{Received, SinkLimits};
 use crate::disposition::{Awaits, Cause, Destination};
-use crate::runner::delivery_count::is_suspect;
+use crate::runner::delivery_count::suspect_from;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{Tried, Work};
 
@@ -22,6 +22,8 @@ pub(super) struct Queues {
     pub(super) backlogs: BTreeMap<Destination, Vec<Tried>>,
     /// Messages that were delivered so often that each is written alone.
     pub(super) suspects: VecDeque<Received>,
+    /// The delivery count from which a message is a suspect.
+    pub(super) suspect_from: u64,
     /// `delivery.strict`: failed records keep their position in their lane.
     strict: bool,
     /// No message overtakes a suspect. Those behind it are written alone too.
@@ -35,6 +37,7 @@ impl Queues {
             retries: Vec::new(),
             backlogs: BTreeMap::new(),
             suspects: VecDeque::new(),
+            suspect_from: suspect_from(settings.crash_limit),
             strict: settings.strict,
             keeps_suspects_in_order: false,
         }
@@ -51,7 +54,7 @@ impl Queues {
 
     fn is_written_alone(&self, received: &Received) -> bool {
         let is_older = |suspect: &Received| suspect.identity() < received.identity();
-        is_suspect(received.envelope().delivery_count)
+        received.envelope().delivery_count >= self.suspect_from
             || (self.keeps_suspects_in_order && self.suspects.front().is_some_and(is_older))
     }
 

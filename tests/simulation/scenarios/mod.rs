@@ -7,6 +7,7 @@ mod dead_letters_down;
 mod long_outages;
 mod order;
 mod partial_outages;
+mod server;
 mod several_daemons;
 mod sink_trouble;
 mod stopping;
