@@ -30,7 +30,7 @@ use axum::middleware::from_fn_with_state;
 use clap::Args;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::access::Token;
 use self::backend::Backend;
@@ -43,6 +43,8 @@ use crate::cli::decrypt::Keys;
 
 /// How long a stop waits for a redrive or discard to complete what is in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Signals within this time of the first count as one.
+const SAME_SIGNAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
@@ -116,10 +118,21 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
+    let mut next_signal = async || {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    };
+    let second_signal = async {
+        // `timeout` sends its signal to the process and then to its group.
+        let deadline = Instant::now() + SAME_SIGNAL;
+        while timeout_at(deadline, next_signal()).await.is_ok() {}
+        next_signal().await;
+    };
     let is_complete = tokio::select! {
         stopped = timeout(STOP_TIMEOUT, console.jobs.stop_all()) => stopped.is_ok(),
-        _ = interrupt.recv() => false,
-        _ = terminate.recv() => false,
+        () = second_signal => false,
     };
     if !is_complete {
         return Err(Failure::refused(
