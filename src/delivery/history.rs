@@ -5,6 +5,9 @@ use crate::base::clock::Timestamp;
 
 /// Reads what a stream has now.
 pub trait StreamHistory: Send + Sync {
+    /// How often the client has connected so far. After each reconnect the server may have restarted.
+    fn connects(&self) -> u64;
+
     /// The last sequence of the stream. `None`: the stream is gone, or jetsink may not read it.
     fn last_sequence(&self) -> BoxFuture<'_, Result<Option<u64>, StreamUnavailable>>;
 
@@ -23,4 +26,14 @@ pub trait StreamHistory: Send + Sync {
 pub struct StreamUnavailable {
     /// The cause.
     pub detail: String,
+}
+
+impl StreamUnavailable {
+    /// With this cause.
+    #[must_use]
+    pub fn new(detail: impl Into<String>) -> Self {
+        Self {
+            detail: detail.into(),
+        }
+    }
 }

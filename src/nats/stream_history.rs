@@ -22,6 +22,10 @@ impl ServerHistory {
 }
 
 impl StreamHistory for ServerHistory {
+    fn connects(&self) -> u64 {
+        self.connection.connects()
+    }
+
     fn last_sequence(&self) -> BoxFuture<'_, Result<Option<u64>, StreamUnavailable>> {
         Box::pin(async {
             let Some(info) = if_readable(self.connection.stream(&self.stream).await)? else {
@@ -30,9 +34,7 @@ impl StreamHistory for ServerHistory {
             // Without a leader any replica responds, even one that is behind.
             let is_leaderless = info.cluster.is_some_and(|group| group.leader.is_empty());
             if is_leaderless && info.config.num_replicas > 1 {
-                return Err(StreamUnavailable {
-                    detail: "the stream has no leader".into(),
-                });
+                return Err(StreamUnavailable::new("the stream has no leader"));
             }
             Ok(Some(info.state.last_seq))
         })
@@ -62,8 +64,6 @@ fn if_readable<T>(response: Result<T, ApiError>) -> Result<Option<T>, StreamUnav
             | ApiError::LeafLink(_)
             | ApiError::Malformed { .. },
         ) => Ok(None),
-        Err(error) => Err(StreamUnavailable {
-            detail: error.to_string(),
-        }),
+        Err(error) => Err(StreamUnavailable::new(error.to_string())),
     }
 }

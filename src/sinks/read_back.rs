@@ -107,6 +107,21 @@ pub enum RecordTime {
     Microseconds(i64),
     /// The record has none, and the reader has verified that it comes from the present stream.
     Unrecorded,
+    /// In microseconds since 1970, the timestamp of the message or of a redriven copy of it. The
+    /// reader has verified that the record comes from the present stream.
+    NotEarlier(i64),
+}
+
+impl RecordTime {
+    /// Whether the record can be that of a message with this timestamp.
+    pub(crate) const fn fits(self, message: Timestamp) -> bool {
+        match self {
+            Self::Exact(time) => time.0 == message.0,
+            Self::Microseconds(time) => time == message.0.div_euclid(1000),
+            Self::NotEarlier(time) => time >= message.0.div_euclid(1000),
+            Self::Unrecorded => true,
+        }
+    }
 }
 
 /// Why a destination cannot be read back.

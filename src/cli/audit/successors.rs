@@ -10,10 +10,11 @@ use super::auditor::Auditor;
 use super::messages::sequences_between;
 use super::snapshot::Snapshot;
 use super::tally::{Outcome, Tally};
+use crate::base::clock::Timestamp;
 use crate::base::text::counted;
 use crate::message::envelope::{Identity, Origin, SourceNames};
 use crate::nats::StreamMessage;
-use crate::sinks::{RecordVisitor, StoredRecord};
+use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// The most messages that are examined together. It bounds the memory.
 const GROUP: usize = 250_000;
@@ -56,14 +57,34 @@ struct Candidate {
 
 /// The sequences in the rows of a table with a key.
 #[derive(Debug, Default)]
-struct RowSequences(RoaringTreemap);
+struct RowSequences {
+    sequences: RoaringTreemap,
+    have_times: bool,
+}
 
 impl RecordVisitor for RowSequences {
     fn record(&mut self, record: StoredRecord) {
-        self.0.insert(record.sequence);
+        self.sequences.insert(record.sequence);
+        self.have_times |= record.stored_at != RecordTime::Unrecorded;
     }
 
     /// The windows have reported the same.
+    fn warn(&mut self, _warning: String) {}
+}
+
+/// The timestamps of messages, by their sequences, for which no row with that time has been seen.
+/// After a server has lost writes, a row with the sequence can be that of a lost message.
+#[derive(Debug)]
+struct Unconfirmed(HashMap<u64, Timestamp>);
+
+impl RecordVisitor for Unconfirmed {
+    fn record(&mut self, record: StoredRecord) {
+        let expected = self.0.get(&record.sequence);
+        if expected.is_some_and(|time| record.stored_at.fits(*time)) {
+            self.0.remove(&record.sequence);
+        }
+    }
+
     fn warn(&mut self, _warning: String) {}
 }
 
@@ -129,27 +150,37 @@ async fn remove_superseded(
     let Some(oldest) = versions.min() else {
         return Ok(());
     };
-    let mut rows = RowSequences::default();
-    auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
-    let RowSequences(rows) = rows;
+    let mut found = RowSequences::default();
+    auditor.read_sink(oldest..=u64::MAX, &mut found).await?;
+    let mut rows = found.sequences;
     let keys = candidates.iter().filter_map(|candidate| candidate.key);
-    let mut newest: HashMap<u64, u64> = keys.map(|key| (key, 0)).collect();
+    let mut newest: HashMap<u64, Option<Identity>> = keys.map(|key| (key, None)).collect();
     let mut without_message = rows.len();
     let mut messages = auditor.stream.read("reading the keys of rows", &rows);
     while let Some(message) = messages.next().await? {
         without_message -= 1;
-        let sequence = message.sequence;
+        let identity = Identity {
+            sequence: message.sequence,
+            stored_at: message.stored_at,
+        };
         let key = auditor.expectations.key(message);
         if let Some(row) = key.and_then(|key| newest.get_mut(&key)) {
-            *row = sequence;
+            *row = Some(identity);
         }
+    }
+    drop(messages);
+    if found.have_times {
+        let originals = candidates.iter().map(|candidate| candidate.original);
+        let expected = originals.chain(newest.values().copied().flatten());
+        let expected = expected.filter(|message| rows.contains(message.sequence));
+        rows -= of_other_messages(auditor, expected.collect(), oldest).await?;
     }
     candidates.retain(|candidate| {
         let version = candidate.original.sequence;
-        let row = candidate.key.and_then(|key| newest.get(&key));
+        let row = candidate.key.and_then(|key| *newest.get(&key)?);
         let outcome = if rows.contains(version) {
             Outcome::Stored
-        } else if row.is_some_and(|row| *row > version) {
+        } else if row.is_some_and(|row| row.sequence > version && rows.contains(row.sequence)) {
             Outcome::Superseded
         } else {
             return true;
@@ -164,6 +195,22 @@ async fn remove_superseded(
         ));
     }
     Ok(())
+}
+
+/// The sequences of these messages whose rows have the time of another message.
+async fn of_other_messages(
+    auditor: &mut Auditor<'_>,
+    messages: Vec<Identity>,
+    oldest: u64,
+) -> Result<RoaringTreemap, AuditError> {
+    let times = messages
+        .into_iter()
+        .map(|own| (own.sequence, own.stored_at));
+    let mut unconfirmed = Unconfirmed(times.collect());
+    auditor
+        .read_sink(oldest..=u64::MAX, &mut unconfirmed)
+        .await?;
+    Ok(unconfirmed.0.into_keys().collect())
 }
 
 /// Finds a later copy of each candidate. The copy has an outcome of its own.

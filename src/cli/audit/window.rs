@@ -126,19 +126,17 @@ impl RecordVisitor for Window {
             slot.stored_at = match record.stored_at {
                 RecordTime::Exact(time) => time,
                 RecordTime::Microseconds(time) => Timestamp(time.saturating_mul(1000)),
-                RecordTime::Unrecorded => earliest,
+                RecordTime::Unrecorded | RecordTime::NotEarlier(_) => earliest,
             };
             if slot.stored_at < earliest {
                 return;
             }
         }
-        let is_same_message = match record.stored_at {
-            RecordTime::Exact(time) => time == slot.stored_at,
-            RecordTime::Microseconds(time) => time == slot.stored_at.0.div_euclid(1000),
-            RecordTime::Unrecorded => true,
-        };
-        if is_same_message {
-            slot.is_doubled |= slot.found > 0 || record.has_duplicates;
+        if record.stored_at.fits(slot.stored_at) {
+            // Without the message, rows of two keys can be from before and after a loss of writes.
+            let may_differ = slot.status == Status::Gone
+                && matches!(record.stored_at, RecordTime::NotEarlier(_));
+            slot.is_doubled |= (slot.found > 0 && !may_differ) || record.has_duplicates;
             slot.found = slot.found.max(record.items.try_into().unwrap_or(u16::MAX));
         }
     }

@@ -6,6 +6,7 @@
 mod answer;
 mod known;
 mod read_back;
+mod rivals;
 mod row;
 mod schema;
 mod session;
@@ -30,7 +31,7 @@ use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Rows};
+use crate::sinks::kit::table::{Database, EpochQuery, Rows, Version, qualified};
 
 /// jetsink forgets an insert that ClickHouse has not answered after this time.
 const LONGEST_INSERT: Duration = Duration::from_secs(300);
@@ -40,22 +41,19 @@ struct Clickhouse {
     /// `None` before the first use, and after a failure of the server: jetsink reads passwords, certificates and the table again.
     session: Mutex<Option<Arc<Session>>>,
     known: Known,
+    is_new: bool,
 }
 
 impl Clickhouse {
-    fn new(settings: &ClickhouseSettings) -> Self {
-        Self {
-            settings: settings.clone(),
-            session: Mutex::default(),
-            known: Known::default(),
-        }
-    }
-
     /// Looks at the table, and creates it if jetsink knows its columns.
-    async fn open(&self) -> Result<(), Fault> {
-        let session = Session::connect(&self.settings, true).await?;
-        *self.session.lock() = Some(Arc::new(session));
-        Ok(())
+    async fn open(settings: ClickhouseSettings) -> Result<Self, Fault> {
+        let session = Session::connect(&settings, true).await?;
+        Ok(Self {
+            settings,
+            is_new: session.has_created_table,
+            session: Mutex::new(Some(Arc::new(session))),
+            known: Known::default(),
+        })
     }
 
     async fn session(&self) -> Result<Arc<Session>, Fault> {
@@ -79,7 +77,7 @@ impl Clickhouse {
     }
 
     /// Inserts the rows that the table does not have.
-    async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<(), Fault> {
+    async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
         let session = self.session().await?;
         let stored = self
             .known
@@ -89,10 +87,20 @@ impl Clickhouse {
         let refuse = |position, refusal| call.report(position, Err(Fault::Refused(refusal)));
         let lines = session.lines(rows, call.positions(), &stored, refuse);
         let (Some(&first), Some(&last)) = (lines.rows.first(), lines.rows.last()) else {
-            return Ok(());
+            return Ok(Vec::new());
         };
         let Err(failure) = self.send(&session, lines.text, call).await else {
-            return Ok(());
+            let response = session.rivals(rows, first..last + 1, &lines.keys).await;
+            // The rows are stored, so a failure of this query is no refusal.
+            let response = response.map_err(|failure| {
+                if failure.is_refusal() {
+                    Fault::transient(failure.detail())
+                } else {
+                    self.fault(failure)
+                }
+            })?;
+            let versions = integers(&response).filter_map(|row| Version::read(&row));
+            return Ok(versions.collect());
         };
         // The fault of an insert that had the rows of only this message.
         let blame = |position, sent: &[usize], failure: Failure| {
@@ -163,13 +171,22 @@ impl Clickhouse {
 impl Database for Clickhouse {
     const NAME: &'static str = "clickhouse";
     const CONCURRENCY: usize = usize::MAX;
+    const KEEPS_ROWS_OUT: bool = false;
 
     fn store<'a>(
         &'a self,
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         Box::pin(self.insert(rows, call))
+    }
+
+    fn table(&self) -> String {
+        qualified(&self.settings.table.table)
+    }
+
+    fn is_new(&self) -> bool {
+        self.is_new
     }
 
     fn time(text: &str) -> String {
@@ -187,10 +204,7 @@ impl Database for Clickhouse {
                 .ask(query.sql(&session.table))
                 .await
                 .map_err(|failure| self.fault(failure))?;
-            Ok(response
-                .lines()
-                .map(|row| row.split('\t').map(|value| value.parse().ok()).collect())
-                .collect())
+            Ok(integers(&response).collect())
         })
     }
 
@@ -214,4 +228,10 @@ impl Database for Clickhouse {
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.known.inserts_ended())
     }
+}
+
+/// The rows of a response. A value that is no integer counts as NULL.
+fn integers(response: &str) -> impl Iterator<Item = Vec<Option<i64>>> {
+    let rows = response.lines();
+    rows.map(|row| row.split('\t').map(|value| value.parse().ok()).collect())
 }

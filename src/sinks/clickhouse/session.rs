@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::ClickhouseSettings;
 use super::answer::{Failure, Names, code_in_body};
+use super::rivals::RivalQuery;
 use super::row;
 use super::schema::{Schema, create, dialect};
-use super::views::Views;
+use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
@@ -162,6 +163,8 @@ pub(super) struct Session {
     schema: Schema,
     converter: Converter,
     views: Views,
+    rival_query: RivalQuery,
+    pub(super) has_created_table: bool,
     since: Instant,
 }
 
@@ -177,7 +180,8 @@ impl Session {
         let mut schema = Schema::read(&server, name, &layout)
             .await
             .map_err(cannot_use)?;
-        if creates && schema.table.is_none() && layout.is_creatable() {
+        let has_created_table = creates && schema.table.is_none() && layout.is_creatable();
+        if has_created_table {
             server
                 .ask(create(name, &layout, None))
                 .await
@@ -195,6 +199,8 @@ impl Session {
             views: Views::read(&server, &schema).await.map_err(cannot_use)?,
             server,
             table: qualified(name),
+            rival_query: RivalQuery::new(&layout, &table),
+            has_created_table,
             converter: Converter::new(&layout, &table, dialect("", "").text),
             schema,
             layout,
@@ -238,6 +244,25 @@ impl Session {
             .await
     }
 
+    /// The versions of the newest rows with the `keys` of these rows, a line for each. Empty for a
+    /// table without `key`.
+    pub(super) async fn rivals(
+        &self,
+        rows: &Rows,
+        numbers: Range<usize>,
+        keys: &[u8],
+    ) -> Result<String, Failure> {
+        let query = &self.rival_query;
+        let Some(sql) = query.sql(&self.table, &self.layout, rows, numbers, keys) else {
+            return Ok(String::new());
+        };
+        let size = (sql.len() + 1).max(DEFAULT_QUERY_SIZE).to_string();
+        // The query contains values of messages, so it stays out of the server's query log.
+        let settings = [("max_query_size", size.as_str()), ("log_queries", "0")];
+        let url = self.server.url_with(&[READ, settings].concat());
+        self.server.send(url, sql.into()).await
+    }
+
     /// Runs a query that returns a number.
     pub(super) async fn number(&self, sql: &str) -> Result<u64, Failure> {
         let answer = self.ask(sql.to_owned()).await?;
@@ -264,6 +289,7 @@ impl Session {
     ) -> Lines {
         let mut text = Vec::new();
         let mut written = Vec::new();
+        let mut keys = Vec::new();
         let mut values = Vec::new();
         for position in positions {
             let (bytes, lines) = (text.len(), written.len());
@@ -278,12 +304,14 @@ impl Session {
                     break;
                 }
                 row::write(&values, &self.layout, &mut text);
+                self.rival_query.write_key(&values, &mut keys);
                 written.push(row);
             }
         }
         Lines {
             text: text.into(),
             rows: written,
+            keys,
         }
     }
 }
@@ -293,4 +321,6 @@ pub(super) struct Lines {
     pub(super) text: Bytes,
     /// The row of each line.
     pub(super) rows: Vec<usize>,
+    /// Their keys, as SQL lists them.
+    pub(super) keys: Vec<u8>,
 }

@@ -92,6 +92,7 @@ impl ClickhouseSettings {
             ..DestinationCheck::default()
         };
         if schema.table.is_none() && layout.is_creatable() {
+            check.to_be_created.push(self.table.in_words());
             return Ok(check);
         }
         if let Some(missing) = schema.missing(name, &layout) {
@@ -227,12 +228,9 @@ impl SinkSettings for ClickhouseSettings {
         Box::pin(async move {
             let mut databases = Vec::new();
             for settings in self.each_table(source) {
-                let database = Clickhouse::new(&settings);
-                database
-                    .open()
-                    .await
-                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-                databases.push(database);
+                let database = Clickhouse::open(settings).await;
+                databases
+                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
             }
             Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })

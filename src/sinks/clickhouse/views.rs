@@ -11,7 +11,7 @@ use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{Table, quoted};
 
 /// ClickHouse's default for `max_query_size`.
-const DEFAULT_QUERY_SIZE: usize = 256 << 10;
+pub(super) const DEFAULT_QUERY_SIZE: usize = 256 << 10;
 
 /// The views that read from the table.
 #[derive(Default)]
@@ -229,7 +229,7 @@ fn string(text: &str) -> String {
     String::from_utf8(literal).unwrap_or_default()
 }
 
-fn write_string(bytes: &[u8], out: &mut Vec<u8>) {
+pub(super) fn write_string(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'\'');
     for byte in bytes {
         if matches!(byte, b'\'' | b'\\') {

@@ -4,12 +4,15 @@ use std::ops::Range;
 
 use tracing::warn;
 
+use super::Mysql;
 use super::dialect::Flavor;
 use super::literal::{Precision, Spelling};
 use super::schema::Schema;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::{ColumnType, Converter, Field, Layout, Rows, Value, quoted};
+use crate::sinks::kit::table::{
+    ColumnType, Converter, Database as _, Field, Layout, Rows, Value, list, quoted,
+};
 
 /// No `bigint` holds this value, so assigning it fails the statement.
 const OUT_OF_RANGE: &str = "99999999999999999999";
@@ -23,6 +26,8 @@ pub(super) struct Insert {
     head: String,
     /// Everything after them.
     tail: String,
+    /// The query for the versions of some keys, up to their list.
+    versions: String,
     converter: Converter,
     columns: Vec<Column>,
 }
@@ -34,6 +39,7 @@ struct Column {
     /// The digits after the point, for a decimal.
     scale: Option<u8>,
     uses_default: bool,
+    is_key: bool,
     /// The log has said that the column loses digits.
     has_warned: bool,
 }
@@ -45,6 +51,9 @@ pub(super) struct Tuples {
     text: Vec<u8>,
     /// The position of each message, and where its rows are.
     messages: Vec<(usize, Range<usize>)>,
+    /// Where the key's values are in `text`, row by row.
+    keys: Vec<Range<usize>>,
+    rows: u64,
 }
 
 impl Tuples {
@@ -57,6 +66,10 @@ impl Tuples {
         self.messages.len()
     }
 
+    pub(super) const fn rows(&self) -> u64 {
+        self.rows
+    }
+
     /// The position in the batch of the message with this number.
     pub(super) fn position(&self, number: usize) -> usize {
         self.messages
@@ -67,6 +80,8 @@ impl Tuples {
     pub(super) fn clear(&mut self) {
         self.text.clear();
         self.messages.clear();
+        self.keys.clear();
+        self.rows = 0;
     }
 
     /// The rows of the messages with these numbers, without the last comma.
@@ -93,6 +108,7 @@ impl Insert {
                     None
                 },
                 uses_default: layout.uses_default(name),
+                is_key: layout.key.iter().any(|key| key == name),
                 has_warned: false,
             }
         };
@@ -100,6 +116,11 @@ impl Insert {
             table: table.to_owned(),
             head: format!("INSERT INTO {table} ({}) VALUES ", layout.columns_in_sql()),
             tail: on_duplicate_key(table, layout, flavor),
+            versions: format!(
+                "SELECT {} FROM {table} WHERE ({}) IN ",
+                layout.version_in_sql(Mysql::microseconds),
+                list(layout.key_positions().map(|(_, name)| name))
+            ),
             columns: layout
                 .names()
                 .zip(converter.value_types())
@@ -121,10 +142,16 @@ impl Insert {
         tuples: &mut Tuples,
     ) -> Result<(), Refusal> {
         let start = tuples.text.len();
+        let keys = tuples.keys.len();
+        let mut written = 0;
         for row in rows.of_message(position) {
-            self.write_row(rows, row, values, &mut tuples.text)
-                .inspect_err(|_| tuples.text.truncate(start))?;
+            self.write_row(rows, row, values, tuples).inspect_err(|_| {
+                tuples.text.truncate(start);
+                tuples.keys.truncate(keys);
+            })?;
+            written += 1;
         }
+        tuples.rows += written;
         if tuples.text.len() > start {
             tuples.messages.push((position, start..tuples.text.len()));
         }
@@ -136,8 +163,9 @@ impl Insert {
         rows: &'a Rows,
         row: usize,
         values: &mut Vec<Value<'a>>,
-        out: &mut Vec<u8>,
+        tuples: &mut Tuples,
     ) -> Result<(), Refusal> {
+        let out = &mut tuples.text;
         self.converter.convert(rows, row, values)?;
         let mut separator = b'(';
         for (column, value) in self.columns.iter_mut().zip(&*values) {
@@ -146,6 +174,7 @@ impl Insert {
                 out.extend_from_slice(b"DEFAULT");
                 continue;
             }
+            let start = out.len();
             let precision = column.spelling.write(value, out).map_err(|unfit| {
                 let detail = format!("column {} ({}): {unfit}", column.name, column.kind);
                 rows.refusal_of(
@@ -156,6 +185,9 @@ impl Insert {
                     },
                 )
             })?;
+            if column.is_key {
+                tuples.keys.push(start..out.len());
+            }
             if precision == Precision::Lost {
                 column.warn_of_lost_digits(&self.table);
             }
@@ -167,6 +199,23 @@ impl Insert {
             }
         }
         Ok(())
+    }
+
+    /// The query for the versions of the rows with these keys; `None` for a table without `key`.
+    pub(super) fn version_query(&self, tuples: &Tuples) -> Option<String> {
+        let key_columns = self.columns.iter().filter(|column| column.is_key).count();
+        if tuples.keys.is_empty() {
+            return None;
+        }
+        let literal = |range: &Range<usize>| {
+            String::from_utf8_lossy(tuples.text.get(range.clone()).unwrap_or_default())
+        };
+        let keys = tuples.keys.chunks(key_columns).map(|key| {
+            let literals: Vec<_> = key.iter().map(literal).collect();
+            format!("({})", literals.join(","))
+        });
+        let keys: Vec<_> = keys.collect();
+        Some(format!("{}({})", self.versions, keys.join(",")))
     }
 
     /// The statement for the messages with these numbers.

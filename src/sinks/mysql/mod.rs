@@ -29,11 +29,11 @@ use tracing::warn;
 pub use settings::MysqlSettings;
 
 use self::faults::Failure;
-use self::session::{Ending, Refuse, Session};
+use self::session::{Ending, Inserted, LeaveOut, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, literal, qualified};
+use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, Version, literal, qualified};
 
 /// One connection, and the settings to open another one.
 struct Mysql {
@@ -41,6 +41,7 @@ struct Mysql {
     /// `None` while the session is in use. If the caller gives up, the session ends with it, since
     /// its late responses would confuse the next request.
     session: Mutex<Option<Session>>,
+    is_new: bool,
 }
 
 impl Mysql {
@@ -49,6 +50,7 @@ impl Mysql {
         let session = Session::connect(&settings, true).await?;
         Ok(Self {
             settings,
+            is_new: session.has_created_table,
             session: Mutex::new(Some(session)),
         })
     }
@@ -72,21 +74,21 @@ impl Mysql {
         Ok(session)
     }
 
-    /// Inserts some messages in one transaction. Returns whether a row has changed.
+    /// Inserts some messages in one transaction.
     async fn write(
         &self,
         rows: &Rows,
         positions: Range<usize>,
         ending: Ending,
-        refuse: Refuse<'_>,
-    ) -> Result<bool, Failure> {
+        leave_out: LeaveOut<'_>,
+    ) -> Result<Inserted, Failure> {
         let mut slot = self.session.lock().await;
         let mut session = self.begin(&mut slot).await?;
-        match session.insert(rows, positions, refuse).await {
-            Ok(has_changed) => {
+        match session.insert(rows, positions, leave_out).await {
+            Ok(inserted) => {
                 session.end(ending).await?;
                 *slot = Some(session);
-                Ok(has_changed)
+                Ok(inserted)
             }
             // The next session reads the table again, so its error can name what is missing.
             Err(failure @ (Failure::Lost | Failure::Fault(Fault::SinkDown { .. }))) => Err(failure),
@@ -106,10 +108,6 @@ impl Mysql {
         *slot = Some(session);
         Ok(rows)
     }
-
-    fn table(&self) -> String {
-        qualified(&self.settings.table.table)
-    }
 }
 
 impl Database for Mysql {
@@ -119,28 +117,45 @@ impl Database for Mysql {
         &'a self,
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         Box::pin(async move {
-            let refuse = |position, refusal| call.report(position, Err(Fault::Refused(refusal)));
+            let leave_out = |position, fault| call.report(position, Err(fault));
             let written = self
-                .write(rows, call.positions(), Ending::Commit, &refuse)
+                .write(rows, call.positions(), Ending::Commit, &leave_out)
                 .await;
             if let Err(Failure::Message(position, _)) = &written {
                 call.aborted_by(*position);
             }
-            written.map(drop).map_err(Failure::into_fault)
+            Ok(written.map_err(Failure::into_fault)?.rivals)
         })
+    }
+
+    fn table(&self) -> String {
+        qualified(&self.settings.table.table)
+    }
+
+    fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    fn for_operator(sql: String) -> String {
+        // A `timestamp` column is compared in the time zone of the session.
+        format!(
+            "SET time_zone = '+00:00'; {}",
+            dialect::with_backticks(&sql)
+        )
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
-            let refused = SyncMutex::new(None);
-            let refuse = |_, refusal| *refused.lock() = Some(refusal);
-            let written = self.write(row, 0..1, Ending::Rollback, &refuse).await;
-            match (written.map_err(Failure::into_fault), refused.into_inner()) {
-                (_, Some(refusal)) => (!faults::is_conflict(&refusal)).then_some(false),
-                (Ok(has_changed), None) => has_changed.then_some(true),
-                (Err(fault), None) => fault.is_unclear().then_some(false),
+            let failed = SyncMutex::new(None);
+            let leave_out = |_, fault| *failed.lock() = Some(fault);
+            let written = self.write(row, 0..1, Ending::Rollback, &leave_out).await;
+            let written = written.map_err(Failure::into_fault);
+            match failed.into_inner().map_or(written, Err) {
+                Ok(inserted) => inserted.has_changed.then_some(true),
+                Err(Fault::Refused(refusal)) => (!faults::is_conflict(&refusal)).then_some(false),
+                Err(fault) => fault.is_unclear().then_some(false),
             }
         })
     }

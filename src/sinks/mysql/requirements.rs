@@ -51,7 +51,8 @@ impl<'a> Inspection<'a> {
         self.schema.is_none() && self.layout.is_creatable()
     }
 
-    pub(super) async fn create(&mut self) -> Result<(), Fault> {
+    /// Returns whether this call has created the table.
+    pub(super) async fn create(&mut self) -> Result<bool, Fault> {
         let sql = self
             .connection
             .flavor
@@ -68,7 +69,7 @@ impl<'a> Inspection<'a> {
                 error.code,
                 with_backticks(&sql)
             ))),
-            Ok(_) | Err(_) => Ok(()),
+            created => Ok(created.is_ok()),
         }
     }
 

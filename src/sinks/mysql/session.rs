@@ -10,14 +10,22 @@ use super::faults::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::Rows;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{Rows, Search, Version};
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
 const STATEMENT_BYTES: usize = 256 << 10;
 
 /// Takes the position of a message that is left out, and the reason.
-pub(super) type Refuse<'a> = &'a (dyn Fn(usize, Refusal) + Sync);
+pub(super) type LeaveOut<'a> = &'a (dyn Fn(usize, Fault) + Sync);
+
+/// What the inserts of a transaction have found.
+#[derive(Default)]
+pub(super) struct Inserted {
+    pub(super) has_changed: bool,
+    /// With `key`: the rows of the statements in which a row has kept a message out.
+    pub(super) rivals: Vec<Version>,
+}
 
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +43,7 @@ pub(super) struct Session {
     definition: String,
     insert: Insert,
     classifier: Classifier,
+    pub(super) has_created_table: bool,
 }
 
 impl Session {
@@ -42,9 +51,7 @@ impl Session {
     /// knows its columns.
     pub(super) async fn connect(settings: &MysqlSettings, creates: bool) -> Result<Self, Fault> {
         let mut inspection = Inspection::connect(settings).await?;
-        if creates && inspection.can_create() {
-            inspection.create().await?;
-        }
+        let has_created_table = creates && inspection.can_create() && inspection.create().await?;
         if let Some(missing) = inspection.missing() {
             return Err(Fault::sink_down(missing.text()));
         }
@@ -68,6 +75,7 @@ impl Session {
             insert: Insert::new(&name, &layout, &schema, connection.flavor),
             classifier: Classifier::new(&settings.table.table, &layout, &schema),
             definition: schema.definition,
+            has_created_table,
             connection,
         })
     }
@@ -96,56 +104,76 @@ impl Session {
             .map_err(|error| self.classifier.failure(&error))
     }
 
-    /// Inserts the messages that fit the table. Returns whether a row has changed.
+    /// Inserts the messages that fit the table.
     pub(super) async fn insert(
         &mut self,
         rows: &Rows,
         positions: Range<usize>,
-        refuse: Refuse<'_>,
-    ) -> Result<bool, Failure> {
-        let (mut tuples, mut values) = (Tuples::default(), Vec::new());
-        let mut has_changed = false;
+        leave_out: LeaveOut<'_>,
+    ) -> Result<Inserted, Failure> {
+        let mut tuples = Tuples::default();
+        let mut values = Vec::new();
+        let mut inserted = Inserted::default();
+        let mut rival_queries = Vec::new();
         for position in positions.clone() {
             if let Err(refusal) = self.insert.add(rows, position, &mut values, &mut tuples) {
-                refuse(position, refusal);
+                leave_out(position, Fault::Refused(refusal));
             }
             if tuples.bytes() >= STATEMENT_BYTES || position + 1 == positions.end {
-                has_changed |= self.send(&tuples, refuse).await?;
+                let changed = self.send(&tuples, rows.may_overtake(), leave_out).await?;
+                inserted.has_changed |= changed > 0;
+                if changed < tuples.rows() {
+                    rival_queries.extend(self.insert.version_query(&tuples));
+                }
                 tuples.clear();
             }
         }
-        Ok(has_changed)
-    }
-
-    /// If the server refuses a row, InnoDB undoes only that statement. So the halves of a refused
-    /// statement are sent again, in order, until the message is alone. Many errors name no row.
-    async fn send(&mut self, tuples: &Tuples, refuse: Refuse<'_>) -> Result<bool, Failure> {
-        let mut has_changed = false;
-        let mut pending = Vec::new();
-        pending.push(0..tuples.count());
-        while let Some(numbers) = pending.pop() {
-            if numbers.is_empty() {
-                continue;
-            }
-            let position = tuples.position(numbers.start);
-            match self
-                .execute(self.insert.statement(tuples, numbers.clone()))
-                .await
-            {
-                Ok(changed_rows) => has_changed |= changed_rows > 0,
-                Err(Verdict::Failed(failure)) => return Err(failure),
-                Err(Verdict::Refused(_) | Verdict::Waits(_)) if numbers.len() > 1 => {
-                    let middle = numbers.start + numbers.len() / 2;
-                    pending.extend([middle..numbers.end, numbers.start..middle]);
-                }
-                Err(Verdict::Refused(refusal)) => refuse(position, refusal),
-                Err(Verdict::Waits(fault)) => return Err(Failure::Message(position, fault)),
-            }
+        // The first query fixes the snapshot of the transaction, so all rows must be locked by then.
+        for query in rival_queries {
+            let rows = self.integers(&query).await?;
+            let rivals = rows.iter().filter_map(|row| Version::read(row));
+            inserted.rivals.extend(rivals);
         }
-        Ok(has_changed)
+        Ok(inserted)
     }
 
-    /// Returns the number of affected rows.
+    /// If the server refuses a row, InnoDB undoes only that statement. So its messages are sent again
+    /// in smaller parts, in order, until the message is alone. Many errors name no row.
+    ///
+    /// Returns how many rows have changed at least.
+    async fn send(
+        &mut self,
+        tuples: &Tuples,
+        may_overtake: bool,
+        leave_out: LeaveOut<'_>,
+    ) -> Result<u64, Failure> {
+        let mut changed = 0;
+        let mut search = Search::new(0..tuples.count(), tuples.count());
+        while let Some(part) = search.part() {
+            let fault = match self.execute(self.insert.statement(tuples, part)).await {
+                Ok(of_part) => {
+                    changed += of_part;
+                    search.note_stored();
+                    continue;
+                }
+                Err(Verdict::Failed(failure)) => return Err(failure),
+                Err(Verdict::Refused(refusal)) => Fault::Refused(refusal),
+                Err(Verdict::Waits(fault)) => fault,
+            };
+            let Some(position) = search.note_failed().map(|number| tuples.position(number)) else {
+                continue;
+            };
+            let can_leave_out = matches!(fault, Fault::Refused(_))
+                || (matches!(fault, Fault::MissingReference { .. }) && may_overtake);
+            if !can_leave_out {
+                return Err(Failure::Message(position, fault));
+            }
+            leave_out(position, fault);
+        }
+        Ok(changed)
+    }
+
+    /// Returns how many rows have changed at least.
     async fn execute(&mut self, statement: Vec<u8>) -> Result<u64, Verdict> {
         let Connection {
             client, max_packet, ..
@@ -156,7 +184,7 @@ impl Session {
         }
         let executed = client.query_drop(statement).await;
         executed.map_err(|error| self.classifier.verdict(&error))?;
-        Ok(client.affected_rows())
+        Ok(changed_rows(client.affected_rows(), &client.info()))
     }
 
     /// The rows of a query. A value that is no integer counts as NULL.
@@ -170,5 +198,14 @@ impl Session {
 
     pub(super) async fn close(self) {
         self.connection.close().await;
+    }
+}
+
+/// A replaced row counts twice in `affected`. The server says how many there are in `info`, which is
+/// like `Records: 3  Duplicates: 1  Warnings: 0`, and empty for a single row.
+fn changed_rows(affected: u64, info: &str) -> u64 {
+    match info.split(' ').flat_map(str::parse::<u64>).nth(1) {
+        Some(replaced) => affected.saturating_sub(replaced),
+        None => affected.div_ceil(2),
     }
 }

@@ -71,9 +71,11 @@ impl MysqlSettings {
             ..DestinationCheck::default()
         };
         if let Some(missing) = inspection.missing() {
-            check
-                .findings
-                .extend((!inspection.can_create()).then_some(missing));
+            if inspection.can_create() {
+                check.to_be_created.push(self.table.in_words());
+            } else {
+                check.findings.push(missing);
+            }
         } else {
             inspection.check_access().await?;
             let sql = inspection.layout.has_rows(&inspection.name, &source.stream);

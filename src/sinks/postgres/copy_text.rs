@@ -21,7 +21,7 @@ pub(super) struct Lines<'a> {
     rows: &'a Rows,
     converter: &'a Converter,
     /// The positions of the messages that are still to convert.
-    pending: Range<usize>,
+    pub(super) pending: Range<usize>,
     /// The row of each line so far.
     pub(super) written: Vec<usize>,
     /// By the position of the message.
@@ -37,6 +37,13 @@ impl<'a> Lines<'a> {
             pending: positions,
             refused: Vec::new(),
         }
+    }
+
+    /// The numbers of the lines that were written for the messages at these positions.
+    pub(super) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
+        let rows = self.rows.of_messages(positions);
+        let line_of = |row| self.written.partition_point(|written| *written < row);
+        line_of(rows.start)..line_of(rows.end)
     }
 
     /// The next lines; `None` after the last.

@@ -124,7 +124,7 @@ impl Judge {
         let context = error.where_()?.strip_prefix("COPY ")?;
         let context = context
             .strip_prefix(&self.table)
-            .or_else(|| context.strip_prefix(super::session::STAGE))?;
+            .or_else(|| context.strip_prefix(super::stage::STAGE))?;
         context.strip_prefix(", ")
     }
 

@@ -15,6 +15,7 @@ mod session;
 mod settings;
 mod shorthand;
 mod ssl_mode;
+mod stage;
 mod types;
 
 use std::ops::Range;
@@ -26,11 +27,11 @@ use tracing::warn;
 pub use settings::PostgresSettings;
 
 use self::faults::Failure;
-use self::session::{Session, Way};
+use self::session::{Session, Way, Written};
 use crate::delivery::BoxFuture;
-use crate::disposition::{Fault, Refusal};
+use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows};
+use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, Version, qualified};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -41,21 +42,20 @@ struct Postgres {
     /// `None` while a write uses the session. If jetsink gives up the write, the session ends with it: its late answers would confuse the
     /// next write.
     session: Mutex<Option<Session>>,
+    is_new: bool,
 }
 
 impl Postgres {
-    fn new(settings: &PostgresSettings) -> Self {
-        Self {
-            settings: settings.clone(),
-            session: Mutex::default(),
-        }
-    }
-
     /// Connects, and creates the table if jetsink knows its columns.
-    async fn open(&self) -> Result<(), Fault> {
-        let session = Session::connect(&self.settings, true).await?;
-        *self.session.lock().await = Some(session);
-        self.probe().await
+    async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
+        let session = Session::connect(&settings, true).await?;
+        let database = Self {
+            settings,
+            is_new: session.has_created_table,
+            session: Mutex::new(Some(session)),
+        };
+        database.probe().await?;
+        Ok(database)
     }
 
     /// Takes the open session, or connects. Also returns whether the session is new.
@@ -66,14 +66,13 @@ impl Postgres {
         }
     }
 
-    /// Stores some messages in one transaction. Returns those that it has left out, since a row
-    /// does not fit.
+    /// Stores some messages in one transaction.
     async fn write(
         &self,
         rows: &Rows,
         positions: Range<usize>,
         mut way: Way,
-    ) -> Result<Vec<(usize, Refusal)>, Failure> {
+    ) -> Result<Written, Failure> {
         let mut slot = self.session.lock().await;
         let mut names_taken = 0;
         loop {
@@ -95,6 +94,11 @@ impl Postgres {
                 }
                 Err(Failure::TableChanged) if !is_new => {}
                 Err(Failure::Unsuited) if way == Way::Direct => way = Way::Staged,
+                Err(Failure::Fault(Fault::MissingReference { .. }))
+                    if way != Way::InParts && Way::can_use_parts(rows, &positions) =>
+                {
+                    way = Way::InParts;
+                }
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
                 written => return written,
             }
@@ -109,7 +113,7 @@ impl Database for Postgres {
         &'a self,
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         Box::pin(async move {
             let way = if rows.may_be_stored() {
                 Way::Staged
@@ -120,11 +124,20 @@ impl Database for Postgres {
             if let Err(Failure::Row(row, _)) = &written {
                 call.aborted_by(rows.message_of(*row));
             }
-            for (position, refusal) in written.map_err(Failure::into_fault)? {
-                call.report(position, Err(Fault::Refused(refusal)));
+            let written = written.map_err(Failure::into_fault)?;
+            for (position, fault) in written.failed {
+                call.report(position, Err(fault));
             }
-            Ok(())
+            Ok(written.rivals)
         })
+    }
+
+    fn table(&self) -> String {
+        qualified(&self.settings.table.table)
+    }
+
+    fn is_new(&self) -> bool {
+        self.is_new
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
@@ -134,7 +147,7 @@ impl Database for Postgres {
                 .await
                 .map_err(Failure::into_fault)
             {
-                Ok(refused) => Some(refused.is_empty()),
+                Ok(written) => Some(written.failed.is_empty()),
                 Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => {
                     Some(false)
                 }

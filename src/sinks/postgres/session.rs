@@ -13,11 +13,12 @@ use super::connect::connect;
 use super::copy_text::Lines;
 use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, list, qualified, quoted};
+use super::stage::{KEEP, STAGE, Stage, UNDO};
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, Search, Version, qualified};
 
-/// The temporary table for rows that may be there already.
-pub(super) const STAGE: &str = "jetsink_rows";
+/// How many messages the first part has when some of them lack their parents.
+const FIRST_PART: usize = 8;
 
 /// Begins each transaction. If jetsink or its machine dies, the server must notice, since the transaction locks its rows for all others. A
 /// COMMIT must wait for the disk, also if the database says otherwise. The wait for a lock is short, since all other messages wait
@@ -35,6 +36,24 @@ pub(super) enum Way {
     Staged,
     /// As `Staged`, with all deferred constraints checked, and then rolled back.
     Rehearsal,
+    /// As `Staged`, a few messages at a time, to leave out those whose parent rows are missing. The
+    /// server's error does not say which they are.
+    InParts,
+}
+
+impl Way {
+    pub(super) fn can_use_parts(rows: &Rows, positions: &Range<usize>) -> bool {
+        positions.len() > 1 && rows.may_overtake()
+    }
+}
+
+/// What a transaction has found.
+#[derive(Default)]
+pub(super) struct Written {
+    /// The messages that it has left out, by their positions.
+    pub(super) failed: Vec<(usize, Fault)>,
+    /// With `key`: the rows of its keys, if one of them has kept a message out.
+    pub(super) rivals: Vec<Version>,
 }
 
 /// A connection that has seen the table.
@@ -45,11 +64,13 @@ pub(super) struct Session {
     _connection: AbortOnDropHandle<()>,
     judge: Judge,
     table: String,
-    /// The statement that copies rows from the temporary table.
-    insert: String,
+    pub(super) has_created_table: bool,
+    stage: Stage,
+    /// The last batch had rows without their parents, so the next one probably has too.
+    expects_orphans: bool,
     /// Begins a transaction, locks the table against changes, and asks for its version.
     begin: String,
-    /// The version of the table for which `converter` and `insert` are made.
+    /// The version of the table for which `converter` and `stage` are made.
     version: String,
     converter: Converter,
 }
@@ -65,8 +86,10 @@ impl Session {
                 .map_err(|error| cannot_use(settings, &error))
         };
         let mut schema = read().await?;
+        let mut has_created_table = false;
         if creates && schema.can_create(&layout) {
             let created = client.batch_execute(&create(name, &layout)).await;
+            has_created_table = created.is_ok();
             schema = read().await?;
             // Another daemon can have been faster.
             if schema.table.is_none() {
@@ -79,31 +102,13 @@ impl Session {
         }
         let table = qualified(name);
         let found = schema.table.unwrap_or_default();
-        let columns = layout.columns_in_sql();
-        let on_conflict = layout.on_conflict(&table, found.index_for(&layout).unwrap_or_default());
-        let values = layout
-            .names()
-            .map(|name| found.value_or_default(&layout, name, &quoted(name)));
-        let values = values.collect::<Vec<_>>().join(", ");
-        let rows = if layout.key.is_empty() {
-            format!("SELECT {values} FROM {STAGE}")
-        } else {
-            // The newest message of each key. All writers lock the rows in the same order.
-            let key = list(layout.unique());
-            let newest = layout
-                .precedence()
-                .into_iter()
-                .map(|own| format!("{} DESC", list([own])));
-            let newest = newest.collect::<Vec<_>>().join(", ");
-            format!("SELECT DISTINCT ON ({key}) {values} FROM {STAGE} ORDER BY {key}, {newest}")
-        };
         Ok(Self {
             client,
             is_broken: false,
             _connection: connection,
-            insert: format!(
-                "INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE {rows} {on_conflict}"
-            ),
+            has_created_table,
+            stage: Stage::new(&table, &found, &layout),
+            expects_orphans: false,
             begin: format!(
                 "{BEGIN}; SELECT FROM ONLY {table} LIMIT 0; {}",
                 version_query(name)
@@ -122,26 +127,36 @@ impl Session {
         })
     }
 
-    /// Stores some messages in one transaction. Returns those that it has left out, since a row
-    /// does not fit.
+    /// Stores some messages in one transaction.
     pub(super) async fn write(
         &mut self,
         rows: &Rows,
         positions: Range<usize>,
         way: Way,
-    ) -> Result<Vec<(usize, Refusal)>, Failure> {
+    ) -> Result<Written, Failure> {
         // `COPY` can neither replace a row nor give a named column its default.
         let layout = &self.judge.layout;
         let needs_stage = !layout.key.is_empty()
             || rows.may_need_defaults(rows.of_messages(positions.clone()), layout);
-        let way = if way == Way::Direct && needs_stage {
+        let way = if self.expects_orphans && Way::can_use_parts(rows, &positions) {
+            Way::InParts
+        } else if way == Way::Direct && needs_stage {
             Way::Staged
         } else {
             way
         };
         let mut lines = Lines::new(rows, positions, &self.converter);
         let error = match self.transaction(&mut lines, way).await {
-            Ok(written) => return written.map(|()| lines.refused),
+            Ok(written) => {
+                let mut written = written?;
+                if way == Way::InParts {
+                    self.expects_orphans = !written.failed.is_empty();
+                }
+                let refused = lines.refused.into_iter();
+                let refused = refused.map(|(position, why)| (position, Fault::Refused(why)));
+                written.failed.extend(refused);
+                return Ok(written);
+            }
             Err(error) => error,
         };
         self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
@@ -163,15 +178,25 @@ impl Session {
         &self,
         lines: &mut Lines<'_>,
         way: Way,
-    ) -> Result<Result<(), Failure>, Error> {
+    ) -> Result<Result<Written, Failure>, Error> {
         let version = rows(&self.client, &self.begin).await?.pop();
         if version.is_none_or(|[_, version]| version != self.version) {
             self.client.batch_execute("ROLLBACK").await?;
             return Ok(Err(Failure::TableChanged));
         }
+        let mut written = Written::default();
         match way {
             Way::Direct => self.copy(&self.table, lines).await?,
-            Way::Staged => drop(self.insert_staged(lines).await?),
+            Way::Staged => {
+                let changed = self.insert_staged(lines).await?;
+                if changed < lines.written.len() {
+                    written.rivals = self.rivals(changed).await?;
+                }
+            }
+            Way::InParts => {
+                written.failed = self.insert_in_parts(lines).await?;
+                written.rivals = self.rivals(0).await?;
+            }
             Way::Rehearsal => {
                 let inserted = self.insert_staged(lines).await?;
                 self.client
@@ -181,31 +206,62 @@ impl Session {
                 return Ok(if lines.refused.is_empty() && inserted == 0 {
                     Err(Failure::Unsuited)
                 } else {
-                    Ok(())
+                    Ok(written)
                 });
             }
         }
-        self.client.batch_execute("COMMIT").await.map(Ok)
+        self.client.batch_execute("COMMIT").await?;
+        Ok(Ok(written))
     }
 
     /// Inserts lines through the temporary table. Returns how many rows have changed.
-    async fn insert_staged(&self, lines: &mut Lines<'_>) -> Result<u64, Error> {
-        let columns = self.judge.layout.columns_in_sql();
-        let stage = format!(
-            "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {} WITH NO DATA",
-            self.table
-        );
-        self.client.batch_execute(&stage).await?;
+    async fn insert_staged(&self, lines: &mut Lines<'_>) -> Result<usize, Error> {
+        self.client.batch_execute(&self.stage.create).await?;
         self.copy(STAGE, lines).await?;
-        let responses = self.client.simple_query(&self.insert).await?;
+        let responses = self.client.simple_query(&self.stage.insert_all()).await?;
         let changed = responses.iter().find_map(|response| {
             if let SimpleQueryMessage::CommandComplete(rows) = response {
-                Some(*rows)
+                usize::try_from(*rows).ok()
             } else {
                 None
             }
         });
         Ok(changed.unwrap_or_default())
+    }
+
+    /// Inserts the messages whose parent rows exist. Returns the others, by their positions.
+    async fn insert_in_parts(&self, lines: &mut Lines<'_>) -> Result<Vec<(usize, Fault)>, Error> {
+        let create = self.stage.create_for_parts();
+        self.client.batch_execute(&create).await?;
+        let positions = lines.pending.clone();
+        self.copy(STAGE, lines).await?;
+        self.client.batch_execute(KEEP).await?;
+        let mut orphans = Vec::new();
+        let mut search = Search::new(positions, FIRST_PART);
+        while let Some(part) = search.part() {
+            let insert = self.stage.insert_part(lines.of_messages(part));
+            let Err(error) = self.client.batch_execute(&insert).await else {
+                search.note_stored();
+                continue;
+            };
+            let Failure::Fault(fault @ Fault::MissingReference { .. }) =
+                self.judge.failure(&error, Way::InParts)
+            else {
+                return Err(error);
+            };
+            self.client.batch_execute(UNDO).await?;
+            orphans.extend(search.note_failed().map(|position| (position, fault)));
+        }
+        Ok(orphans)
+    }
+
+    /// The rows of the staged keys, unless each of them has changed.
+    async fn rivals(&self, changed: usize) -> Result<Vec<Version>, Error> {
+        let Some(query) = self.stage.rivals(changed) else {
+            return Ok(Vec::new());
+        };
+        let rows = self.integers(&query).await?;
+        Ok(rows.iter().filter_map(|row| Version::read(row)).collect())
     }
 
     /// Whether the next transaction can use this connection.
@@ -225,13 +281,17 @@ impl Session {
         sink.finish().await.map(drop)
     }
 
-    /// The rows of the query. A value that is no integer counts as NULL.
     pub(super) async fn epochs(
         &self,
         query: &EpochQuery,
     ) -> Result<Vec<Vec<Option<i64>>>, Failure> {
-        let response = self.client.simple_query(&query.sql(&self.table)).await;
-        let response = response.map_err(|error| self.judge.failure(&error, Way::Staged))?;
+        let rows = self.integers(&query.sql(&self.table)).await;
+        rows.map_err(|error| self.judge.failure(&error, Way::Staged))
+    }
+
+    /// The rows of the query. A value that is no integer counts as NULL.
+    async fn integers(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Error> {
+        let response = self.client.simple_query(sql).await?;
         let rows = response.iter().filter_map(|message| {
             let SimpleQueryMessage::Row(row) = message else {
                 return None;

@@ -72,6 +72,7 @@ impl PostgresSettings {
             empty_directory: None,
         };
         if schema.can_create(&layout) {
+            check.to_be_created.push(self.table.in_words());
             return Ok(check);
         }
         if let Some(missing) = schema.missing(name, &layout) {
@@ -188,12 +189,9 @@ impl SinkSettings for PostgresSettings {
         Box::pin(async move {
             let mut databases = Vec::new();
             for settings in self.each_table(source) {
-                let database = Postgres::new(&settings);
-                database
-                    .open()
-                    .await
-                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-                databases.push(database);
+                let database = Postgres::open(settings).await;
+                databases
+                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
             }
             Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rusqlite::{OpenFlags, TransactionBehavior, ffi};
+use tokio::time::Instant;
 
 use super::SqliteSettings;
 use super::faults::{cannot_use, fault_of, is_code, is_conflict};
@@ -14,7 +15,7 @@ use super::insert::{Insert, execute};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    EpochQuery, Layout, Rows, Table, TableColumn, TableSettings, quoted,
+    EpochQuery, Layout, Rows, Table, TableColumn, TableSettings, Version, quoted,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -34,8 +35,12 @@ pub(super) struct Connection {
 
 /// What a transaction has stored.
 pub(super) enum Stored {
-    /// All messages but those at these positions, of which the table refuses a row.
-    Except(Vec<(usize, Fault)>),
+    /// All messages but the failed ones, by their positions.
+    Except {
+        failed: Vec<(usize, Fault)>,
+        /// The rows that have kept a message out.
+        rivals: Vec<Version>,
+    },
     /// Nothing, because of the message at this position.
     Nothing { position: usize, fault: Fault },
 }
@@ -57,7 +62,8 @@ impl Connection {
 
     /// Stores some messages in one transaction. They are safe on the disk when this returns.
     pub(super) fn store(&mut self, rows: &Rows, positions: Range<usize>) -> Result<Stored, Fault> {
-        let mut refused = Vec::new();
+        let mut failed = Vec::new();
+        let mut rivals = Vec::new();
         let transaction = self
             .inner
             .transaction_with_behavior(TransactionBehavior::Immediate)
@@ -68,6 +74,10 @@ impl Connection {
             .map_err(fault_of)?;
         let mut values = Vec::new();
         let run = |sql| transaction.execute_batch(sql).map_err(fault_of);
+        let can_leave_out = |fault: &Fault| {
+            matches!(fault, Fault::Refused(_))
+                || (matches!(fault, Fault::MissingReference { .. }) && rows.may_overtake())
+        };
         for position in positions {
             let mut numbers = rows.of_message(position);
             // A single statement undoes itself when it fails.
@@ -80,20 +90,22 @@ impl Connection {
                 converter
                     .convert(rows, row, &mut values)
                     .map_err(Fault::Refused)?;
-                let executed = execute(&mut insert, &values);
-                executed
-                    .map(drop)
-                    .map_err(|error| rows.fault_of(row, fault_of(error)))
+                let fault_of_row = |error| rows.fault_of(row, fault_of(error));
+                if execute(&mut insert, &values).map_err(fault_of_row)? == 0 {
+                    let rival = self.insert.rival(&transaction, &values);
+                    rivals.extend(rival.map_err(fault_of_row)?);
+                }
+                Ok(())
             });
             match inserted {
                 Ok(()) if needs_savepoint => run("RELEASE message")?,
                 Ok(()) => {}
                 // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a trigger says RAISE(ROLLBACK).
-                Err(fault @ Fault::Refused(_)) if !transaction.is_autocommit() => {
+                Err(fault) if can_leave_out(&fault) && !transaction.is_autocommit() => {
                     if needs_savepoint {
                         run("ROLLBACK TO message; RELEASE message")?;
                     }
-                    refused.push((position, fault));
+                    failed.push((position, fault));
                 }
                 Err(fault @ (Fault::SinkDown { .. } | Fault::Throttled { .. })) => {
                     return Err(fault);
@@ -104,7 +116,7 @@ impl Connection {
         drop(insert);
         transaction.commit().map_err(fault_of)?;
         self.check_is_in_place()?;
-        Ok(Stored::Except(refused))
+        Ok(Stored::Except { failed, rivals })
     }
 
     /// Whether the table would take the row. `None`: it conflicts with another row, or a trigger skips it.
@@ -233,10 +245,24 @@ pub(super) fn connect(
     )?;
     connection.busy_timeout(BUSY)?;
     if flags.contains(OpenFlags::SQLITE_OPEN_READ_WRITE) {
-        connection.pragma_update(None, "journal_mode", "wal")?;
+        use_log(&connection)?;
         connection.pragma_update(None, "synchronous", "full")?;
     }
     Ok(connection)
+}
+
+/// Switches the file to a write-ahead log. If two connections do that at once, SQLite fails one of
+/// them without waiting, since each holds a lock that the other needs.
+fn use_log(connection: &rusqlite::Connection) -> rusqlite::Result<()> {
+    let deadline = Instant::now() + BUSY;
+    loop {
+        match connection.pragma_update(None, "journal_mode", "wal") {
+            Err(error) if is_code(&error, ffi::SQLITE_BUSY) && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            result => return result,
+        }
+    }
 }
 
 /// Reads the columns and the unique indexes of a table; `None` if it does not exist.

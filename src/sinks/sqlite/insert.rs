@@ -3,17 +3,21 @@
 use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
-use super::SqliteSettings;
 use super::connection::read_table;
 use super::faults::cannot_use;
 use super::settings::DIALECT;
+use super::{Sqlite, SqliteSettings};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{Converter, Layout, Value, quoted};
+use crate::sinks::kit::table::{Converter, Database as _, Layout, Value, Version, quoted};
 
 /// The SQL, and the conversion of its parameters.
 pub(super) struct Insert {
     pub(super) sql: String,
     pub(super) converter: Converter,
+    /// Reads the version of the row that has a key.
+    version_query: String,
+    /// The positions of the key's columns.
+    key: Vec<usize>,
     /// SQLite counts the changes of all tables.
     schema_version: i64,
 }
@@ -39,11 +43,39 @@ impl Insert {
             .map(|column| table.value_or_default(&layout, column, "?"));
         let values = values.collect::<Vec<_>>().join(", ");
         let on_conflict = layout.on_conflict(&name, table.index_for(&layout).unwrap_or_default());
+        let has_key = layout
+            .key_positions()
+            .map(|(_, column)| format!("{} = ?", quoted(column)));
         Ok(Self {
+            version_query: format!(
+                "SELECT {} FROM {name} WHERE {}",
+                layout.version_in_sql(Sqlite::microseconds),
+                has_key.collect::<Vec<_>>().join(" AND ")
+            ),
+            key: layout.key_positions().map(|(index, _)| index).collect(),
             sql: format!("INSERT INTO {name} ({columns}) VALUES ({values}) {on_conflict}"),
             converter: Converter::new(&layout, &table, DIALECT.text),
             schema_version,
         })
+    }
+
+    /// The version of the row with the key of these values; `None` for a table without `key`.
+    pub(super) fn rival(
+        &self,
+        connection: &rusqlite::Connection,
+        values: &[Value<'_>],
+    ) -> rusqlite::Result<Option<Version>> {
+        if self.key.is_empty() {
+            return Ok(None);
+        }
+        let mut query = connection.prepare_cached(&self.version_query)?;
+        let key = self.key.iter().filter_map(|index| values.get(*index));
+        bind(&mut query, key)?;
+        let mut rows = query.raw_query();
+        Ok(rows.next()?.and_then(|row| {
+            let integers: [_; 3] = std::array::from_fn(|column| row.get(column).ok());
+            Version::read(&integers)
+        }))
     }
 
     /// Reads the table again if it may have changed. Within a transaction it then stays as it is.
@@ -61,6 +93,14 @@ impl Insert {
 
 /// Inserts one row. Returns how many rows have changed.
 pub(super) fn execute(insert: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<usize> {
+    bind(insert, values.iter())?;
+    insert.raw_execute()
+}
+
+fn bind<'a>(
+    statement: &mut Statement<'_>,
+    values: impl Iterator<Item = &'a Value<'a>>,
+) -> rusqlite::Result<()> {
     for (index, value) in (1..).zip(values) {
         let json;
         let parameter = match value {
@@ -76,9 +116,9 @@ pub(super) fn execute(insert: &mut Statement<'_>, values: &[Value<'_>]) -> rusql
                 ValueRef::Text(&json)
             }
         };
-        insert.raw_bind_parameter::<usize, _>(index, parameter)?;
+        statement.raw_bind_parameter::<usize, _>(index, parameter)?;
     }
-    insert.raw_execute()
+    Ok(())
 }
 
 fn numeric(number: &str) -> ValueRef<'_> {

@@ -18,27 +18,26 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Rows};
+use crate::sinks::kit::table::{Database, EpochQuery, Rows, Version, quoted};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
     settings: SqliteSettings,
     /// `None` after a failure: the next use opens the file again.
     connection: Arc<Mutex<Option<Connection>>>,
+    is_new: bool,
 }
 
 impl Sqlite {
-    fn new(settings: &SqliteSettings) -> Self {
-        Self {
-            settings: settings.clone(),
-            connection: Arc::default(),
-        }
-    }
-
     /// Opens the file, and creates the table if jetsink knows its columns.
-    async fn open(&self) -> Result<(), Fault> {
-        self.settings.create()?;
-        self.probe().await
+    async fn open(settings: SqliteSettings) -> Result<Self, Fault> {
+        let database = Self {
+            is_new: settings.create()?,
+            settings,
+            connection: Arc::default(),
+        };
+        database.probe().await?;
+        Ok(database)
     }
 
     /// Runs `work` on a thread that may block. A write that jetsink has given up still ends there, and the next one waits for it.
@@ -72,16 +71,16 @@ impl Database for Sqlite {
         &'a self,
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         let (rows, positions) = (Arc::clone(rows), call.positions());
         let stored = self.run(move |connection| connection.store(&rows, positions));
         Box::pin(async {
             match stored.await? {
-                Stored::Except(refused) => {
-                    refused
-                        .into_iter()
-                        .for_each(|(position, fault)| call.report(position, Err(fault)));
-                    Ok(())
+                Stored::Except { failed, rivals } => {
+                    for (position, fault) in failed {
+                        call.report(position, Err(fault));
+                    }
+                    Ok(rivals)
                 }
                 Stored::Nothing { position, fault } => {
                     call.aborted_by(position);
@@ -89,6 +88,14 @@ impl Database for Sqlite {
                 }
             }
         })
+    }
+
+    fn table(&self) -> String {
+        quoted(&self.settings.table.table)
+    }
+
+    fn is_new(&self) -> bool {
+        self.is_new
     }
 
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rusqlite::OpenFlags;
+use rusqlite::{OpenFlags, TransactionBehavior};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -87,23 +87,26 @@ impl SqliteSettings {
         DIALECT.delete_findings(&quoted(&self.table.table), table, &layout)
     }
 
-    /// Creates the file, and the table if jetsink knows its columns.
-    pub(super) fn create(&self) -> Result<(), Fault> {
+    /// Creates the file, and the table if jetsink knows its columns. Returns whether it has created
+    /// the table.
+    pub(super) fn create(&self) -> Result<bool, Fault> {
         check_log(&self.path)?;
         let create = || {
             let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
-            let connection = connect(self, flags)?;
-            if Layout::new(&self.table).is_creatable()
-                && read_table(&connection, &self.table)?.is_none()
-            {
-                let name = quoted(&self.table.table);
-                connection.execute_batch(&DIALECT.create(
-                    &name,
-                    &Layout::new(&self.table),
-                    None,
-                ))?;
+            let mut connection = connect(self, flags)?;
+            let layout = Layout::new(&self.table);
+            if !layout.is_creatable() || read_table(&connection, &self.table)?.is_some() {
+                return Ok(false);
             }
-            Ok(())
+            // Another partition or daemon may be creating the table too.
+            let transaction =
+                connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            if read_table(&transaction, &self.table)?.is_some() {
+                return Ok(false);
+            }
+            let name = quoted(&self.table.table);
+            transaction.execute_batch(&DIALECT.create(&name, &layout, None))?;
+            transaction.commit().map(|()| true)
         };
         create().map_err(|error| cannot_use(self, &error))
     }
@@ -126,7 +129,9 @@ impl SqliteSettings {
                 let seen = format!("the folder {} does not exist", folder.display());
                 Finding::warning(Code::SinkTable, seen, "create it")
             }));
-            if !layout.is_creatable() {
+            if layout.is_creatable() {
+                check.to_be_created.push(self.table.in_words());
+            } else {
                 check.findings.extend(self.missing(None));
             }
             check.findings.extend(self.delete_findings(None));
@@ -136,6 +141,7 @@ impl SqliteSettings {
         let table = read_table(&connection, &self.table)?;
         check.findings.extend(self.delete_findings(table.as_ref()));
         if table.is_none() && layout.is_creatable() {
+            check.to_be_created.push(self.table.in_words());
             return Ok(check);
         }
         if let Some(missing) = self.missing(table.as_ref()) {
@@ -237,12 +243,9 @@ impl SinkSettings for SqliteSettings {
         Box::pin(async move {
             let mut databases = Vec::new();
             for settings in self.each_table(source) {
-                let database = Sqlite::new(&settings);
-                database
-                    .open()
-                    .await
-                    .map_err(|fault| OpenError::Down(fault.detail().to_owned()))?;
-                databases.push(database);
+                let database = Sqlite::open(settings).await;
+                databases
+                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
             }
             Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
         })

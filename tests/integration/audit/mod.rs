@@ -69,7 +69,7 @@ async fn store(rig: &Rig, settings: &Settings) {
 }
 
 /// Acknowledges the next message of durable `w` without storing it.
-async fn lose_next(client: &Client, stream: &str) {
+pub(crate) async fn lose_next(client: &Client, stream: &str) {
     let core = client.core();
     let (pull, inbox) = (
         format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.w"),
@@ -86,7 +86,7 @@ async fn lose_next(client: &Client, stream: &str) {
 }
 
 /// The visible files below a folder, sorted.
-fn files_below(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         if entry.file_name().to_str().unwrap().starts_with('.') {

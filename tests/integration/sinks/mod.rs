@@ -12,3 +12,4 @@ pub(crate) mod mysql;
 mod networked;
 pub(crate) mod object_store;
 pub(crate) mod postgres;
+mod reused_sequences;

@@ -1,12 +1,24 @@
-//! The value of `stream_created` for the messages of a stream.
+//! The value of `stream_created` for the messages of a stream. It differs from the creation time
+//! that the server reports in two cases:
 //!
-//! Some servers move the creation time of a stream forward. With the new time, every message that is delivered again would look newer
-//! than all rows. So if the stream is provably older than the server says, jetsink keeps the time that its rows have.
+//! - Some servers move that time forward. Every redelivered message would then look newer than all
+//!   rows. So if the stream is provably older than the server says, jetsink keeps the time that its
+//!   rows have.
+//! - A server that has lost writes uses their sequences again, and new messages would look older
+//!   than the rows of the lost ones. So each such step back starts an epoch that is one microsecond
+//!   later (`history/`). All daemons compute the same value, and read it from the table.
 
 use super::layout::{Layout, Source};
 use super::sql::{literal, quoted};
+use super::version::Version;
 use crate::base::clock::Timestamp;
 use crate::delivery::StreamAge;
+
+/// Tables keep microseconds.
+const MICROSECOND: i64 = 1000;
+
+/// The most steps back of one stream. A stream that is created again is later by more microseconds.
+pub(super) const MAX_STEPS: i64 = 999;
 
 /// The rows with one value of `stream_created`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +30,15 @@ pub(super) struct Epoch {
     last_stored_at: Option<Timestamp>,
 }
 
-/// A query with one row of integers for each [`Epoch`].
+/// The epoch that a step back has started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) created: Timestamp,
+    /// The lowest sequence that is known to belong to the epoch.
+    pub(super) first_sequence: u64,
+}
+
+/// A query with one row of four integers for each [`Epoch`].
 #[derive(Debug)]
 pub(in crate::sinks) struct EpochQuery {
     columns: String,
@@ -32,8 +52,9 @@ pub(super) struct Epochs {
     pub(super) began: Timestamp,
     /// Those that get no new messages, oldest first.
     closed: Vec<Epoch>,
-    /// The time for new messages.
-    pub(super) current: Timestamp,
+    /// The time for new messages, unless the stream has stepped back.
+    current: Timestamp,
+    steps: Vec<Step>,
 }
 
 impl EpochQuery {
@@ -42,12 +63,13 @@ impl EpochQuery {
         let column = |source| layout.column_of(&source).map(quoted);
         let created = column(Source::StreamCreated).unwrap_or_default();
         let sequence = column(Source::StreamSequence).unwrap_or_default();
-        let mut columns = vec![
+        let time = column(Source::Timestamp).map(|time| microseconds(&format!("max({time})")));
+        let columns = [
             microseconds(&created),
             format!("min({sequence})"),
             format!("max({sequence})"),
+            time.unwrap_or_else(|| "NULL".to_owned()),
         ];
-        columns.extend(column(Source::Timestamp).map(|time| microseconds(&format!("max({time})"))));
         let of_stream =
             column(Source::Stream).map(|name| format!("WHERE {name} = {}", literal(stream)));
         let clauses = format!(
@@ -77,19 +99,73 @@ impl Epoch {
             last_stored_at: time(3),
         })
     }
+
+    /// The version of its newest row.
+    pub(super) const fn newest(&self) -> Version {
+        Version {
+            created: self.created,
+            sequence: self.last_sequence,
+            stored_at: self.last_stored_at,
+        }
+    }
+
+    pub(super) const fn as_step(&self) -> Step {
+        Step {
+            created: self.created,
+            first_sequence: self.first_sequence,
+        }
+    }
+
+    /// Joins the epochs that steps back have started with the one before them. Returns one epoch for
+    /// each creation time that a server has reported, and the steps. `created` is today's.
+    pub(super) fn without_steps(in_table: &[Self], created: Timestamp) -> (Vec<Self>, Vec<Step>) {
+        let created = truncated(created);
+        let mut in_table = in_table.to_vec();
+        in_table.sort_by_key(|epoch| epoch.created);
+        let mut joined: Vec<Self> = Vec::new();
+        let mut steps = Vec::new();
+        for epoch in in_table {
+            let previous = joined.last().map(|previous| previous.created);
+            let mut reported = [created].into_iter().chain(previous);
+            let reported = reported
+                .find(|reported| follows(epoch.created, *reported))
+                .unwrap_or(epoch.created);
+            if reported != epoch.created {
+                steps.push(epoch.as_step());
+            }
+            let earlier = joined.pop_if(|previous| previous.created == reported);
+            let first_sequence = earlier.map_or(u64::MAX, |earlier| earlier.first_sequence);
+            joined.push(Self {
+                created: reported,
+                first_sequence: first_sequence.min(epoch.first_sequence),
+                ..epoch
+            });
+        }
+        (joined, steps)
+    }
+}
+
+fn truncated(Timestamp(time): Timestamp) -> Timestamp {
+    Timestamp(time - time.rem_euclid(MICROSECOND))
+}
+
+/// Whether a value of `stream_created` is the reported creation time, or that of one of its steps.
+fn follows(created: Timestamp, reported: Timestamp) -> bool {
+    (0..=MAX_STEPS * MICROSECOND).contains(&created.0.saturating_sub(reported.0))
 }
 
 impl Epochs {
     /// For a stream whose creation time is not in doubt.
-    pub(super) const fn since(created: Timestamp) -> Self {
+    pub(super) fn since(created: Timestamp) -> Self {
         Self {
             began: created,
-            closed: Vec::new(),
-            current: created,
+            current: truncated(created),
+            ..Self::default()
         }
     }
 
-    /// For a stream that is older than the server says. `last_sequence` is that of the stream, read after the table.
+    /// For a stream that is older than the server says. `in_table` is [without
+    /// steps](Epoch::without_steps). `last_sequence` is that of the stream, read after the table.
     pub(super) fn recover(mut in_table: Vec<Epoch>, age: StreamAge, last_sequence: u64) -> Self {
         let StreamAge {
             created,
@@ -98,8 +174,7 @@ impl Epochs {
         } = age;
         in_table.retain(|epoch| epoch.created <= created);
         in_table.sort_by_key(|epoch| epoch.created);
-        // Tables keep microseconds.
-        let existed_at = Timestamp(existed_at.0 - existed_at.0.rem_euclid(1000));
+        let existed_at = truncated(existed_at);
         let mut epochs: Vec<Epoch> = Vec::new();
         while let Some(epoch) = in_table.pop() {
             // Taking the rows of an earlier stream for this one's would make its messages lose against them.
@@ -128,20 +203,71 @@ impl Epochs {
         // one that has run since before the change keeps the old time.
         let current = epochs
             .pop_if(|_| is_proof_lasting)
-            .map_or(created, |last| last.created);
+            .map_or_else(|| truncated(created), |last| last.created);
         Self {
             began,
             closed: epochs,
             current,
+            steps: Vec::new(),
         }
     }
 
-    /// The time for the message with this sequence.
+    /// The time for the message with this sequence. It never falls as the sequence rises.
     pub(super) fn created_for(&self, sequence: u64) -> Timestamp {
+        self.steps
+            .iter()
+            .filter(|step| step.first_sequence <= sequence)
+            .map(|step| step.created)
+            .fold(self.created_before_steps(sequence), Ord::max)
+    }
+
+    /// The time that the message with this sequence had before any step back.
+    pub(super) fn created_before_steps(&self, sequence: u64) -> Timestamp {
         self.closed
             .iter()
             .find(|epoch| sequence <= epoch.last_sequence)
             .map_or(self.current, |epoch| epoch.created)
+    }
+
+    /// Whether a row with this value of `stream_created` is from this stream.
+    pub(super) fn contains(&self, created: Timestamp) -> bool {
+        self.reported().any(|reported| follows(created, reported))
+    }
+
+    fn reported(&self) -> impl Iterator<Item = Timestamp> {
+        let closed = self.closed.iter().map(|epoch| epoch.created);
+        closed.chain([self.current])
+    }
+
+    /// Whether a step back has started a later epoch at or below the sequence of this row.
+    pub(super) fn supersedes(&self, row: Version) -> bool {
+        let is_later = |step: &Step| step.created > row.created;
+        let mut steps = self.steps.iter();
+        steps.any(|step| is_later(step) && step.first_sequence <= row.sequence)
+    }
+
+    /// The epoch after the one of this row, from this sequence on.
+    pub(super) const fn step_after(row: Version, first_sequence: u64) -> Step {
+        Step {
+            created: Timestamp(row.created.0.saturating_add(MICROSECOND)),
+            first_sequence,
+        }
+    }
+
+    /// Starts the epoch, or lowers its first sequence. Returns false if that changes nothing, or if
+    /// it is no step of this stream.
+    pub(super) fn add(&mut self, step: Step) -> bool {
+        let is_step = self.contains(step.created) && self.reported().all(|own| own != step.created);
+        let is_new = is_step && self.created_for(step.first_sequence) < step.created;
+        if is_new {
+            self.steps.retain(|known| known.created != step.created);
+            self.steps.push(step);
+        }
+        is_new
+    }
+
+    pub(super) fn steps(&self) -> &[Step] {
+        &self.steps
     }
 }
 
@@ -163,7 +289,7 @@ mod tests {
         let rows = rows
             .iter()
             .map(|row| row.iter().copied().map(Some).collect::<Vec<_>>());
-        let in_table = rows.filter_map(|row| Epoch::read(&row)).collect();
+        let in_table: Vec<_> = rows.filter_map(|row| Epoch::read(&row)).collect();
         let epochs = Epochs::recover(in_table, age, 20);
         [3, 8, 12].map(|sequence| epochs.created_for(sequence).0 / 1000)
     }
@@ -190,6 +316,52 @@ mod tests {
         assert_eq!(
             times(&[&[40, 1, 5], &[70, 6, 9], &[90, 11, 11]]),
             [40, 70, 90]
+        );
+    }
+
+    /// Reads a table whose stream has 20 messages. The times are in microseconds.
+    fn times_with_steps(rows: &[[i64; 3]], created: i64, existed_at: i64) -> [i64; 3] {
+        let age = StreamAge {
+            created: Timestamp(created * 1000),
+            existed_at: Timestamp(existed_at * 1000),
+            is_proof_lasting: true,
+        };
+        let in_table = rows.iter().filter_map(|row| Epoch::read(&row.map(Some)));
+        let (joined, steps) = Epoch::without_steps(&in_table.collect::<Vec<_>>(), age.created);
+        let mut epochs = if existed_at < created {
+            Epochs::recover(joined, age, 20)
+        } else {
+            Epochs::since(age.created)
+        };
+        for step in steps {
+            epochs.add(step);
+        }
+        [3, 8, 12].map(|sequence| epochs.created_for(sequence).0 / 1000)
+    }
+
+    #[test]
+    fn steps_back_are_read_from_the_table() {
+        let two_steps = [[5000, 1, 30], [5001, 6, 25], [5002, 10, 11]];
+        assert_eq!(times_with_steps(&two_steps, 5000, 5000), [5000, 5001, 5002]);
+        assert_eq!(
+            times_with_steps(&two_steps, 9000, 7000),
+            [5000, 5001, 5002],
+            "the server has also moved the creation time"
+        );
+        assert_eq!(
+            times_with_steps(&two_steps, 9000, 9000),
+            [9000; 3],
+            "the steps are those of an earlier stream"
+        );
+        assert_eq!(
+            times_with_steps(&[[5001, 6, 9]], 5000, 5000),
+            [5000, 5001, 5001],
+            "all rows from before the step are replaced"
+        );
+        assert_eq!(
+            times_with_steps(&[[5001, 10, 25], [5002, 6, 7]], 5000, 5000),
+            [5000, 5002, 5002],
+            "the second step went further back"
         );
     }
 

@@ -10,7 +10,7 @@ use crate::base::clock::Timestamp;
 use crate::base::reason::ReasonCode;
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, Origin};
+use crate::message::envelope::{Envelope, Identity, Origin};
 use crate::message::expression::{ItemPath, RowExpression};
 use crate::message::record::FieldPath;
 use crate::message::record::time_text::TimeText;
@@ -397,23 +397,43 @@ impl Layout {
     ) -> Result<(Timestamp, u64), Refusal> {
         let version = |sequence| (epochs.created_for(sequence), sequence);
         let own = version(envelope.stream_sequence);
-        let redriven = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
-        // No durable has delivered a message that `dlq redrive --through-pipeline` writes.
-        let replayed = (envelope.consumer_sequence == 0).then_some((envelope.stored_at, own.1));
-        let original = redriven
-            .map(|origin| (origin.stored_at, origin.sequence))
-            .or(replayed);
-        match original.filter(|_| !self.key.is_empty()) {
-            Some((stored_at, _)) if stored_at < epochs.began => Err(Refusal {
+        let original = (!self.key.is_empty()).then(|| original_of(envelope));
+        match original.flatten() {
+            Some(original) if original.stored_at < epochs.began => Err(Refusal {
                 reason: ReasonCode::SinkRefused,
                 detail: "the message is from an earlier stream of this name, so jetsink cannot tell whether the row of its key is newer; \
                          publish it as a new message, or write the row yourself"
                     .into(),
             }),
-            Some((_, sequence)) => Ok(version(sequence.min(own.1))),
+            Some(original) => Ok(version(original.sequence.min(own.1))),
             None => Ok(own),
         }
     }
+
+    /// The SQL condition for the rows of the streams that had this name before the time `created`.
+    pub(super) fn of_earlier_streams(
+        &self,
+        stream: &str,
+        created: Timestamp,
+        time: fn(&str) -> String,
+    ) -> String {
+        let is_earlier = format!("{} < {}", quoted(STREAM_CREATED), time(&time_text(created)));
+        match self.column_of(&Source::Stream) {
+            Some(column) => format!("{} = {} AND {is_earlier}", quoted(column), literal(stream)),
+            None => is_earlier,
+        }
+    }
+}
+
+/// The message that a redrive or a repair writes again with this one.
+pub(super) fn original_of(envelope: &Envelope) -> Option<Identity> {
+    let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
+    let redriven = origin.map(|origin| Identity {
+        sequence: origin.sequence,
+        stored_at: origin.stored_at,
+    });
+    // No durable has delivered a message that a command writes.
+    redriven.or_else(|| (envelope.consumer_sequence == 0).then(|| envelope.identity()))
 }
 
 /// Appends a time with microseconds: PostgreSQL stores no more digits. jetsink does not round. So a message always has the
@@ -425,7 +445,7 @@ pub(super) fn write_time(time: &mut TimeText, at: Timestamp, out: &mut Vec<u8>) 
     out.push(b'Z');
 }
 
-fn time_text(at: Timestamp) -> String {
+pub(super) fn time_text(at: Timestamp) -> String {
     let mut text = Vec::new();
     write_time(&mut TimeText::default(), at, &mut text);
     String::from_utf8(text).unwrap_or_default()

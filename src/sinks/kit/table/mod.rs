@@ -16,6 +16,7 @@ mod convert;
 mod deletes;
 mod encoder;
 mod epochs;
+mod history;
 mod layout;
 mod mapping;
 mod options;
@@ -23,11 +24,13 @@ mod preview;
 mod read_back;
 mod routing;
 mod rows;
+mod search;
 mod settings;
 mod sink;
 mod sql;
 mod storable;
 mod unmatched;
+mod version;
 
 pub use mapping::RowMapping;
 pub use options::ColumnOptions;
@@ -42,11 +45,13 @@ pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
 pub(in crate::sinks) use routing::check_tables;
 pub(in crate::sinks) use rows::{Field, Rows};
+pub(in crate::sinks) use search::Search;
 pub(in crate::sinks) use sink::{Database, TableSink};
 pub(in crate::sinks) use sql::{
     Dialect, Missing, Syntax, Table, TableColumn, list, literal, nullable_warning, qualified,
     quoted,
 };
+pub(in crate::sinks) use version::Version;
 
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;

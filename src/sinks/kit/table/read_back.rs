@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::epochs::{Epoch, EpochQuery, MAX_STEPS, Step};
 use super::layout::{Layout, Source};
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
@@ -75,7 +76,23 @@ impl<D: Select> TableReader<D> {
         self.layout.column_of(source).map(quoted)
     }
 
-    fn query(&self, table: &str, scope: &ReadScope) -> String {
+    /// The steps back of the stream, if only they tell the rows of lost messages from others.
+    async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<Step>, ReadBackError> {
+        if self.layout.key.is_empty() || self.layout.timestamp().is_some() {
+            return Ok(Vec::new());
+        }
+        let query = EpochQuery::new(&self.layout, &self.stream, D::microseconds);
+        let sql = query.sql(&D::table(table));
+        let mut in_table = Vec::new();
+        let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
+        self.database.select(table, sql, &mut visit).await?;
+        let (_, mut steps) = Epoch::without_steps(&in_table, scope.stream_created);
+        let latest = microseconds(scope.stream_created) + MAX_STEPS;
+        steps.retain(|step| microseconds(step.created) <= latest);
+        Ok(steps)
+    }
+
+    fn query(&self, table: &str, scope: &ReadScope, steps: &[Step]) -> String {
         let sequence = self.column(&Source::StreamSequence).unwrap_or_default();
         let [first, last] = [scope.sequences.start(), scope.sequences.end()]
             .map(|bound| i64::try_from(*bound).unwrap_or(i64::MAX));
@@ -87,8 +104,18 @@ impl<D: Select> TableReader<D> {
         let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
         let select = format!("SELECT CAST({sequence} AS {})", D::INTEGER);
         if let Some(created) = self.column(&Source::StreamCreated) {
-            let is_current = is_of_present_stream(&D::microseconds(&created), &rows, scope);
-            return format!("{select}, NULL, 1, 1 {in_scope} AND {is_current}");
+            let created = D::microseconds(&created);
+            let mut is_current = is_of_present_stream(&created, &rows, scope);
+            for step in steps {
+                is_current.push_str(&format!(
+                    " AND ({created} >= {} OR {sequence} < {})",
+                    microseconds(step.created),
+                    step.first_sequence
+                ));
+            }
+            let time = self.column(&Source::Timestamp);
+            let time = time.map_or_else(|| "NULL".to_owned(), |time| D::microseconds(&time));
+            return format!("{select}, {time}, 1, 1 {in_scope} AND {is_current}");
         }
         let time = self.column(&Source::Timestamp).unwrap_or_default();
         let select = format!("{select}, {}", D::microseconds(&time));
@@ -125,7 +152,8 @@ impl<D: Select> ReadBack for TableReader<D> {
                 }
             };
             for table in &self.tables {
-                let sql = self.query(&D::table(table), scope);
+                let steps = self.steps(table, scope).await?;
+                let sql = self.query(&D::table(table), scope, &steps);
                 self.database.select(table, sql, &mut visit).await?;
             }
             Ok(())
@@ -139,20 +167,25 @@ impl<D: Select> ReadBack for TableReader<D> {
 /// If the server has moved the creation time, the stream's rows begin with the last time before it
 /// is known to have existed (`epochs.rs`).
 fn is_of_present_stream(created: &str, rows: &str, scope: &ReadScope) -> String {
-    let microseconds = |Timestamp(time)| time.div_euclid(1000);
-    let latest = microseconds(scope.stream_created);
+    let stated = microseconds(scope.stream_created);
+    let latest = stated + MAX_STEPS;
     let existed_at = microseconds(scope.stream_existed_at);
-    if existed_at >= latest {
-        return format!("{created} = {latest}");
+    if existed_at >= stated {
+        return format!("{created} BETWEEN {stated} AND {latest}");
     }
-    let earliest = format!("SELECT max({created}) {rows} AND {created} <= {existed_at}");
+    let earliest =
+        format!("SELECT max({created}) - {MAX_STEPS} {rows} AND {created} <= {existed_at}");
     format!("{created} BETWEEN coalesce(({earliest}), {existed_at}) AND {latest}")
+}
+
+const fn microseconds(Timestamp(time): Timestamp) -> i64 {
+    time.div_euclid(1000)
 }
 
 /// `None` for a row that jetsink has not written.
 fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option<StoredRecord> {
     let stored_at = if has_key {
-        RecordTime::Unrecorded
+        time.map_or(RecordTime::Unrecorded, RecordTime::NotEarlier)
     } else {
         RecordTime::Microseconds(time?)
     };

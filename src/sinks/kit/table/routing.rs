@@ -53,6 +53,11 @@ impl Router {
 }
 
 impl TableSettings {
+    /// How messages to the operator name the table.
+    pub(in crate::sinks) fn in_words(&self) -> String {
+        format!("table {}", self.table)
+    }
+
     /// The name of each table, in the order of [`Router::route`].
     pub(in crate::sinks) fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
@@ -119,6 +124,7 @@ pub(in crate::sinks) async fn check_tables(
         if check.past != joined.past {
             joined.past = Past::Unknown;
         }
+        joined.to_be_created.extend(check.to_be_created);
         for finding in check.findings {
             // What is wrong with the server is found with each table.
             if !joined.findings.contains(&finding) {

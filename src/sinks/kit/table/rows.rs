@@ -4,7 +4,8 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::layout::{Layout, Source};
+use super::layout::{Layout, Source, time_text};
+use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 
 /// jetsink keeps no larger row for [`Rows::as_new_message`].
@@ -13,6 +14,7 @@ const LARGE: usize = 64 << 10;
 const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
+#[derive(Clone)]
 pub(in crate::sinks) struct Rows {
     /// The value that is being written is at the end.
     pub(super) bytes: Vec<u8>,
@@ -23,6 +25,7 @@ pub(in crate::sinks) struct Rows {
     message_ends: Option<Vec<usize>>,
     has_items: bool,
     pub(super) may_be_stored: bool,
+    pub(super) is_strict: bool,
 }
 
 /// A value ends here in the buffer, and begins where the one before ends.
@@ -69,6 +72,7 @@ impl Rows {
             message_ends: layout.can_expand().then(Vec::new),
             has_items: layout.has_items(),
             may_be_stored: false,
+            is_strict: false,
         }
     }
 
@@ -132,6 +136,11 @@ impl Rows {
         self.may_be_stored
     }
 
+    /// Whether a message may be stored although an earlier one must wait.
+    pub(in crate::sinks) const fn may_overtake(&self) -> bool {
+        !self.is_strict
+    }
+
     /// Whether one of these rows can lack the value of a column that then gets its default.
     pub(in crate::sinks) fn may_need_defaults(
         &self,
@@ -178,6 +187,31 @@ impl Rows {
         }
         alone.end_message();
         (alone.bytes.len() <= LARGE).then_some(alone)
+    }
+
+    /// A copy in which the messages at these positions have another `stream_created`.
+    pub(super) fn with_stream_created(
+        &self,
+        layout: &Layout,
+        messages: impl Iterator<Item = (usize, Timestamp)>,
+    ) -> Self {
+        let mut copy = self.clone();
+        let mut columns = layout.columns.iter();
+        let Some(column) = columns.position(|own| own.source == Source::StreamCreated) else {
+            return copy;
+        };
+        for (position, created) in messages {
+            // All times have the same length.
+            let text = time_text(created);
+            for row in self.of_message(position) {
+                let cell = self.cells.get(row * self.columns + column);
+                let range = cell.and_then(|cell| Some(cell.end.checked_sub(text.len())?..cell.end));
+                if let Some(value) = range.and_then(|range| copy.bytes.get_mut(range)) {
+                    value.copy_from_slice(text.as_bytes());
+                }
+            }
+        }
+        copy
     }
 
     /// The bytes since the previous value are the next one. Only a body may be other than UTF-8.

@@ -235,7 +235,7 @@ impl TableSettings {
     /// The values of one message.
     pub(super) fn rows(&self, layout: &Layout, record: &Record) -> Result<Rows, Refusal> {
         let mut rows = Rows::new(layout);
-        RowEncoder::new(layout, self.payload_mode, &Epochs::default()).write(record, &mut rows)?;
+        RowEncoder::new(layout, self.payload_mode, Epochs::default()).write(record, &mut rows)?;
         Ok(rows)
     }
 }

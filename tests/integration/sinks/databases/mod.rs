@@ -1,10 +1,17 @@
 //! The daemon with a database: crashes, outages and bad rows, counted in the table.
 
 mod creation_time;
+mod histories;
+mod lost_writes;
+mod missing_parents;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink::config::{Environment, load};
+use jetsink::delivery::Sink;
+use jetsink::message::envelope::SourceNames;
 use rusqlite::OpenFlags;
 use serde_json::Value;
 
@@ -55,6 +62,58 @@ impl Database {
                 settings.set("sink.sqlite.table", "orders");
             }
         }
+    }
+
+    /// The name of its sink.
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Clickhouse(_) => "clickhouse",
+            Self::Mysql(_) => "mysql",
+            Self::Postgres(_) => "postgres",
+            Self::Sqlite(_) => "sqlite",
+        }
+    }
+
+    /// Settings of the sink alone: those for the table `orders`, and these lines.
+    fn sink(&self, lines: &str) -> Settings {
+        let mut settings = Settings::parse("");
+        self.choose(&mut settings);
+        for (key, value) in lines.parse::<toml::Table>().unwrap() {
+            settings.set(&format!("sink.{}.{key}", self.kind()), value);
+        }
+        settings
+    }
+
+    /// Runs statements. Returns the first column of the last one's rows.
+    async fn sql(&self, script: &str) -> Vec<String> {
+        let mut rows = Vec::new();
+        match self {
+            // Its statements share a session.
+            Self::Mysql(server) => rows = server.sql(script).await,
+            Self::Postgres(server) => rows = server.sql(script).await,
+            Self::Clickhouse(server) => {
+                for statement in script.trim().split_terminator(';') {
+                    rows = server.sql(statement.trim()).await;
+                }
+            }
+            Self::Sqlite(path) => {
+                let file = rusqlite::Connection::open(path).unwrap();
+                for statement in script.trim().split_terminator(';') {
+                    let mut statement = file.prepare(statement).unwrap();
+                    let found = statement.query_map([], |row| row.get(0)).unwrap();
+                    rows = found.map(Result::unwrap).collect();
+                }
+            }
+        }
+        rows
+    }
+
+    /// The column `state` of each key of a table, in the order of the column `id`.
+    async fn states(&self, table: &str) -> Vec<String> {
+        let is_merged = !matches!(self, Self::Clickhouse(_));
+        let modifier = if is_merged { "" } else { "FINAL" };
+        self.sql(&format!("SELECT state FROM {table} {modifier} ORDER BY id"))
+            .await
     }
 
     /// Kills the server, if there is one, and starts it again.
@@ -109,6 +168,20 @@ impl Database {
             }
         }
     }
+}
+
+fn load_settings(sink: &Settings) -> jetsink::config::Settings {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    let source = "nats.servers = ['127.0.0.1:1']\nconsumer = { stream = 'SRC', durable = 'w' }";
+    std::fs::write(file.path(), Settings::parse(source).merge(sink).text()).unwrap();
+    load(file.path(), &Environment::default()).unwrap().settings
+}
+
+/// Opens a sink for the stream `SRC`.
+async fn open(sink: &Settings) -> Arc<dyn Sink> {
+    let source = SourceNames::shared("SRC", "w");
+    let settings = load_settings(sink);
+    settings.sink.chosen().open(&source).await.unwrap()
 }
 
 fn settings(rig: &Rig, database: &Database) -> Settings {
@@ -529,4 +602,27 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
     assert_eq!(database.counts().await, (published, published));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     drop(database);
+}
+
+/// As the partitions of a daemon do at its first start.
+#[tokio::test(flavor = "multi_thread")]
+async fn sinks_can_open_a_new_sqlite_file_together() {
+    for _ in 0..20 {
+        let folder = tempfile::tempdir().unwrap();
+        let sink = Database::Sqlite(folder.path().join("orders.db")).sink("");
+        let start = Arc::new(std::sync::Barrier::new(4));
+        let opening = (0..4).map(|_| {
+            let settings = load_settings(&sink);
+            let start = Arc::clone(&start);
+            let runtime = tokio::runtime::Handle::current();
+            tokio::task::spawn_blocking(move || {
+                let source = SourceNames::shared("SRC", "w");
+                start.wait();
+                let opened = runtime.block_on(settings.sink.chosen().open(&source));
+                opened.unwrap().take_notices().len()
+            })
+        });
+        let notices = futures_util::future::try_join_all(opening).await.unwrap();
+        assert_eq!(notices.iter().sum::<usize>(), 1, "one creates the table");
+    }
 }

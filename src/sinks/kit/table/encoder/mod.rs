@@ -24,7 +24,7 @@ const TOMBSTONE_HINT: &str =
 /// Turns messages into rows.
 pub(super) struct RowEncoder<'a> {
     layout: &'a Layout,
-    epochs: &'a Epochs,
+    pub(super) epochs: Epochs,
     /// `None`: the type of its column decides how a body is stored.
     payload: Option<PayloadWriter>,
     headers: RecordEncoder,
@@ -51,7 +51,7 @@ struct Row<'a> {
 }
 
 impl<'a> RowEncoder<'a> {
-    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, epochs: &'a Epochs) -> Self {
+    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, epochs: Epochs) -> Self {
         let is_always_json = layout.is_builtin || mode != PayloadMode::default();
         Self {
             layout,
@@ -78,7 +78,7 @@ impl<'a> RowEncoder<'a> {
     }
 
     fn write_rows(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
-        let (stream_created, sequence) = self.layout.version_of(record, self.epochs)?;
+        let (stream_created, sequence) = self.layout.version_of(record, &self.epochs)?;
         let body = record.json_body().skipping_byte_order_mark();
         let message = Message {
             record,

@@ -1,16 +1,19 @@
 //! Encodes one batch, and gives each table its rows.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Database, TableSink, Target};
+use super::keyed::{KeyedTable, lost_original};
+use super::{Database, Stream, TableSink, Target};
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
+use crate::message::envelope::Identity;
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{Call, Grouping, Writer};
 use crate::sinks::kit::table::encoder::RowEncoder;
-use crate::sinks::kit::table::epochs::Epochs;
+use crate::sinks::kit::table::history::History;
 use crate::sinks::kit::table::refusal;
 use crate::sinks::kit::table::rows::Rows;
 
@@ -21,7 +24,9 @@ const MAX_BATCH_BYTES: usize = 32 << 20;
 /// Writes one batch.
 pub(super) struct BatchWriter<'a, D> {
     sink: &'a TableSink<D>,
-    epochs: &'a [Epochs],
+    /// One for each table.
+    histories: &'a [History],
+    lost_originals: HashSet<Identity>,
     is_strict: bool,
     /// The size of the rows so far, if it needs a limit.
     expanded: Option<AtomicUsize>,
@@ -30,6 +35,7 @@ pub(super) struct BatchWriter<'a, D> {
 /// The rows of one batch for one table.
 pub(super) struct Insert<'a, D> {
     table: &'a Target<D>,
+    history: &'a History,
     encoder: RowEncoder<'a>,
     rows: Rows,
     /// How many messages are encoded. The deferred ones follow them, without rows.
@@ -38,15 +44,20 @@ pub(super) struct Insert<'a, D> {
     shared: Option<Arc<Rows>>,
 }
 
-impl<'a, D> BatchWriter<'a, D> {
-    /// `epochs` has those of each table.
-    pub(super) fn new(sink: &'a TableSink<D>, epochs: &'a [Epochs], batch: &WriteBatch) -> Self {
-        Self {
+impl<'a, D: Database> BatchWriter<'a, D> {
+    pub(super) async fn new(
+        sink: &'a TableSink<D>,
+        stream: &'a Stream,
+        batch: &WriteBatch,
+    ) -> Result<Self, Fault> {
+        let histories = sink.histories(stream).await?;
+        Ok(Self {
             sink,
-            epochs,
+            histories,
+            lost_originals: sink.lost_originals(batch, histories).await?,
             is_strict: batch.stops_at_first_failure(),
             expanded: sink.layout.can_expand().then(AtomicUsize::default),
-        }
+        })
     }
 }
 
@@ -85,10 +96,14 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         let TableSink { tables, layout, .. } = self.sink;
         let table = self.sink.route(messages.first()?).ok()?;
         self.sink.unmatched.observe(messages);
+        let history = self.histories.get(table)?;
+        let mut rows = Rows::new(layout);
+        rows.is_strict = self.is_strict;
         Some(Insert {
             table: tables.get(table)?,
-            encoder: RowEncoder::new(layout, self.sink.payload_mode, self.epochs.get(table)?),
-            rows: Rows::new(layout),
+            history,
+            encoder: RowEncoder::new(layout, self.sink.payload_mode, history.epochs()),
+            rows,
             encoded: 0,
             shared: None,
         })
@@ -103,6 +118,9 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         {
             insert.rows.end_message();
             return Ok(insert.table.destination);
+        }
+        if self.lost_originals.contains(&record.identity()) {
+            return Err(lost_original());
         }
         let before = insert.rows.size();
         insert.encoder.write(record, &mut insert.rows)?;
@@ -121,10 +139,11 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         Box::pin(async move {
             let Insert {
                 table,
+                history,
+                encoder,
                 rows,
                 encoded,
                 shared,
-                ..
             } = insert.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
             let layout = &self.sink.layout;
             let rows = &*shared
@@ -135,7 +154,18 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
             if rows.of_messages(call.positions()).is_empty() {
                 return Ok(());
             }
-            table.database.store(rows, call).await?;
+            match self.sink.followed_stream() {
+                Some(stream) => {
+                    let keyed = KeyedTable {
+                        sink: self.sink,
+                        database: &table.database,
+                        history,
+                        stream: &*stream,
+                    };
+                    keyed.store(rows, &encoder.epochs, call).await?;
+                }
+                None => drop(table.database.store(rows, call).await?),
+            }
             let stored = call.positions().find_map(|position| {
                 let first = rows.of_message(position).next();
                 first.filter(|_| !call.has_failed(position))

@@ -1,6 +1,7 @@
 //! The sink around a database.
 
 mod batch;
+mod keyed;
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -13,16 +14,19 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use self::batch::BatchWriter;
-use super::epochs::{Epoch, EpochQuery, Epochs};
+use super::epochs::EpochQuery;
+use super::history::History;
 use super::layout::{Layout, Scope};
 use super::routing::Router;
 use super::rows::Rows;
 use super::settings::TableSettings;
 use super::sql::literal;
 use super::unmatched::UnmatchedPaths;
+use super::version::Version;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, StreamAge, StreamEnd, Turn, WriteBatch, WriteReport,
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, StreamAge, StreamEnd,
+    StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
@@ -37,13 +41,29 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// How many transactions or inserts can run at once.
     const CONCURRENCY: usize = 1;
 
+    /// Whether [`store`](Self::store) returns rows only after a write that has left a row as it was.
+    const KEEPS_ROWS_OUT: bool = true;
+
     /// Stores the messages at the positions of the call, as [`driver::Writer::store`] does: all rows of a
     /// message or none. A row that is there already stays as it is.
+    ///
+    /// With `key` it returns the rows that have kept a message out. It may add others of these keys.
     fn store<'a>(
         &'a self,
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<(), Fault>>;
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>>;
+
+    /// The name of the table in SQL.
+    fn table(&self) -> String;
+
+    /// Whether jetsink has just created the table.
+    fn is_new(&self) -> bool;
+
+    /// A statement as an operator's client needs it.
+    fn for_operator(sql: String) -> String {
+        sql
+    }
 
     /// Whether the database would store this row: inserts it with all triggers and constraints, and rolls back. `None`: it cannot
     /// find out, or the row conflicts with another one, which proves nothing.
@@ -81,7 +101,9 @@ pub(in crate::sinks) struct TableSink<D> {
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
     stream: Mutex<Arc<Stream>>,
+    stream_history: Mutex<Option<Arc<dyn StreamHistory>>>,
     unmatched: UnmatchedPaths,
+    notices: SinkNotices,
 }
 
 /// One table.
@@ -100,7 +122,7 @@ struct Stream {
     /// Set if that time is wrong.
     correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
     /// For each table.
-    epochs: OnceCell<Vec<Epochs>>,
+    histories: OnceCell<Vec<History>>,
 }
 
 impl<D: Database> TableSink<D> {
@@ -112,6 +134,13 @@ impl<D: Database> TableSink<D> {
     ) -> Self {
         let layout = Layout::new(&settings.for_stream(&source.stream));
         let router = Router::new(settings);
+        let notices = SinkNotices::default();
+        for (database, name) in databases.iter().zip(settings.table_names()) {
+            if database.is_new() {
+                let name = format!("table {name}");
+                notices.add(SinkNotice::NewDestination { name });
+            }
+        }
         let target = |(database, name): (D, &String)| Target {
             database,
             destination: router
@@ -132,46 +161,13 @@ impl<D: Database> TableSink<D> {
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),
             stream: Mutex::default(),
+            stream_history: Mutex::default(),
+            notices,
         }
     }
 
     fn stream(&self) -> Arc<Stream> {
         Arc::clone(&self.stream.lock())
-    }
-
-    /// The creation times in the rows of the stream, for each table. If the server's time is wrong,
-    /// the first call reads the whole tables.
-    async fn epochs<'a>(&self, stream: &'a Stream) -> Result<&'a Vec<Epochs>, Fault> {
-        let read = async || {
-            let mut epochs = Vec::new();
-            for table in &self.tables {
-                epochs.push(self.read_epochs(&table.database, stream).await?);
-            }
-            Ok(epochs)
-        };
-        stream.epochs.get_or_try_init(read).await
-    }
-
-    async fn read_epochs(&self, database: &D, stream: &Stream) -> Result<Epochs, Fault> {
-        let Some((age, end)) = stream
-            .correction
-            .as_ref()
-            .filter(|_| !self.layout.key.is_empty())
-        else {
-            return Ok(Epochs::since(stream.created));
-        };
-        let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
-        let rows = database
-            .epochs(query)
-            .await
-            .map_err(|fault| Fault::sink_down(fault.detail()))?;
-        let last_sequence = end.last_sequence().await.ok_or_else(|| {
-            Fault::sink_down(
-                "jetsink cannot read the stream, so it cannot tell which rows are from it",
-            )
-        })?;
-        let in_table = rows.iter().filter_map(|row| Epoch::read(row)).collect();
-        Ok(Epochs::recover(in_table, *age, last_sequence))
     }
 
     /// The position of the table for this message.
@@ -209,10 +205,8 @@ impl<D: Database> Sink for TableSink<D> {
                 );
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
-            match self.epochs(&stream).await {
-                Ok(epochs) => {
-                    driver::write(&BatchWriter::new(self, epochs, batch), batch, turn).await
-                }
+            match BatchWriter::new(self, &stream, batch).await {
+                Ok(writer) => driver::write(&writer, batch, turn).await,
                 Err(fault) => WriteReport::all(batch, &fault),
             }
         })
@@ -255,9 +249,8 @@ impl<D: Database> Sink for TableSink<D> {
             message.stored_at..=message.stored_at,
         );
         Box::pin(async move {
-            self.count_remembered(sequences, times)
-                .await
-                .map(|count| count > 0)
+            let has_row = self.count_remembered(sequences, times).await? > 0;
+            Some(has_row && self.can_recognize(message).await?)
         })
     }
 
@@ -268,12 +261,13 @@ impl<D: Database> Sink for TableSink<D> {
     ) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
             let stream = self.stream();
-            let epochs = self.epochs(&stream).await.ok()?;
+            let histories = self.histories(&stream).await.ok()?;
             let mut count = 0;
-            for (table, epochs) in self.tables.iter().zip(epochs) {
+            for (table, history) in self.tables.iter().zip(histories) {
+                let epochs = history.epochs();
                 let scope = Scope {
                     stream: &self.source.stream,
-                    created: epochs.created_for(*sequences.start())..=epochs.current,
+                    created: epochs.created_for(*sequences.start())..=epochs.created_for(u64::MAX),
                     sequences: sequences.clone(),
                     stored_at: stored_at.clone(),
                 };
@@ -285,10 +279,14 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        *self.stream.lock() = Arc::new(Stream {
-            created: Timestamp(created),
-            ..Stream::default()
-        });
+        let mut stream = self.stream.lock();
+        // The messages that were stored before this bind can prove a step back.
+        if stream.created != Timestamp(created) || stream.correction.is_some() {
+            *stream = Arc::new(Stream {
+                created: Timestamp(created),
+                ..Stream::default()
+            });
+        }
         Box::pin(std::future::ready(()))
     }
 
@@ -299,6 +297,15 @@ impl<D: Database> Sink for TableSink<D> {
             ..Stream::default()
         });
         Box::pin(std::future::ready(()))
+    }
+
+    fn note_history(&self, history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        *self.stream_history.lock() = Some(history);
+        Box::pin(self.compare_with_stream())
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.notices.take()
     }
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

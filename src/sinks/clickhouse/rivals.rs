@@ -1,0 +1,91 @@
+//! Reads the newest rows of the keys of an insert. ClickHouse stores every row, and does not say
+//! which of them lose against others.
+
+use std::ops::Range;
+
+use super::Clickhouse;
+use super::types::inner_type;
+use super::views::write_string;
+use crate::sinks::kit::table::{Database as _, Layout, Rows, Table, Value, list, quoted};
+
+/// How many rows of other keys the query can return.
+const MAX_OTHER_ROWS: usize = 1000;
+
+/// The query for one table.
+pub(super) struct RivalQuery {
+    /// The position and name of each column of the key whose values an SQL literal gives exactly.
+    /// The query cannot filter by the others, so it reads more.
+    columns: Vec<(usize, String)>,
+}
+
+impl RivalQuery {
+    pub(super) fn new(layout: &Layout, table: &Table) -> Self {
+        let has_literals = |name: &str| {
+            let kind = inner_type(table.type_of(name).unwrap_or_default());
+            ["String", "UUID"].contains(&kind) || kind.trim_start_matches('U').starts_with("Int")
+        };
+        let columns = layout
+            .key_positions()
+            .filter(|(_, name)| has_literals(name));
+        Self {
+            columns: columns.map(|(at, name)| (at, name.to_owned())).collect(),
+        }
+    }
+
+    /// Appends the key of a row to a list.
+    pub(super) fn write_key(&self, values: &[Value<'_>], out: &mut Vec<u8>) {
+        let is_tuple = self.columns.len() > 1;
+        let key = self.columns.iter().filter_map(|(at, _)| values.get(*at));
+        for (index, value) in key.enumerate() {
+            if !out.is_empty() {
+                out.push(b',');
+            }
+            if is_tuple && index == 0 {
+                out.push(b'(');
+            }
+            match value {
+                Value::Null => out.extend_from_slice(b"NULL"),
+                Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
+                Value::Number(text)
+                | Value::Text(text)
+                | Value::Unchecked(text)
+                | Value::Json(text) => write_string(text.as_bytes(), out),
+                Value::Bytes(bytes) => write_string(bytes, out),
+                Value::Array(_) | Value::Map(_) => write_string(&value.to_json(), out),
+            }
+        }
+        if is_tuple {
+            out.push(b')');
+        }
+    }
+
+    /// The query for these rows, whose `keys` are listed. `None` for a table without `key`.
+    pub(super) fn sql(
+        &self,
+        table: &str,
+        layout: &Layout,
+        rows: &Rows,
+        numbers: Range<usize>,
+        keys: &[u8],
+    ) -> Option<Vec<u8>> {
+        let limit = numbers.len() + MAX_OTHER_ROWS;
+        let can_outrank = layout.can_outrank(rows, numbers, Clickhouse::time)?;
+        let version = layout.version_in_sql(Clickhouse::microseconds);
+        let mut sql = format!("SELECT {version} FROM {table} WHERE {can_outrank}").into_bytes();
+        if !self.columns.is_empty() {
+            let names = list(self.columns.iter().map(|(_, name)| name.as_str()));
+            sql.extend_from_slice(format!(" AND ({names}) IN [").as_bytes());
+            sql.extend_from_slice(keys);
+            sql.push(b']');
+        }
+        let newest = layout.version().into_iter();
+        let newest: Vec<_> = newest.map(|own| format!("{} DESC", quoted(own))).collect();
+        let key = list(layout.unique());
+        let order = format!(
+            " ORDER BY {} LIMIT 1 BY {key} LIMIT {limit}",
+            newest.join(", ")
+        );
+        sql.extend_from_slice(order.as_bytes());
+        Some(sql)
+    }
+}

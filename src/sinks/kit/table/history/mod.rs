@@ -1,0 +1,293 @@
+//! Notices that a stream has stepped back: its server has lost writes and uses their sequences again.
+//!
+//! New messages would lose against the rows of the lost ones, so they get a later epoch
+//! (`epochs.rs`). jetsink asks the stream for proof when it has scanned the table, when a message
+//! arrives behind one that is stored, and when a row has kept a message out. Messages that arrive in
+//! order and replace their rows cost no request.
+
+mod proof;
+mod recent;
+mod state;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use tracing::warn;
+
+pub(super) use self::state::Message;
+
+use self::proof::{Inquiry, Verdict};
+use self::state::{State, Suspect};
+use super::epochs::{Epoch, Epochs, Step};
+use super::version::Version;
+use crate::delivery::{StreamHistory, StreamUnavailable};
+use crate::message::envelope::Identity;
+
+/// How many messages are read from the stream at once.
+const CONCURRENCY: usize = 16;
+/// The most rows whose times are compared with the stream after one write.
+const MAX_COMPARED_ROWS: usize = 16;
+
+/// The history of the stream, as one table knows it.
+#[derive(Debug)]
+pub(super) struct History {
+    state: Mutex<State>,
+}
+
+/// What follows from a write.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The messages must be written again, since some have a later epoch now or a scan is due.
+    Repeat,
+    /// Each message is stored or older than its row, except the redriven copies at these indexes.
+    /// They may have lost against a row of a lost message, and headers never start an epoch.
+    Done { undecided: Vec<usize> },
+}
+
+impl History {
+    pub(super) fn new(epochs: Epochs) -> Self {
+        Self {
+            state: Mutex::new(State::new(epochs)),
+        }
+    }
+
+    /// Notes what a scan of the table has found. `connects` is that of the stream before the scan.
+    pub(super) fn note_scan(&self, in_table: &[Epoch], connects: Option<u64>) {
+        let mut state = self.state.lock();
+        state.note_scan(in_table);
+        state.scanned_at_connect = connects;
+    }
+
+    /// Whether the server may have restarted since the last scan. Other daemons may have stored
+    /// messages that it has lost.
+    pub(super) fn needs_scan(&self, stream: &dyn StreamHistory) -> bool {
+        self.state.lock().scanned_at_connect != Some(stream.connects())
+    }
+
+    pub(super) fn expire_scan(&self) {
+        self.state.lock().scanned_at_connect = None;
+    }
+
+    pub(super) fn epochs(&self) -> Epochs {
+        self.state.lock().epochs.clone()
+    }
+
+    /// Compares the table's newest row with the stream, unless that is done. The sooner the better:
+    /// the stream may soon grow beyond the row.
+    pub(super) async fn verify_newest_row(
+        &self,
+        stream: &dyn StreamHistory,
+    ) -> Result<(), StreamUnavailable> {
+        let Some(row) = self.state.lock().unverified_row else {
+            return Ok(());
+        };
+        let is_lost = Inquiry::new(stream).is_row_lost(row).await?;
+        let mut state = self.state.lock();
+        state.unverified_row.take_if(|newest| *newest == row);
+        if is_lost {
+            state.lost_row = Some(row);
+        }
+        Ok(())
+    }
+
+    /// For each original of a dead letter, whether the stream has lost it, or may have.
+    pub(super) async fn are_lost(
+        &self,
+        originals: Vec<Identity>,
+        stream: &dyn StreamHistory,
+    ) -> Result<Vec<bool>, StreamUnavailable> {
+        let verdicts = verdicts(&Inquiry::new(stream), originals.clone()).await?;
+        let state = self.state.lock();
+        let is_lost = |(verdict, original): (Verdict, Identity)| match verdict {
+            Verdict::Present => false,
+            Verdict::Lost => true,
+            Verdict::Unknown => state.is_reused(original.sequence),
+        };
+        Ok(verdicts.into_iter().zip(originals).map(is_lost).collect())
+    }
+
+    /// Whether a row with the sequence of this message can be that of another message.
+    pub(super) async fn is_ambiguous(
+        &self,
+        message: Identity,
+        stream: &dyn StreamHistory,
+    ) -> Result<bool, StreamUnavailable> {
+        self.verify_newest_row(stream).await?;
+        if self.are_lost(vec![message], stream).await? == [true] {
+            return Ok(true);
+        }
+        let state = self.state.lock();
+        let is_ahead = |step: &Step| step.first_sequence > message.sequence;
+        let is_unreplaced = |row| !state.epochs.supersedes(row);
+        Ok(state.lost_row.is_some_and(is_unreplaced)
+            || state.epochs.steps().iter().any(is_ahead)
+            || state.recent.with_same_sequence(message).is_some())
+    }
+
+    /// Gives each message its epoch, before a write. Returns whether one has changed.
+    pub(super) async fn prepare(
+        &self,
+        messages: &mut [Message],
+        stream: &dyn StreamHistory,
+    ) -> Result<bool, StreamUnavailable> {
+        self.verify_newest_row(stream).await?;
+        let inquiry = Inquiry::new(stream);
+        let suspect = self.state.lock().suspect(messages);
+        let lost_message = match suspect {
+            Some(Suspect::Lost(message)) => Some(message),
+            Some(Suspect::Overtaken(message)) => {
+                (inquiry.verdict(message).await? == Verdict::Lost).then_some(message)
+            }
+            None => None,
+        };
+        let lost_message = lost_message.map(|message| self.state.lock().version_of(message));
+        let lost_row = self.state.lock().lost_row;
+        for row in [lost_message, lost_row].into_iter().flatten() {
+            self.start_epoch_after(row, messages, &inquiry).await?;
+        }
+        self.assign_epochs(messages, &inquiry).await
+    }
+
+    /// Judges a write. `rows` has at least those that have kept one of the messages out. Without
+    /// `has_kept_out`, they may all be the messages' own.
+    pub(super) async fn review(
+        &self,
+        messages: &[Message],
+        rows: Vec<Version>,
+        has_kept_out: bool,
+        stream: &dyn StreamHistory,
+    ) -> Result<Outcome, StreamUnavailable> {
+        let lacks_times = rows.iter().all(|row| row.stored_at.is_none());
+        let rivals = self.adopt_epochs(rows, messages);
+        let inquiry = Inquiry::new(stream);
+        let lost = self.find_lost(&rivals, messages, &inquiry).await?;
+        if let Some(row) = lost {
+            self.start_epoch_after(row, messages, &inquiry).await?;
+        }
+        let mut state = self.state.lock();
+        let is_outdated = |message: &Message| message.created != state.created_for(message);
+        if messages.iter().any(is_outdated) {
+            return Ok(Outcome::Repeat);
+        }
+        if has_kept_out && lacks_times && rivals.is_empty() && state.requests_scan(messages) {
+            state.scanned_at_connect = None;
+            return Ok(Outcome::Repeat);
+        }
+        let mut undecided = Vec::new();
+        for (index, message) in messages.iter().enumerate() {
+            if message.is_copy() && lost.is_some_and(|row| message.rank() <= row.rank()) {
+                undecided.push(index);
+            } else if !message.is_lost {
+                state.recent.insert(message.identity);
+            }
+        }
+        Ok(Outcome::Done { undecided })
+    }
+
+    /// Learns the epochs that other daemons have started. Returns the rivals among the rows.
+    fn adopt_epochs(&self, rows: Vec<Version>, messages: &[Message]) -> Vec<Version> {
+        if rows.is_empty() {
+            return rows;
+        }
+        let mut state = self.state.lock();
+        for row in &rows {
+            let step = Step {
+                created: row.created,
+                first_sequence: row.sequence,
+            };
+            state.add_step(step, 0);
+        }
+        state.rivals(rows, messages)
+    }
+
+    /// The newest of the rivals that is proven to be the row of a lost message.
+    async fn find_lost(
+        &self,
+        rivals: &[Version],
+        messages: &[Message],
+        inquiry: &Inquiry<'_>,
+    ) -> Result<Option<Version>, StreamUnavailable> {
+        let mut compared = 0;
+        for &row in rivals {
+            let is_superseded = self.state.lock().epochs.supersedes(row);
+            // In one history a higher sequence has no earlier time.
+            let is_inverted = |message: &Message| {
+                message.identity.sequence <= row.sequence && message.is_later_than(row)
+            };
+            if is_superseded || inquiry.ends_below(row.sequence).await? {
+                return Ok(Some(row));
+            }
+            let can_compare = compared < MAX_COMPARED_ROWS && row.stored_at.is_some();
+            if can_compare && messages.iter().any(is_inverted) {
+                compared += 1;
+                if inquiry.is_row_lost(row).await? {
+                    return Ok(Some(row));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Starts the epoch after a lost row, at the first of the messages that is new.
+    async fn start_epoch_after(
+        &self,
+        lost: Version,
+        messages: &[Message],
+        inquiry: &Inquiry<'_>,
+    ) -> Result<(), StreamUnavailable> {
+        let successors = self.state.lock().successors(lost, messages);
+        for message in successors {
+            if inquiry.verdict(message).await? == Verdict::Lost {
+                continue;
+            }
+            let step = Epochs::step_after(lost, message.sequence);
+            let mut state = self.state.lock();
+            let is_first = !state.epochs.supersedes(lost);
+            if state.add_step(step, lost.sequence) && is_first {
+                warn!(
+                    first_sequence = message.sequence,
+                    "the stream has lost messages and uses their sequences again; its new messages \
+                     replace the rows of the lost ones"
+                );
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    async fn assign_epochs(
+        &self,
+        messages: &mut [Message],
+        inquiry: &Inquiry<'_>,
+    ) -> Result<bool, StreamUnavailable> {
+        let doubtful: Vec<_> = {
+            let state = self.state.lock();
+            let messages = messages.iter_mut();
+            messages.filter(|own| state.needs_verdict(own)).collect()
+        };
+        let identities = doubtful.iter().map(|message| message.identity).collect();
+        let verdicts = verdicts(inquiry, identities).await?;
+        for (message, verdict) in doubtful.into_iter().zip(verdicts) {
+            message.is_lost = verdict == Verdict::Lost;
+        }
+        let state = self.state.lock();
+        let mut has_changed = false;
+        for message in messages {
+            let created = state.created_for(message);
+            has_changed |= message.created != created;
+            message.created = created;
+        }
+        Ok(has_changed)
+    }
+}
+
+async fn verdicts(
+    inquiry: &Inquiry<'_>,
+    messages: Vec<Identity>,
+) -> Result<Vec<Verdict>, StreamUnavailable> {
+    let requests: Vec<_> = messages
+        .into_iter()
+        .map(|message| inquiry.verdict(message))
+        .collect();
+    let verdicts = stream::iter(requests).buffered(CONCURRENCY);
+    verdicts.try_collect().await
+}

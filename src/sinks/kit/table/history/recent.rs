@@ -1,0 +1,55 @@
+//! The messages that this process has stored last. They show a step back even where the table has no
+//! times, and they are never taken for new messages.
+
+use std::collections::BTreeMap;
+
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+
+/// How many messages are remembered.
+const CAPACITY: usize = 10_000;
+
+/// The time of each sequence.
+#[derive(Debug, Default)]
+pub(super) struct Recent(BTreeMap<u64, Timestamp>);
+
+impl Recent {
+    pub(super) fn insert(&mut self, message: Identity) {
+        self.0.insert(message.sequence, message.stored_at);
+        if self.0.len() > CAPACITY {
+            self.0.pop_first();
+        }
+    }
+
+    pub(super) fn forget_from(&mut self, sequence: u64) {
+        self.0.split_off(&sequence);
+    }
+
+    /// The message with the highest sequence.
+    pub(super) fn last(&self) -> Option<Identity> {
+        let (&sequence, &stored_at) = self.0.last_key_value()?;
+        Some(Identity {
+            sequence,
+            stored_at,
+        })
+    }
+
+    pub(super) fn contains(&self, message: Identity) -> bool {
+        self.0.get(&message.sequence) == Some(&message.stored_at)
+    }
+
+    /// The other message that had its sequence.
+    pub(super) fn with_same_sequence(&self, message: Identity) -> Option<Identity> {
+        let stored_at = *self.0.get(&message.sequence)?;
+        (stored_at != message.stored_at).then_some(Identity {
+            stored_at,
+            ..message
+        })
+    }
+
+    /// Whether the message before it was stored later.
+    pub(super) fn has_later_predecessor(&self, message: Identity) -> bool {
+        let predecessor = self.0.range(..=message.sequence).next_back();
+        predecessor.is_some_and(|(_, time)| *time > message.stored_at)
+    }
+}

@@ -1,0 +1,283 @@
+//! What a table with `key` needs around a write: its history, read after a bind and kept up to date.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::{Database, Stream, TableSink};
+use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
+use crate::disposition::{Fault, Refusal};
+use crate::message::envelope::Identity;
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
+use crate::sinks::kit::table::history::{History, Message, Outcome};
+use crate::sinks::kit::table::layout::original_of;
+use crate::sinks::kit::table::refusal;
+use crate::sinks::kit::table::rows::Rows;
+
+/// How long jetsink scans a table for its epochs, if it can do without them.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often one call writes its rows. Each repetition needs a new epoch or a scan.
+const MAX_WRITES: usize = 4;
+
+/// A table, and the stream whose history it follows.
+pub(super) struct KeyedTable<'a, D> {
+    pub(super) sink: &'a TableSink<D>,
+    pub(super) database: &'a D,
+    pub(super) history: &'a History,
+    pub(super) stream: &'a dyn StreamHistory,
+}
+
+impl<D: Database> KeyedTable<'_, D> {
+    /// Stores the messages of the call, whose rows were encoded with these epochs.
+    pub(super) async fn store(
+        &self,
+        rows: &Arc<Rows>,
+        epochs: &Epochs,
+        call: &Call<'_>,
+    ) -> Result<(), Fault> {
+        let mut rows = Arc::clone(rows);
+        let mut positions: Vec<_> = call.positions().collect();
+        let records = call.messages().iter();
+        let mut messages: Vec<_> = records.map(|own| Message::new(own, epochs)).collect();
+        for _ in 0..MAX_WRITES {
+            self.scan_if_needed().await?;
+            let prepared = self.history.prepare(&mut messages, self.stream).await;
+            if prepared.map_err(unavailable)? {
+                let created = messages.iter().map(|message| message.created);
+                let created = positions.iter().copied().zip(created);
+                rows = Arc::new(rows.with_stream_created(&self.sink.layout, created));
+            }
+            let rivals = self.database.store(&rows, call).await?;
+            (positions, messages) = positions
+                .into_iter()
+                .zip(messages)
+                .filter(|(position, _)| !call.has_failed(*position))
+                .unzip();
+            let has_kept_out = D::KEEPS_ROWS_OUT
+                && !rivals.is_empty()
+                && positions.len() == call.positions().len();
+            let review = self
+                .history
+                .review(&messages, rivals, has_kept_out, self.stream);
+            if let Outcome::Done { undecided } = review.await.map_err(unavailable)? {
+                for position in undecided.into_iter().filter_map(|own| positions.get(own)) {
+                    call.report(*position, Err(Fault::Refused(undecided_copy())));
+                }
+                return Ok(());
+            }
+        }
+        Err(Fault::throttled("the stream keeps reusing its sequences"))
+    }
+
+    async fn scan_if_needed(&self) -> Result<(), Fault> {
+        if self.history.needs_scan(self.stream) {
+            let connects = self.stream.connects();
+            let in_table = self.sink.scan_if_possible(self.database).await?;
+            self.history.note_scan(&in_table, Some(connects));
+        }
+        Ok(())
+    }
+}
+
+impl<D: Database> TableSink<D> {
+    /// The stream, if the sink has a `key` and can read the stream.
+    pub(super) fn followed_stream(&self) -> Option<Arc<dyn StreamHistory>> {
+        let stream = self.stream_history.lock().clone();
+        stream.filter(|_| !self.layout.key.is_empty())
+    }
+
+    /// The history of each table. With `key`, the first call reads the whole tables.
+    pub(super) async fn histories<'a>(&self, stream: &'a Stream) -> Result<&'a [History], Fault> {
+        let read = async || {
+            let mut histories = Vec::new();
+            for table in &self.tables {
+                histories.push(self.read_history(&table.database, stream).await?);
+            }
+            Ok::<_, Fault>(histories)
+        };
+        Ok(stream.histories.get_or_try_init(read).await?)
+    }
+
+    /// Reads the tables and compares them with the stream now, since a stream that has stepped back
+    /// may soon be as long as it was. What fails here is repeated by the first write, and reported.
+    pub(super) async fn compare_with_stream(&self) {
+        let bound = self.stream();
+        // With a correction the scan has no time limit, so it must not delay the bind.
+        let Some(stream) = self
+            .followed_stream()
+            .filter(|_| bound.correction.is_none())
+        else {
+            return;
+        };
+        for history in bound.histories.get().into_iter().flatten() {
+            history.expire_scan();
+        }
+        let histories = self.histories(&bound).await.unwrap_or_default();
+        for (target, history) in self.tables.iter().zip(histories) {
+            let table = KeyedTable {
+                sink: self,
+                database: &target.database,
+                history,
+                stream: &*stream,
+            };
+            if table.scan_if_needed().await.is_err()
+                || history.verify_newest_row(&*stream).await.is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    async fn read_history(&self, database: &D, stream: &Stream) -> Result<History, Fault> {
+        let connects = self.followed_stream().map(|stream| stream.connects());
+        let correction = stream.correction.as_ref();
+        let mut epochs = Epochs::since(stream.created);
+        let mut in_table = Vec::new();
+        if let Some((age, end)) = correction.filter(|_| !self.layout.key.is_empty()) {
+            let scanned = self.scan(database).await;
+            in_table = scanned.map_err(|fault| Fault::sink_down(fault.detail()))?;
+            let last_sequence = end.last_sequence().await.ok_or_else(|| {
+                Fault::sink_down(
+                    "jetsink cannot read the stream, so it cannot tell which rows are from it",
+                )
+            })?;
+            let (reported, _) = Epoch::without_steps(&in_table, stream.created);
+            epochs = Epochs::recover(reported, *age, last_sequence);
+        } else if connects.is_some() {
+            in_table = self.scan_if_possible(database).await?;
+            self.note_earlier_bucket(database, &in_table, &epochs);
+        }
+        let history = History::new(epochs);
+        history.note_scan(&in_table, connects);
+        Ok(history)
+    }
+
+    async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
+        let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
+        let rows = database.epochs(query).await?;
+        Ok(rows.iter().filter_map(|row| Epoch::read(row)).collect())
+    }
+
+    /// A table that is too large to scan must not stop the pipeline. Its epochs then show in the
+    /// rows that keep messages out.
+    async fn scan_if_possible(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
+        let scan = async {
+            match self.scan(database).await {
+                // An idle connection can be dead.
+                Err(fault) if fault.is_unclear() => self.scan(database).await,
+                scanned => scanned,
+            }
+        };
+        let cause = match timeout(SCAN_TIMEOUT, scan).await {
+            Ok(scanned @ (Ok(_) | Err(Fault::SinkDown { .. }))) => return scanned,
+            Ok(Err(fault)) => fault.detail().to_owned(),
+            Err(_) => format!("the query took longer than {SCAN_TIMEOUT:?}"),
+        };
+        warn!(
+            table = database.table(),
+            cause,
+            "jetsink cannot scan the versions of the rows, and goes on without; it will notice lost \
+             writes of the server only when a row keeps a message out"
+        );
+        Ok(Vec::new())
+    }
+
+    /// A bucket that is deleted sends no delete for its keys.
+    fn note_earlier_bucket(&self, database: &D, in_table: &[Epoch], epochs: &Epochs) {
+        let created = epochs.created_before_steps(0);
+        let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
+        if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
+            return;
+        }
+        let stream = &self.source.stream;
+        let table = database.table();
+        let condition = self.layout.of_earlier_streams(stream, created, D::time);
+        let sql = D::for_operator(format!("DELETE FROM {table} WHERE {condition};"));
+        let detail = format!(
+            "table {table} has rows of an earlier bucket: stream {stream} was created again, and \
+             keys that the new bucket lacks keep their rows. If no other stream writes to the \
+             table, end them with: {sql}"
+        );
+        self.notices.add(SinkNotice::NeedsAttention { detail });
+    }
+
+    /// The redriven messages of the batch whose originals the stream has lost. Their sequences may
+    /// belong to other messages now, so they would replace newer rows.
+    pub(super) async fn lost_originals(
+        &self,
+        batch: &WriteBatch,
+        histories: &[History],
+    ) -> Result<HashSet<Identity>, Fault> {
+        let mut lost = HashSet::new();
+        let Some(stream) = self.followed_stream() else {
+            return Ok(lost);
+        };
+        let redriven: Vec<_> = batch
+            .records()
+            .filter_map(|record| Some((record, original_of(record)?)))
+            .collect();
+        for (table, history) in histories.iter().enumerate() {
+            // The encoder refuses a message of an earlier stream.
+            let began = history.epochs().began;
+            let (messages, originals): (Vec<_>, Vec<_>) = redriven
+                .iter()
+                .filter(|(_, original)| original.stored_at >= began)
+                .filter(|(record, _)| self.route(record) == Ok(table))
+                .map(|(record, original)| (record.identity(), *original))
+                .unzip();
+            let are_lost = history.are_lost(originals.clone(), &*stream).await;
+            let verdicts = originals.into_iter().zip(are_lost.map_err(unavailable)?);
+            for (message, (original, is_lost)) in messages.into_iter().zip(verdicts) {
+                // In one history a copy comes after its original.
+                if is_lost || (original != message && original.sequence >= message.sequence) {
+                    lost.insert(message);
+                }
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Whether a row with the sequence of this message proves that the message is stored.
+    pub(super) async fn can_recognize(&self, message: Identity) -> Option<bool> {
+        let followed = self.followed_stream();
+        let Some(history) = followed.filter(|_| self.layout.timestamp().is_none()) else {
+            return Some(true);
+        };
+        let stream = self.stream();
+        for table in self.histories(&stream).await.ok()? {
+            if table.is_ambiguous(message, &*history).await.ok()? {
+                return Some(false);
+            }
+        }
+        Some(true)
+    }
+}
+
+/// Why a message of [`TableSink::lost_originals`] gets no row.
+pub(super) fn lost_original() -> Refusal {
+    refusal(
+        "the stream has lost the original of this message, or may have, so jetsink cannot tell \
+         whether the row of its key is newer; publish it as a new message, or write the row yourself"
+            .into(),
+    )
+}
+
+fn undecided_copy() -> Refusal {
+    refusal(
+        "the row of its key may be that of a message which the stream has lost, so jetsink cannot \
+         tell which is newer; publish it as a new message, or write the row yourself"
+            .into(),
+    )
+}
+
+/// This says nothing about the messages, so it must not count against them.
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn unavailable(error: StreamUnavailable) -> Fault {
+    Fault::throttled(format!(
+        "jetsink cannot read the stream, so it cannot tell which message of a key is newer: {error}"
+    ))
+}

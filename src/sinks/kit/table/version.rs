@@ -1,0 +1,82 @@
+//! What a row of a table with `key` says about the message that wrote it.
+
+use std::ops::Range;
+
+use super::layout::{Layout, Source};
+use super::rows::{Field, Rows};
+use super::sql::quoted;
+use crate::base::clock::Timestamp;
+
+/// Of two rows of a key, the one with the higher `created` and then `sequence` wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct Version {
+    pub(super) created: Timestamp,
+    pub(super) sequence: u64,
+    /// When the stream stored the message, or a redriven copy of it. `None` without such a column.
+    pub(super) stored_at: Option<Timestamp>,
+}
+
+impl Version {
+    /// Reads the [columns](Layout::version_in_sql) of a row. `None`: jetsink has not written it.
+    pub(in crate::sinks) fn read(row: &[Option<i64>]) -> Option<Self> {
+        let number = |column: usize| row.get(column).copied().flatten();
+        let time = |column| Some(Timestamp(number(column)?.checked_mul(1000)?));
+        Some(Self {
+            created: time(0)?,
+            sequence: number(1)?.try_into().ok()?,
+            stored_at: time(2),
+        })
+    }
+
+    pub(super) const fn rank(self) -> (Timestamp, u64) {
+        (self.created, self.sequence)
+    }
+}
+
+impl Layout {
+    /// The SQL for the integers of a [`Version`]. `microseconds` gives that for a time.
+    pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
+        let column = |source| self.column_of(&source).map(quoted);
+        let columns = [
+            column(Source::StreamCreated).map(|time| microseconds(&time)),
+            column(Source::StreamSequence),
+            column(Source::Timestamp).map(|time| microseconds(&time)),
+        ];
+        let columns: Vec<_> = columns.into_iter().flatten().collect();
+        columns.join(", ")
+    }
+
+    /// An SQL condition that holds for each row of the table that can win against one of these
+    /// rows. `time`: how the database reads a time.
+    pub(in crate::sinks) fn can_outrank(
+        &self,
+        rows: &Rows,
+        numbers: Range<usize>,
+        time: fn(&str) -> String,
+    ) -> Option<String> {
+        let created = self.column_of(&Source::StreamCreated)?;
+        let sequence = self.column_of(&Source::StreamSequence)?;
+        let values = |name: &str| {
+            let column = self.names().position(|own| own == name);
+            numbers.clone().filter_map(move |row| {
+                let Field::Text(text) = rows.row(row).nth(column?)? else {
+                    return None;
+                };
+                Some(text)
+            })
+        };
+        let earliest = time(values(created).min()?);
+        let lowest: u64 = values(sequence).flat_map(str::parse).min()?;
+        Some(format!(
+            "({} >= {lowest} OR {} > {earliest})",
+            quoted(sequence),
+            quoted(created)
+        ))
+    }
+
+    /// The position of each column of the key among all columns, and its name.
+    pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
+        let columns = self.names().enumerate();
+        columns.filter(|(_, name)| self.key.iter().any(|key| key == name))
+    }
+}
