@@ -127,6 +127,7 @@ pub(crate) async fn at_opensearch() {
         network::credentials_and_tls(api),
         network::limits_of_a_proxy(api),
         crate::encryption::sinks::elasticsearch_has_only_envelopes(api),
+        super::reused_sequences::reach_elasticsearch(server.url(), api),
     ];
     failed.extend(run(side_by_side).await);
     failed.extend(run(parts![daemon::bad_messages_throttling_and_the_audit(api)]).await);

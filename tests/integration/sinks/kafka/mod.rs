@@ -42,6 +42,8 @@ pub(crate) async fn with_a_broker() {
         let list = super::networked::kafka::run(&mut kafka, transactional);
         parts.run(name, list).await;
     }
+    let reused = super::reused_sequences::reach_kafka(client);
+    parts.run("reused sequences", reused).await;
     parts.run("kills", kills::run(&mut kafka)).await;
     let outcomes = parts.outcomes.borrow();
     let has_passed = !outcomes.is_empty() && outcomes.iter().all(|(_, passed)| *passed);
