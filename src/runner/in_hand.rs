@@ -430,13 +430,17 @@ impl InHand {
         self.room_with_reserve() > 0
     }
 
-    /// Whether more than half of the room for parked messages is free.
+    /// Whether more than half of the room that witnesses can use is free.
     pub(super) fn has_half_the_reserve(&self) -> bool {
         let contents = self.lock();
         let Contents { usage, bounds, .. } = &*contents;
         let most_messages = bounds.batches.messages + bounds.parked.messages / 2;
         let most_bytes = bounds.batches.bytes.saturating_add(bounds.parked.bytes / 2);
-        usage.batches.messages + usage.parked.messages < most_messages
+        // Where one acknowledgement settles many messages, stored witnesses stay unsettled too.
+        let at_server = bounds.parked.messages.min(WITNESSES) / 2;
+        let fits_at_server = |most: usize| contents.unsettled + at_server < most;
+        contents.most_unsettled.is_none_or(fits_at_server)
+            && usage.batches.messages + usage.parked.messages < most_messages
             && usage.batches.bytes + usage.parked.bytes < most_bytes
     }
 

@@ -228,3 +228,68 @@ async fn a_run_of_bodies_that_no_table_could_take_delays_no_good_message() {
     assert_eq!(letters, bad);
     daemon.stop().await;
 }
+
+/// Every stored message stays unsettled behind the waiting ones, so the witnesses for the verdict
+/// need room in `max_ack_pending`.
+#[tokio::test(flavor = "multi_thread")]
+async fn with_one_acknowledgement_for_many_the_limit_still_ends_a_pause() {
+    let endpoint = Endpoint::start();
+    endpoint.answer(|request| match request.target.ends_with("/gone") {
+        true => StatusCode::FORBIDDEN.into_response(),
+        false => StatusCode::OK.into_response(),
+    });
+    let rig = RigPlan::patient()
+        .durable("ack_policy", "all")
+        .durable("max_ack_pending", 500)
+        .start()
+        .await;
+    let tenant = |number: u32| {
+        if number.is_multiple_of(10) {
+            "gone"
+        } else {
+            "a"
+        }
+    };
+    publish(
+        &rig,
+        (0..1_000).map(|number| json!({ "tenant": tenant(number) })),
+    )
+    .await;
+    let mut settings = http_settings(&rig, &format!("{}/{{payload.tenant}}", endpoint.url()));
+    settings
+        .set("consumer.ack_policy", "all")
+        .set("delivery.give_up_after", "5s");
+    let _daemon = Daemon::start(&settings, &[]);
+    eventually(SOON, "the healthy tenant has its messages", async || {
+        let stored = endpoint.accepted().len();
+        (stored == 900).then_some(()).ok_or(stored.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backfill_does_not_wait_for_the_limit_of_a_convicted_message() {
+    let endpoint = Endpoint::start();
+    endpoint.answer(|request| match &*request.body == b"0" {
+        true => StatusCode::BAD_GATEWAY.into_response(),
+        false => StatusCode::OK.into_response(),
+    });
+    let rig = RigPlan::patient().start().await;
+    publish(&rig, (0..300).map(|number| json!(number))).await;
+    let mut settings = http_settings(&rig, &endpoint.url());
+    settings
+        .set("delivery.batch_size", 1)
+        .set("delivery.rate_limit", 100)
+        .set("delivery.retry.initial", "5ms");
+    let file = rig.folder().join("backfill.toml");
+    std::fs::write(&file, settings.text()).unwrap();
+    let _backfill = tokio::process::Command::new(env!("CARGO_BIN_EXE_jetsink"))
+        .args(["run", "--until-end", "-c"])
+        .arg(file)
+        .stderr(std::process::Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    rig.drained(SOON).await;
+    assert_eq!(rig.dead_letters().await, [1]);
+}
