@@ -18,6 +18,17 @@ fn numbers(endpoint: &Endpoint) -> Vec<u64> {
     numbers
 }
 
+/// Waits until the endpoint has at least so many messages. Returns their number.
+async fn stored_at_least(count: usize, endpoint: &Endpoint) -> usize {
+    eventually(SOON, "more messages are stored", async || {
+        let stored = numbers(endpoint).len();
+        (stored >= count)
+            .then_some(stored)
+            .ok_or_else(|| stored.to_string())
+    })
+    .await
+}
+
 #[tokio::test]
 async fn a_reset_with_messages_in_flight_replays_the_stream() {
     let rig = RigPlan::patient().start().await;
@@ -32,11 +43,17 @@ async fn a_reset_with_messages_in_flight_replays_the_stream() {
         .set("sink.http.url", endpoint.url())
         .set("sink.http.batch", "ndjson");
     let daemon = Daemon::start(&settings, &[]);
-    let before = eventually(SOON, "some messages are stored", async || {
-        let stored = numbers(&endpoint).len();
-        (stored >= 80)
-            .then_some(stored)
-            .ok_or_else(|| stored.to_string())
+    stored_at_least(80, &endpoint).await;
+    // With room for a pull, the durable would soon pass the messages in flight again.
+    endpoint.slow_down(Duration::from_secs(1));
+    let before = stored_at_least(numbers(&endpoint).len() + 11, &endpoint).await;
+    eventually(SOON, "the memory is full", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
+        let room_ends = (numbers(&endpoint).len() + 30) as u64;
+        (info["num_ack_pending"] == 40 && delivered > room_ends)
+            .then_some(())
+            .ok_or_else(|| info.to_string())
     })
     .await;
 
