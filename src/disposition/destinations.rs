@@ -195,6 +195,14 @@ impl Destinations {
         })
     }
 
+    /// Whether the next failure of the destination would not count, since nothing was stored since
+    /// the last one.
+    pub(crate) fn lacks_witness(&self, destination: Destination, first_tries: &Evidence) -> bool {
+        self.entries
+            .get(&destination)
+            .is_some_and(|entry| !first_tries.has_witness(&entry.case, Destination::default()))
+    }
+
     /// The messages that waited for the destination at this time get their dead letters.
     pub(crate) fn given_up_at(&self, destination: Destination) -> Option<Instant> {
         self.entries.get(&destination)?.given_up_at

@@ -311,7 +311,7 @@ impl Entry {
             return if is_trial_due && free > few {
                 Slot::Allowed
             } else {
-                Slot::Denied(Hindrance::Unresponsive(in_flight))
+                Slot::Denied(Hindrance::Unresponsive(in_flight.max(self.unanswered)))
             };
         }
         if has_share {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::queues::Queues;
 use super::round::WRITES_OF_A_ROUND;
 use super::track_record::{LimitReached, TrackRecord};
-use crate::disposition::{Cause, Rules};
+use crate::disposition::{Awaits, Cause, Rules};
 use crate::runner::delays::Delays;
 use crate::runner::work::{Tried, Work};
 
@@ -158,6 +158,22 @@ pub(super) fn first_deadline(
                 .deadline(&rules.limits, destinations.clock_start())
         });
     of_destinations.chain(of_messages).min()
+}
+
+/// Whether another stored message would let a record, or its destination, fail in a way that
+/// counts.
+pub(super) fn lacks_witness(queues: &Queues, track_record: &TrackRecord) -> bool {
+    let TrackRecord {
+        destinations,
+        availability,
+        successes,
+        ..
+    } = track_record;
+    queues.failed().any(|tried| {
+        let history = &tried.history;
+        (history.awaits == Awaits::Witness && !history.has_seen_success(*successes))
+            || destinations.lacks_witness(tried.record.destination(), availability)
+    })
 }
 
 /// Takes the record that was least recently tried alone, and of these the newest: it has the least

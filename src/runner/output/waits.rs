@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::give_up::{WaitingRoom, first_deadline};
+use super::give_up::{WaitingRoom, first_deadline, lacks_witness};
 use super::track_record::LimitReached;
 use super::verdicts::Exhaustion;
 use super::wait_report::PauseEnd;
@@ -184,10 +184,11 @@ impl Output {
         let track_record = blame.track_record.lock();
         let ends_later = track_record.limit != LimitReached::DuringPause
             && first_deadline(&self.queues, &track_record, &rules).is_some_and(|end| end > now);
-        if has_recent_witness || (ends_later && !self.has_undecided_record()) {
-            Witnesses::Useful
-        } else {
+        let is_verdict_due = !ends_later || self.has_undecided_record();
+        if is_verdict_due && !has_recent_witness && lacks_witness(&self.queues, &track_record) {
             Witnesses::Needed
+        } else {
+            Witnesses::Useful
         }
     }
 
