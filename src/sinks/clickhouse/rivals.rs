@@ -32,7 +32,7 @@ impl RivalQuery {
         }
     }
 
-    /// Appends the key of a row to a list.
+    /// Appends the key of a row to a list. All values are strings, since an array has one type.
     pub(super) fn write_key(&self, values: &[Value<'_>], out: &mut Vec<u8>) {
         let is_tuple = self.columns.len() > 1;
         let key = self.columns.iter().filter_map(|(at, _)| values.get(*at));
@@ -45,7 +45,7 @@ impl RivalQuery {
             }
             match value {
                 Value::Null => out.extend_from_slice(b"NULL"),
-                Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
+                Value::Boolean(value) => write_string(&[b'0' + u8::from(*value)], out),
                 Value::Number(text)
                 | Value::Text(text)
                 | Value::Unchecked(text)
