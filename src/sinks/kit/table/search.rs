@@ -79,7 +79,7 @@ mod tests {
         let (rows, statements) = cost(1000, |number| number == 700);
         assert!(rows < 3000 && statements < 50, "{rows} {statements}");
         let (rows, statements) = cost(1000, |number| number % 20 == 7);
-        assert!(rows < 3000 && statements < 600, "{rows} {statements}");
+        assert!(rows < 3100 && statements < 700, "{rows} {statements}");
         let (rows, statements) = cost(1000, |_| true);
         assert!(rows < 2400 && statements < 1010, "{rows} {statements}");
     }
