@@ -15,6 +15,8 @@ use super::next_step::{EVIDENCE_STEP, Rules};
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
+/// The failures of a destination are remembered for this time, or for the limit if that is longer.
+const SHORTEST_MEMORY: Duration = Duration::from_secs(300);
 /// The most destinations in the table. Forgetting a destination only delays its verdict.
 const MOST_DESTINATIONS: usize = 10_000;
 
@@ -162,7 +164,9 @@ impl Destinations {
     fn make_room(&mut self, destination: Destination, rules: &Rules, now: Instant) {
         // While a message waits, trials keep the entry current.
         let memory = rules.limits.unclear.unwrap_or_default();
-        let memory = memory.max(rules.longest_delay.saturating_mul(2));
+        let memory = memory
+            .max(SHORTEST_MEMORY)
+            .max(rules.longest_delay.saturating_mul(2));
         let is_stale = |entry: &Entry| now.duration_since(entry.last_failure) > memory;
         if self.entries.get(&destination).is_some_and(is_stale) {
             self.forget(destination);

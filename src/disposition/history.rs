@@ -168,11 +168,16 @@ impl History {
         });
     }
 
+    /// Whether the record has failed while its destination stored others.
+    pub(crate) const fn has_own_evidence(&self) -> bool {
+        self.case.counted() > 0 || self.busy_case.counted() > 0
+    }
+
     /// The destination stores messages again. Unless there is evidence against the record itself,
     /// the destination explains its failures, and it can join ordinary batches.
     pub(crate) fn note_recovery(&mut self) {
         self.awaits = Awaits::Delay;
-        if self.case.counted() == 0 && self.busy_case.counted() == 0 {
+        if !self.has_own_evidence() {
             self.failures_among_successes = 0;
             self.has_failed_alone = false;
             self.largest_batch = usize::MAX;

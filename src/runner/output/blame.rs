@@ -361,7 +361,8 @@ impl Blame {
         if let Fault::PlaceDown { place, detail } = fault {
             self.in_hand.wait_for_place(&identity, place, detail);
         }
-        let is_destination_down = seen.destination != DestinationState::Unsuspected;
+        let is_destination_down =
+            seen.destination != DestinationState::Unsuspected || fault.retry_after().is_some();
         let wait = Wait::new(&history, shared.share(fault.detail()), shared.now);
         self.in_hand
             .note_waiting(identity, wait.for_destination(is_destination_down));

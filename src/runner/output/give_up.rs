@@ -43,6 +43,23 @@ impl WaitingRoom<'_> {
         });
     }
 
+    /// Moves records to the backlog of their destination if that has turned out to fail since their
+    /// last try, which can be long ago after a `Retry-After`.
+    pub(super) fn join_backlogs(&mut self) {
+        let destinations = &self.track_record.destinations;
+        if destinations.failing().is_empty() {
+            return;
+        }
+        let joining = self.queues.retries.extract_if(.., |tried| {
+            !tried.history.has_own_evidence() && destinations.is_failing(tried.record.destination())
+        });
+        for mut tried in joining {
+            tried.history.awaits = Awaits::Destination;
+            let backlog = self.queues.backlogs.entry(tried.record.destination());
+            backlog.or_default().push(tried);
+        }
+    }
+
     /// Takes the records of the destinations that jetsink has given up.
     pub(super) fn take_given_up(&mut self) -> Vec<Tried> {
         let mut taken = Vec::new();

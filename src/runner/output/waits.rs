@@ -39,6 +39,7 @@ impl Output {
             && self.late_requests == 0;
         let (given_up, convicted) = self.with_waiting_room(now, |room| {
             room.release_recovered();
+            room.join_backlogs();
             let given_up = room.take_given_up();
             let mut convicted = room.make_room(is_room_needed);
             if is_rest_of_backfill {

@@ -145,9 +145,9 @@ async fn a_multi_status_response_can_be_configured_as_stored() {
     endpoint.answer(|_| (StatusCode::MULTI_STATUS, r#"{"results":[]}"#).into_response());
     let rig = RigPlan::patient().start().await;
     let mut settings = http_settings(&rig, &endpoint.url());
-    settings.merge(&Settings::parse("sink.http.statuses = { 207 = 'stored' }"));
+    settings.set("sink.http.statuses.207", "stored");
     rig.client.publish("src.a", "{}").await;
-    let mut daemon = Daemon::start(&settings, &[]);
+    let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     assert_eq!(rig.dead_letters().await, [0; 0]);
     daemon.stop().await;
@@ -220,7 +220,7 @@ async fn a_run_of_bodies_that_no_table_could_take_delays_no_good_message() {
     // Nothing has been stored yet, so the breaker holds these messages, and reads ahead.
     let bad = publish(&rig, (0..300).map(|_| json!({ "k": "no number" }))).await;
     publish(&rig, [json!({ "k": 1 })].into_iter()).await;
-    let mut daemon = Daemon::start(&settings, &[]);
+    let daemon = Daemon::start(&settings, &[]);
     rig.drained(SOON).await;
     assert_eq!(server.sql("SELECT k FROM t").await, ["1"]);
     let mut letters = rig.dead_letters().await;

@@ -124,8 +124,8 @@ impl<D: Database> TableSink<D> {
                 history,
                 stream: &*stream,
             };
-            if table.scan_if_needed().await.is_err()
-                || history.verify_newest_row(&*stream).await.is_err()
+            if table.scan_if_needed().await.is_ok()
+                && history.verify_newest_row(&*stream).await.is_err()
             {
                 return;
             }
@@ -133,7 +133,7 @@ impl<D: Database> TableSink<D> {
     }
 
     async fn read_history(&self, database: &D, stream: &Stream) -> Result<History, Fault> {
-        let connects = self.followed_stream().map(|stream| stream.connects());
+        let mut connects = self.followed_stream().map(|stream| stream.connects());
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
         let mut in_table = Vec::new();
@@ -148,7 +148,12 @@ impl<D: Database> TableSink<D> {
             let (reported, _) = Epoch::without_steps(&in_table, stream.created);
             epochs = Epochs::recover(reported, *age, last_sequence);
         } else if connects.is_some() {
-            in_table = self.scan_if_possible(database).await?;
+            match self.scan_if_possible(database).await {
+                Ok(scanned) => in_table = scanned,
+                // A missing table must not stop the others. Its own writes repeat the scan.
+                Err(_) if self.tables.len() > 1 => connects = None,
+                Err(fault) => return Err(fault),
+            }
             self.note_earlier_bucket(database, &in_table, &epochs);
         }
         let history = History::new(epochs);
