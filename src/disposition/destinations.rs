@@ -59,6 +59,8 @@ struct Entry {
     /// The first of the unclear failures since the last "down" or "slow down".
     unclear_since: Option<Instant>,
     last_failure: Instant,
+    /// The last error of a request, for the messages that are not sent at all.
+    last_error: Option<Arc<str>>,
     case: Case,
     /// How many requests without a response have been counted.
     unanswered: usize,
@@ -160,6 +162,17 @@ impl Destinations {
         DestinationState::Failing
     }
 
+    /// Keeps the error of a failure that [`note_failure`](Self::note_failure) has noted.
+    pub(crate) fn note_error(&mut self, destination: Destination, error: &Arc<str>) {
+        if let Some(entry) = self.entries.get_mut(&destination) {
+            entry.last_error = Some(Arc::clone(error));
+        }
+    }
+
+    pub(crate) fn last_error(&self, destination: Destination) -> Option<&str> {
+        self.entries.get(&destination)?.last_error.as_deref()
+    }
+
     /// Forgets the destination if its failures are long past, and others if the table is full.
     fn make_room(&mut self, destination: Destination, rules: &Rules, now: Instant) {
         // While a message waits, trials keep the entry current.
@@ -249,6 +262,7 @@ impl Entry {
             since: now,
             unclear_since: None,
             last_failure: now,
+            last_error: None,
             case: Case::default(),
             unanswered: 0,
             given_up_at: None,

@@ -348,10 +348,15 @@ impl Blame {
             all_throttle: shared.all_throttle,
         };
         let mut history = write.history(identity);
-        let seen =
-            self.track_record
-                .lock()
-                .note_failure(&mut history, failure, &shared.rules, shared.now);
+        let error = shared.share(fault.detail());
+        let seen = {
+            let mut track_record = self.track_record.lock();
+            let seen = track_record.note_failure(&mut history, failure, &shared.rules, shared.now);
+            track_record
+                .destinations
+                .note_error(failure.destination, &error);
+            seen
+        };
         let is_attempt = seen.is_counted && cause == Cause::Unclear;
         self.metrics.attempts_counted.add(usize::from(is_attempt));
         self.metrics
@@ -363,7 +368,7 @@ impl Blame {
         }
         let is_destination_down =
             seen.destination != DestinationState::Unsuspected || fault.retry_after().is_some();
-        let wait = Wait::new(&history, shared.share(fault.detail()), shared.now);
+        let wait = Wait::new(&history, error, shared.now);
         self.in_hand
             .note_waiting(identity, wait.for_destination(is_destination_down));
 
@@ -457,8 +462,12 @@ impl Blame {
                 "its destination does not respond to the requests that are in flight",
             ),
         };
+        let mut detail = detail.to_owned();
         let state = {
             let mut track_record = self.track_record.lock();
+            if let Some(error) = track_record.destinations.last_error(destination) {
+                detail = format!("{detail}; for an earlier message, {error}");
+            }
             history.note_held_back(track_record.successes, shared.now);
             let is_excused = shared.all_throttle && symptom == Some(Symptom::Busy);
             match symptom {
@@ -473,7 +482,7 @@ impl Blame {
             }
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
-        let wait = Wait::new(&history, shared.share(detail), shared.now);
+        let wait = Wait::new(&history, shared.share(&detail), shared.now);
         self.in_hand.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });

@@ -121,7 +121,8 @@ async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_
     let letters = rig.client.messages("DLQ").await;
     for letter in letters.iter().map(|letter| letter.json()) {
         assert_eq!(letter["reason"], "destination_failed", "{letter}");
-        assert!(letter["error"].as_str().unwrap().contains("status 404"));
+        let error = letter["error"].as_str().unwrap();
+        assert!(error.contains("status 404"), "{error}");
     }
 
     fail(&["/gone"]);
@@ -162,21 +163,23 @@ fn keyed_table(rig: &Rig, sink: &str, url: &str) -> Settings {
     settings
 }
 
-/// Thirty batches each meet the locked row with the key 0. With the full timeout for each of them,
-/// they would take a minute.
+/// Thirty batches each meet the locked row with the key 0. A busy machine can make some of
+/// them as slow as the lock timeout, but not most of them.
 async fn other_rows_pass(rig: &Rig, settings: &Settings, lock: impl AsyncFnOnce()) {
     let mut daemon = Daemon::start(settings, &[]);
     publish(rig, [json!({ "k": 0 })].into_iter()).await;
     rig.drained(SOON).await;
     daemon.ready().await;
     lock().await;
-    let began = Instant::now();
+    let mut slow_batches = 0;
     for batch in 1..=30 {
+        let began = Instant::now();
         let keys = [batch, 0, 100 + batch, 200 + batch];
         publish(rig, keys.into_iter().map(|key| json!({ "k": key }))).await;
         committed(&daemon, 1 + 3 * batch).await;
+        slow_batches += usize::from(began.elapsed() >= Duration::from_secs(2));
     }
-    assert!(began.elapsed() < Duration::from_secs(45));
+    assert!(slow_batches < 20, "{slow_batches}");
     assert_eq!(rig.dead_letters().await, [0; 0]);
 }
 

@@ -68,7 +68,9 @@ async fn a_message_that_crashes_the_plug_in_becomes_a_dead_letter() {
     let (rig, plugin) = (RigPlan::patient().start().await, Plugin::new());
     let bodies = [BODY, BODY, r#"{"crash":1}"#, BODY].map(Vec::from);
     rig.client.publish_many("src.a", bodies.into()).await;
-    let daemon = Daemon::start(&settings(&rig, plugin.unreliable(None)), &[]);
+    let mut settings = settings(&rig, plugin.unreliable(None));
+    settings.set("delivery.give_up_after", "2s");
+    let daemon = Daemon::start(&settings, &[]);
     let good = rig.publish_until_dead_letters("src.a", &[3]).await;
     rig.drained(SOON).await;
     daemon.logs("the plug-in ended (signal: 9").await;
