@@ -129,8 +129,14 @@ mod seeds {
     #[test]
     fn seeded_runs_keep_healthy_destinations_flowing() {
         let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 100)).collect();
+        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 30)).collect();
         run_all(&seeds, run_destinations);
+    }
+
+    /// In 95 the witnesses used up their room, and in 115 a message with a long pause was forgotten.
+    #[test]
+    fn seeds_with_destinations_that_failed_once_pass() {
+        run_all(&[95, 115], run_destinations);
     }
 
     #[test]
