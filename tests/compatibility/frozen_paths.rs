@@ -8,3 +8,6 @@ mod of_7055e53;
 #[rustfmt::skip]
 #[path = "releases/e3bc5cb/library/paths.rs"]
 mod of_e3bc5cb;
+#[rustfmt::skip]
+#[path = "releases/d1fd5cf/library/paths.rs"]
+mod of_d1fd5cf;

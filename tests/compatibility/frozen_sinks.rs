@@ -6,3 +6,6 @@
 #[rustfmt::skip]
 #[path = "releases/e3bc5cb/library/example_sink.rs"]
 mod of_e3bc5cb;
+#[rustfmt::skip]
+#[path = "releases/d1fd5cf/library/example_sink.rs"]
+mod of_d1fd5cf;
