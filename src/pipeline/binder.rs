@@ -219,14 +219,14 @@ impl<'a> Binder<'a> {
         for warning in &bound.warnings {
             warn!("{warning}");
         }
-        preflight::check_bound(
+        Box::pin(preflight::check_bound(
             connection,
             self.settings,
             self.gate,
             &bound,
             is_start.then_some(destination),
             &self.comparison,
-        )
+        ))
         .await?;
         Ok(bound)
     }

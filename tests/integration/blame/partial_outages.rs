@@ -113,7 +113,9 @@ async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_
     eventually(SOON, "both tenants have dead letters", async || {
         publish(&rig, tenants().into_iter()).await;
         let found = tenants_with_letters().await;
-        (found.len() == 2).then_some(()).ok_or(format!("{found:?}"))
+        (found.len() == 2)
+            .then_some(())
+            .ok_or_else(|| format!("{found:?}"))
     })
     .await;
     daemon.stop().await;
@@ -265,7 +267,9 @@ async fn with_one_acknowledgement_for_many_the_limit_still_ends_a_pause() {
     let _daemon = Daemon::start(&settings, &[]);
     eventually(SOON, "the healthy tenant has its messages", async || {
         let stored = endpoint.accepted().len();
-        (stored == 900).then_some(()).ok_or(stored.to_string())
+        (stored == 900)
+            .then_some(())
+            .ok_or_else(|| stored.to_string())
     })
     .await;
 }
