@@ -66,7 +66,8 @@ fn entries(help: &str, heading: &str) -> Vec<String> {
     let mut is_wanted = false;
     for line in help.lines().filter(|line| !line.is_empty()) {
         match line.len() - line.trim_start().len() {
-            0 => is_wanted = line.starts_with(heading),
+            // An example shows an option without saying whether it takes a value.
+            0 => is_wanted = line.starts_with(heading) && !line.starts_with("Examples"),
             _ if !is_wanted => {}
             1..=6 => entries.push(line.trim().to_owned()),
             _ => entries

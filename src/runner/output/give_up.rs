@@ -16,6 +16,15 @@ use crate::runner::work::{Tried, Work};
 /// When room is needed, at most one in this many waiting records gives way at once.
 const GIVING_WAY: usize = 8;
 
+/// Whether the waiting records, which have used up the memory, want another message pulled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::runner) enum Witnesses {
+    None,
+    /// A later witness will be worth more, so room must be left for it.
+    Useful,
+    Needed,
+}
+
 /// The waiting records, with what decides about them.
 pub(super) struct WaitingRoom<'a> {
     pub(super) queues: &'a mut Queues,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::give_up::{WaitingRoom, first_deadline, lacks_witness};
+use super::give_up::{WaitingRoom, Witnesses, first_deadline, lacks_witness};
 use super::track_record::LimitReached;
 use super::verdicts::Exhaustion;
 use super::wait_report::PauseEnd;
@@ -15,15 +15,6 @@ use crate::runner::work::{Tried, Work};
 
 /// Waiting records fill the memory when at most one in this many messages there is another one.
 const FULL_UP_TO: usize = 16;
-
-/// Whether the waiting records, which have used up the memory, want another message pulled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum Witnesses {
-    None,
-    /// A later witness will be worth more, so room must be left for it.
-    Useful,
-    Needed,
-}
 
 impl Output {
     /// Gives up on the records whose wait has ended, and releases those whose destination works.

@@ -579,17 +579,25 @@ async fn a_short_write_is_cut_back_and_its_batch_goes_to_a_new_segment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_that_cannot_be_made_stops_no_other() {
+async fn a_read_only_folder_stops_no_other() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
+        let Some(disk) = SmallDisk::new("8m") else {
+            return;
+        };
+        let partition = outer.path().join("orders.0");
+        fs::create_dir(&partition).unwrap();
+        let mut mount = Command::new("mount");
+        mount.arg("--bind").arg(disk.0.path()).arg(&partition);
+        assert!(mount.status().unwrap().success());
+        let _bound = Bound(partition);
+        disk.remount("ro");
         let sink = open_any(&FileSettings {
             layout: Some(layout),
             partition: Partition::parse("subject").unwrap(),
             ..settings(outer.path())
         });
-        let obstacle = outer.path().join("orders.0");
-        fs::write(&obstacle, "").unwrap();
-        let repair = async || fs::remove_file(&obstacle).unwrap();
+        let repair = async || disk.remount("rw");
         let expected = conformance::destinations::run(sink.into(), repair).await;
         let mut stored = sequences(outer.path());
         stored.sort_unstable();
