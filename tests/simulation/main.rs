@@ -133,10 +133,10 @@ mod seeds {
         run_all(&seeds, run_destinations);
     }
 
-    /// In 95 the witnesses used up their room, and in 115 a message with a long pause was forgotten.
+    /// In 95 the witnesses used up their room. The others have long pauses, and restarts.
     #[test]
     fn seeds_with_destinations_that_failed_once_pass() {
-        run_all(&[95, 115], run_destinations);
+        run_all(&[95, 115, 445, 514], run_destinations);
     }
 
     #[test]

@@ -25,6 +25,9 @@ const LATENCIES_TO_STALL: u32 = 4;
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which a request is held back because of a rate, which can rise meanwhile.
 const LONGEST_HOLD: Duration = Duration::from_secs(5);
+/// How often messages ask for a destination that has a pause. Nothing is sent then, but each time
+/// can add evidence that the destination stores nothing while others do.
+const PAUSE_CHECK: Duration = Duration::from_secs(2);
 /// Throttling is widespread if this many destinations have begun it within [`SPREAD_TIME`].
 const SPREAD_DESTINATIONS: usize = 3;
 const SPREAD_TIME: Duration = Duration::from_secs(5);
@@ -109,10 +112,11 @@ struct Schedule {
 }
 
 impl Hindrance {
-    /// When to send the call's messages again.
-    pub(crate) const fn delay(self) -> Duration {
+    /// When to try the call's messages again.
+    pub(crate) fn delay(self) -> Duration {
         match self {
-            Self::Share(delay) | Self::Paused(delay) => delay,
+            Self::Share(delay) => delay,
+            Self::Paused(rest) => rest.min(PAUSE_CHECK),
             Self::Unresponsive(_) => STALL,
         }
     }
