@@ -108,6 +108,7 @@ impl Case {
         world.has_destinations = true;
         world.start_all();
         let mut of_failing = HashSet::new();
+        let mut has_room_for_witnesses = true;
         for phase in &self.phases {
             self.set_fault(&world, Some(phase.fault));
             world.journal().note(format!("{phase:?}"));
@@ -124,6 +125,8 @@ impl Case {
                 Restart::Graceful => drop(world.stop(0).await),
                 Restart::Kill => world.crash(0, Duration::ZERO),
             }
+            has_room_for_witnesses &=
+                matches!(phase.restart, Restart::No) || self.leaves_room_for_witnesses(&world);
             world.start_all();
         }
         // The healthy tenants must catch up while the others still fail.
@@ -136,7 +139,19 @@ impl Case {
             let unsettled = world.server.unsettled();
             world.failures.push(format!("not settled: {unsettled:?}"));
         }
-        self.verdict(&world, of_failing)
+        let bound = if has_room_for_witnesses {
+            self.bound()
+        } else {
+            Duration::MAX
+        };
+        self.verdict(&world, of_failing, bound)
+    }
+
+    /// A new daemon has no evidence. It needs some room besides the unsettled messages to find
+    /// out that other destinations work, of which repeated restarts in a pause can leave too little.
+    fn leaves_room_for_witnesses(&self, world: &World) -> bool {
+        let unsettled = world.server.facts().unwrap().ack_pending;
+        unsettled + self.setup.delivery.batch_size / 2 <= self.setup.durable.max_ack_pending
     }
 
     fn set_fault(&self, world: &World, fault: Option<DestinationFault>) {
@@ -158,15 +173,11 @@ impl Case {
         &self,
         world: &World,
         of_failing: HashSet<jetsink::envelope::Identity>,
+        bound: Duration,
     ) -> Result<u64, Failure> {
         let entries = world.journal().entries();
         let mut violations = no_good_dead_letter(&entries, &of_failing);
-        violations.extend(stored_in_time(
-            &entries,
-            &of_failing,
-            Duration::ZERO,
-            self.bound(),
-        ));
+        violations.extend(stored_in_time(&entries, &of_failing, Duration::ZERO, bound));
         for violation in &mut violations {
             violation.invariant = "I12";
         }

@@ -123,11 +123,9 @@ impl Pacer {
         self.rate().map_or(0, |rate| to_count(rate.ceil()))
     }
 
-    /// Whether most destinations throttle, so that none of them is at fault.
-    pub(crate) fn most_destinations_throttle(&self) -> bool {
-        self.shares
-            .lock()
-            .most_destinations_throttle(Instant::now())
+    /// Whether all destinations throttle, so that none of them is at fault.
+    pub(crate) fn all_destinations_throttle(&self) -> bool {
+        self.shares.lock().all_destinations_throttle(Instant::now())
     }
 
     /// Notes that the destination has accepted a request.

@@ -239,11 +239,10 @@ impl Shares {
         }
     }
 
-    /// Whether most destinations throttle, so that none of them is at fault.
-    pub(super) fn most_destinations_throttle(&self, now: Instant) -> bool {
-        let entries = self.destinations.values();
-        let throttling = entries.filter(|entry| entry.is_throttling(now)).count();
-        throttling >= 2 && 2 * throttling > self.destinations.len()
+    /// Whether there are several destinations and all of them throttle, so that none is at fault.
+    pub(super) fn all_destinations_throttle(&self, now: Instant) -> bool {
+        let mut entries = self.destinations.values();
+        entries.len() >= 2 && entries.all(|entry| entry.is_throttling(now))
     }
 
     /// Notes a destination that has begun to throttle. Returns whether throttling is widespread.

@@ -183,7 +183,7 @@ impl Blame {
             now: Instant::now(),
             rules: self.rules(),
             is_reachable,
-            all_throttle: self.writer.pacer().most_destinations_throttle(),
+            all_throttle: self.writer.pacer().all_destinations_throttle(),
             together: failed
                 .iter()
                 .filter(|(record, _)| !write.is_individual(record))

@@ -3,6 +3,7 @@
 //! (docs/internals/guarantees.md#giving-up).
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -15,6 +16,9 @@ use crate::runner::work::{Tried, Work};
 
 /// When room is needed, at most one in this many waiting records gives way at once.
 const GIVING_WAY: usize = 8;
+/// How long a pause continues after its limit if no further witness comes. After a crash the
+/// redelivered messages can take the room of the witnesses.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the waiting records, which have used up the memory, want another message pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,11 +127,15 @@ impl WaitingRoom<'_> {
                 LimitReached::No
             };
         }
-        if !is_needed {
+        if !is_needed || self.track_record.has_outage() {
             return Vec::new();
         }
-        let track_record = &*self.track_record;
         let rules = &self.rules;
+        let deadline = first_deadline(self.queues, self.track_record, rules);
+        if deadline.is_some_and(|deadline| deadline + WITNESS_TIMEOUT <= self.now) {
+            self.track_record.limit = LimitReached::DuringPause;
+        }
+        let track_record = &*self.track_record;
         let gives_way = |tried: &Tried| {
             let history = &tried.history;
             if history.is_convicted && history.cause() == Some(Cause::Unclear) {

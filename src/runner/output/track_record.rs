@@ -59,7 +59,7 @@ pub(super) struct Failure {
     pub(super) company: Company,
     /// False if the record got "down", and the probe has failed too.
     pub(super) is_reachable: bool,
-    /// Most destinations throttle, so throttling says nothing against this one.
+    /// All destinations throttle, so throttling says nothing against this one.
     pub(super) all_throttle: bool,
 }
 
@@ -121,6 +121,11 @@ impl TrackRecord {
         self.outage_began.get_or_insert(now);
     }
 
+    /// Whether the whole sink has seemed down since it last stored a message.
+    pub(super) const fn has_outage(&self) -> bool {
+        self.outage_began.is_some()
+    }
+
     /// Adds a failure to the record's history and to that of its destination.
     pub(super) fn note_failure(
         &mut self,
@@ -176,8 +181,8 @@ impl TrackRecord {
         now: Instant,
     ) -> DestinationState {
         if is_excused {
+            // Its wait and its evidence begin anew with this failure.
             self.destinations.forget(destination);
-            return DestinationState::Unsuspected;
         }
         self.destinations
             .note_failure(destination, symptom, &mut self.availability, rules, now)
