@@ -1,0 +1,156 @@
+//! Opens the sink of a pipeline for messages that belong to no durable: the originals of dead
+//! letters, and the messages that a repair writes.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::base::clock::SystemClock;
+use crate::base::error::chain;
+use crate::config::Settings;
+use crate::delivery::Sink;
+use crate::message::envelope::SourceNames;
+use crate::nats::Connection;
+use crate::pipeline::{OpenSinkError, open_sink};
+use crate::runner::{Ports, Replay};
+use crate::sinks::OpenError;
+use crate::stages::Gate;
+use crate::telemetry::{Health, Metrics, NotReady};
+
+/// How long a redrive retries a sink that is down, or that a daemon has locked.
+const REDRIVE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The file sink reads all its indexes when it opens for a repair.
+const REPAIR_OPEN_TIMEOUT: Duration = Duration::from_secs(300);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the sink is opened for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The sink opens as it does for a daemon. A failing destination does not stop the others.
+    Redrive,
+    /// The sink writes messages that it believes it has stored. The first failure ends the replay.
+    Repair,
+}
+
+/// Why no replay can begin.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    /// A daemon writes to the destination.
+    #[error("{0}")]
+    Locked(String),
+    /// The destination is down.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Only a person can remove the cause.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl ReplayError {
+    fn refused(error: &dyn Error) -> Self {
+        Self::Refused(chain(error))
+    }
+}
+
+/// The sink did not finish its work when it was closed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct CloseError(String);
+
+/// An open sink, and the replay that writes into it. Call [`close`](Self::close) at the end.
+pub(crate) struct OpenReplay {
+    pub(crate) replay: Replay,
+    sink: Arc<dyn Sink>,
+}
+
+impl OpenReplay {
+    /// Opens the sink of `settings`, and tells it about the stream as a daemon would.
+    pub(crate) async fn open(
+        connection: &Connection,
+        settings: &Settings,
+        gate: Arc<Gate>,
+        purpose: Purpose,
+    ) -> Result<Self, ReplayError> {
+        // The parts of the runner count what they do, although an operation serves no metrics.
+        let metrics = Metrics::new().map_err(|error| ReplayError::refused(&error))?;
+        let sink = match purpose {
+            Purpose::Redrive => open_for_redrive(settings).await?,
+            Purpose::Repair => open_for_repair(settings).await?,
+        };
+        let consumer = &settings.consumer;
+        connection
+            .read_and_describe_stream(&*sink, &consumer.stream, &consumer.durable)
+            .await;
+        let ports = Ports {
+            gate,
+            sink: Arc::clone(&sink),
+            clock: Arc::new(SystemClock),
+            spans: None,
+        };
+        let replay = Replay::new(ports, settings.delivery.rate_limit, &Arc::new(metrics));
+        let replay = match purpose {
+            Purpose::Redrive => replay.passing_over_failing_destinations(),
+            Purpose::Repair => replay,
+        };
+        Ok(Self { replay, sink })
+    }
+
+    /// Closes the sink. A lock on the destination is released when this value is dropped.
+    pub(crate) async fn close(&self) -> Result<(), CloseError> {
+        let closed = self.sink.close(CLOSE_TIMEOUT).await;
+        closed.map_err(|fault| CloseError(fault.detail().to_owned()))
+    }
+}
+
+async fn open_for_redrive(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
+    let health = Health::new();
+    let stop = CancellationToken::new();
+    let mut opening = std::pin::pin!(open_sink(settings, &health, &stop));
+    // The attempt that is under way may finish: a sink can need long to read its indexes.
+    let opened = match timeout(REDRIVE_OPEN_TIMEOUT, &mut opening).await {
+        Ok(opened) => opened,
+        Err(_elapsed) => {
+            stop.cancel();
+            opening.await
+        }
+    };
+    opened.map_err(|error| match error {
+        OpenSinkError::Refused(error) => ReplayError::refused(&*error),
+        OpenSinkError::Stopped => last_failure(&health),
+    })
+}
+
+/// Why the sink did not open, from what the attempts have reported.
+fn last_failure(health: &Health) -> ReplayError {
+    let mut reasons = health.reasons();
+    reasons.retain(|(_, detail)| !detail.is_empty());
+    let causes: Vec<_> = reasons
+        .iter()
+        .map(|(reason, detail)| format!("{}: {detail}", reason.as_str()))
+        .collect();
+    let is_locked = reasons
+        .iter()
+        .any(|(reason, _)| *reason == NotReady::SinkLocked);
+    if is_locked {
+        ReplayError::Locked(causes.join("; "))
+    } else {
+        ReplayError::Unavailable(causes.join("; "))
+    }
+}
+
+async fn open_for_repair(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
+    let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
+    let opening = settings.sink.chosen().open_for_repair(&source);
+    match timeout(REPAIR_OPEN_TIMEOUT, opening).await {
+        Ok(Ok(sink)) => Ok(sink),
+        Ok(Err(OpenError::Locked(cause))) => Err(ReplayError::Locked(cause)),
+        Ok(Err(OpenError::Down(cause))) => Err(ReplayError::Unavailable(cause)),
+        Ok(Err(OpenError::Refused(error))) => Err(ReplayError::refused(&*error)),
+        Err(_elapsed) => Err(ReplayError::Unavailable(format!(
+            "the sink did not open within {REPAIR_OPEN_TIMEOUT:?}"
+        ))),
+    }
+}
