@@ -30,6 +30,7 @@
 //! | around it | |
 //! |---|---|
 //! | [`cli`] | The commands. |
+//! | `operations` | What an operator can do, without a terminal: preview, audit, redrive. |
 //! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
 //! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |
 //! | [`config`] | Loads and validates the settings, which each module declares for itself. |
@@ -93,6 +94,7 @@ pub mod jetstream;
 pub mod message;
 pub mod nats;
 mod old_paths;
+mod operations;
 // Public only for the integration tests: no promise of compatibility covers it yet.
 #[doc(hidden)]
 pub mod pipeline;

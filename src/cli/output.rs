@@ -6,6 +6,9 @@ use std::process::ExitCode;
 use clap::ValueEnum;
 use serde::Serialize;
 
+use crate::base::text::is_unseen;
+pub(super) use crate::base::text::on_one_line;
+
 /// How an answer is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
@@ -72,19 +75,6 @@ pub(super) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Puts a text on one line of a terminal. Control characters and invisible ones are shown as escapes.
-pub(super) fn on_one_line(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() || is_unseen(character) {
-            line.extend(character.escape_default());
-        } else {
-            line.push(character);
-        }
-    }
-    line
-}
-
 /// Escapes the characters in JSON that control a terminal. Serializers escape only those below U+0020.
 pub(super) fn json_for_terminal(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
@@ -100,15 +90,6 @@ pub(super) fn json_for_terminal(text: &str) -> String {
         }
     }
     line
-}
-
-/// Line breaks, characters that change the direction of the text, and those without width.
-const fn is_unseen(character: char) -> bool {
-    matches!(
-        character,
-        '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
-            | '\u{feff}' | '\u{e0000}'..='\u{e007f}'
-    )
 }
 
 #[cfg(test)]

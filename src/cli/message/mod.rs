@@ -3,9 +3,7 @@
 mod arguments;
 mod header_lines;
 
-use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,29 +13,15 @@ use serde::Deserialize;
 pub(super) use arguments::{MessageArguments, WithoutPayload};
 pub(super) use header_lines::HeaderLines;
 
+pub(super) use crate::operations::message::Message;
+
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::input::{Input, InputError};
 use crate::base::json;
 use crate::base::subject::{SubjectError, SubjectPattern};
-use crate::message::envelope::{
-    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
-};
-use crate::nats::StreamMessage;
 
 /// The largest file that is read. No server accepts a larger message.
 const LARGEST: u64 = 64 << 20;
-
-/// A message before the checks, or before it is published.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Message {
-    pub(super) subject: String,
-    pub(super) headers: Headers,
-    pub(super) payload: Bytes,
-    /// When the stream stored it. Some keys are valid for some time only.
-    pub(super) stored_at: Timestamp,
-    /// Its sequence, if it comes from a stream.
-    pub(super) stream_sequence: u64,
-}
 
 /// A message in a document.
 #[derive(Deserialize)]
@@ -64,36 +48,6 @@ pub(super) enum MessageError {
     Wildcard,
     #[error("the header line {0}")]
     Header(&'static str),
-}
-
-impl Message {
-    /// A stored message.
-    pub(super) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
-        Ok(Self {
-            headers: stored.readable_headers()?,
-            subject: stored.subject,
-            payload: stored.body,
-            stored_at: stored.stored_at,
-            stream_sequence: stored.sequence,
-        })
-    }
-
-    /// The message as if it had been delivered for the first time.
-    pub(super) fn envelope(&self, source: Arc<SourceNames>) -> Envelope {
-        Envelope {
-            subject: self.subject.clone(),
-            headers: self.headers.clone(),
-            payload: self.payload.clone(),
-            body: Body::Present,
-            source,
-            stream_sequence: self.stream_sequence,
-            consumer_sequence: self.stream_sequence,
-            delivery_count: 1,
-            stored_at: self.stored_at,
-            pending: 0,
-            metadata: SharedMetadata::NONE,
-        }
-    }
 }
 
 impl Document {
@@ -145,17 +99,6 @@ impl Document {
             stored_at,
             stream_sequence: 0,
         })
-    }
-}
-
-/// Shows sizes only.
-impl fmt::Debug for Message {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("Message")
-            .field("headers", &self.headers)
-            .field("payload_bytes", &self.payload.len())
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,0 +1,65 @@
+//! A message that an operation works on: one that a stream has stored, or one that a person wrote.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::base::clock::Timestamp;
+use crate::message::envelope::{
+    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
+};
+use crate::nats::StreamMessage;
+
+/// A message before the checks, or before it is published.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Message {
+    pub(crate) subject: String,
+    pub(crate) headers: Headers,
+    pub(crate) payload: Bytes,
+    /// When the stream stored it. Some keys are valid for some time only.
+    pub(crate) stored_at: Timestamp,
+    /// Its sequence, if it comes from a stream.
+    pub(crate) stream_sequence: u64,
+}
+
+impl Message {
+    /// A stored message.
+    pub(crate) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
+        Ok(Self {
+            headers: stored.readable_headers()?,
+            subject: stored.subject,
+            payload: stored.body,
+            stored_at: stored.stored_at,
+            stream_sequence: stored.sequence,
+        })
+    }
+
+    /// The message as if it had been delivered for the first time.
+    pub(crate) fn envelope(&self, source: Arc<SourceNames>) -> Envelope {
+        Envelope {
+            subject: self.subject.clone(),
+            headers: self.headers.clone(),
+            payload: self.payload.clone(),
+            body: Body::Present,
+            source,
+            stream_sequence: self.stream_sequence,
+            consumer_sequence: self.stream_sequence,
+            delivery_count: 1,
+            stored_at: self.stored_at,
+            pending: 0,
+            metadata: SharedMetadata::NONE,
+        }
+    }
+}
+
+/// Shows sizes only.
+impl fmt::Debug for Message {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Message")
+            .field("headers", &self.headers)
+            .field("payload_bytes", &self.payload.len())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,7 @@
+//! What an operator can do, without a terminal.
+//!
+//! An operation takes a plain request, and returns a report or an error enum. It knows no flag,
+//! exit code or standard stream: those belong to its callers.
+
+pub(crate) mod message;
+pub(crate) mod preview;
