@@ -22,6 +22,7 @@ pub mod failpoint;
 pub(crate) mod input;
 pub mod json;
 pub(crate) mod pipeline_name;
+pub mod position;
 pub mod reason;
 pub mod secret;
 pub mod subject;

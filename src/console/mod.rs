@@ -9,13 +9,13 @@
 //! | `survey`, `timeline` | count the dead letters of a filter in the background |
 //! | `job`, `work` | a redrive or discard: its states from preview to result, and its steps |
 //! | `transcript` | keeps the progress and the notes of an operation for its page |
-//! | `cause` | finds the place in a message that an error names |
+//! | `mark` | finds the bytes of a message that its error is about |
 //! | `pages` | one file for each page; their HTML is in `templates` |
 
 mod access;
 mod backend;
-mod cause;
 mod job;
+mod mark;
 mod pages;
 mod params;
 mod survey;

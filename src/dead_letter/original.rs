@@ -146,6 +146,7 @@ fn fact_headers(record: &Record<'_>) -> impl Iterator<Item = (Cow<'static, str>,
             "Jetsink-Error",
             record.error.as_deref().map(|error| error.trim().to_owned()),
         ),
+        ("Jetsink-Error-Position", record.error_position.clone()),
         ("Jetsink-Sink", name(record.sink)),
         ("Jetsink-Message-Id", name(record.message_id)),
         (

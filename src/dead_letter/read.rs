@@ -72,6 +72,9 @@ pub struct Summary {
     pub error_type: Option<String>,
     /// The reason in words.
     pub error: Option<String>,
+    /// Where in the original the cause is: the text of a [`Position`](crate::base::position::Position).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_position: Option<String>,
     /// When jetsink rejected the original.
     #[serde(default, deserialize_with = "time", serialize_with = "rfc3339")]
     pub failed_at: Option<Timestamp>,
@@ -276,6 +279,7 @@ pub fn summarise(headers: &Headers, body: &[u8]) -> Option<Summary> {
         stage: own("Jetsink-Stage"),
         error_type: own("Nats-Sinks-Error-Type"),
         error: own("Jetsink-Error"),
+        error_position: own("Jetsink-Error-Position"),
         failed_at: time("Jetsink-Failed-At"),
         stored_at: time("Jetsink-Timestamp"),
         message_id: own("Jetsink-Message-Id"),

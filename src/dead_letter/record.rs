@@ -13,6 +13,7 @@ use super::{
     Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, SEALED_SCHEMA, common_headers,
     text,
 };
+use crate::base::position::Position;
 use crate::base::reason::ReasonCode;
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Headers};
@@ -37,6 +38,8 @@ pub(super) struct Record<'a> {
     delivery_count: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error_position: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error_type: Option<&'static str>,
     pub(super) failed_at: String,
@@ -152,6 +155,7 @@ impl<'a> Record<'a> {
                     error(rejection, payload_base64.is_some())
                 }
             }),
+            error_position: error_position(rejection, settings),
             error_type: settings
                 .include_error
                 .then_some(rejection.error_type.as_str()),
@@ -240,6 +244,17 @@ fn error(rejection: &Rejection, has_body: bool) -> String {
         ),
         None => text::clean(&rejection.detail, text::MAX_ERROR),
     }
+}
+
+/// The error's text names the same place. Only the name of a header says more, so it goes only
+/// where the headers go.
+fn error_position(rejection: &Rejection, settings: &RecordSettings) -> Option<String> {
+    let position = rejection.position.as_ref()?;
+    let is_allowed = settings.include_error
+        && (settings.include_headers || !matches!(position, Position::Header(_)));
+    // A position that was cut would name another place.
+    let text = position.to_string();
+    (is_allowed && text::header_value(&text, text::MAX_ERROR) == text).then_some(text)
 }
 
 /// The reason without the words of the destination, or of a client that has terminated the message.

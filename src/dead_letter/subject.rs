@@ -118,6 +118,7 @@ mod tests {
             error_type: ErrorType::SizePolicyViolation,
             detail: String::new(),
             quote: None,
+            position: None,
         };
         assert_eq!(
             subject.of(&rejection),

@@ -56,6 +56,7 @@ fn rejection(detail: &str) -> Rejection {
         error_type: ErrorType::SizePolicyViolation,
         detail: detail.into(),
         quote: None,
+        position: None,
     }
 }
 

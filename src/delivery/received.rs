@@ -111,6 +111,7 @@ impl Received {
                 error_type: ErrorType::Transform,
                 detail: "keep is false, and only Received::screen can skip a message".into(),
                 quote: None,
+                position: None,
             })),
         })
     }

@@ -4,6 +4,7 @@ use super::ports::{DeadLetterError, DeadLetterPublisher, PublishReceipt};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
 use crate::base::clock::Timestamp;
+use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::disposition::{Quote, Refusal};
 use crate::message::envelope::{Envelope, Identity};
@@ -21,6 +22,15 @@ pub struct Rejection {
     pub detail: String,
     /// How the destination explains it. Only a dead letter that carries the body shows this.
     pub quote: Option<Quote>,
+    /// Where in the message the cause is, if a stage knows that.
+    pub position: Option<Position>,
+}
+
+impl Rejection {
+    pub(crate) fn at(mut self: Box<Self>, position: impl Into<Option<Position>>) -> Box<Self> {
+        self.position = position.into();
+        self
+    }
 }
 
 impl From<Refusal> for Rejection {
@@ -37,6 +47,7 @@ impl From<Refusal> for Rejection {
             error_type,
             detail,
             quote: None,
+            position: None,
         }
     }
 }

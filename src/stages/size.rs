@@ -8,9 +8,10 @@ use bytes::Bytes;
 use super::authenticity::Authentic;
 use super::metadata::MetadataHeaders;
 use super::settings::SizeLimits;
+use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Envelope, Metadata, SharedMetadata};
+use crate::message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata};
 use crate::message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a payload.
@@ -123,7 +124,8 @@ pub(super) fn check<'a>(
             Code::MissionMetadataTooLarge,
         ),
     ] {
-        within(size, limit, text, reason)?;
+        within(size, limit, text, reason)
+            .map_err(|rejection| rejection.at(position_of_excess(reason, limit, headers)))?;
     }
     if let Some(rejection) = &reading.malformed {
         return Err(rejection.clone());
@@ -210,6 +212,18 @@ fn within(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Result<(
 }
 
 #[cold]
+fn position_of_excess(reason: ReasonCode, limit: usize, headers: &Headers) -> Option<Position> {
+    if reason == ReasonCode::PayloadTooLarge {
+        return Some(Position::Excess(limit));
+    }
+    let (name, _) = headers.iter().find(|(name, value)| {
+        (reason == ReasonCode::HeaderNameTooLarge && name.len() > limit)
+            || (reason == ReasonCode::HeaderValueTooLarge && value.len() > limit)
+    })?;
+    Some(Position::Header(name.to_owned()))
+}
+
+#[cold]
 fn too_large(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Box<Rejection> {
     let (before, after) = text.split_once("{}").unwrap_or((text, ""));
     Box::new(Rejection {
@@ -218,6 +232,7 @@ fn too_large(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Box<R
         error_type: ErrorType::SizePolicyViolation,
         detail: format!("{before}{size}{after}, the limit is {limit}"),
         quote: None,
+        position: None,
     })
 }
 

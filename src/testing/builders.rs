@@ -136,6 +136,7 @@ pub fn too_large() -> Rejection {
         error_type: ErrorType::SizePolicyViolation,
         detail: "the payload is above the limit".into(),
         quote: None,
+        position: None,
     }
 }
 

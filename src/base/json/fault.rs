@@ -29,6 +29,27 @@ pub(crate) fn why_not_strict(bytes: &[u8]) -> String {
     }
 }
 
+/// The offset of the byte at which [`strict`](super::strict) has stopped. `None` for strict JSON,
+/// and for bytes that are in another format altogether.
+pub(crate) fn fault_offset(bytes: &[u8]) -> Option<usize> {
+    let mut signatures = SIGNATURES.iter();
+    if bytes.trim_ascii().is_empty()
+        || signatures.any(|(signature, _)| bytes.starts_with(signature))
+    {
+        return None;
+    }
+    let error = match std::str::from_utf8(bytes) {
+        Ok(text) => check(text).err()?,
+        Err(error) => return Some(error.valid_up_to()),
+    };
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+    let before: usize = lines
+        .take(error.line().checked_sub(1)?)
+        .map(<[u8]>::len)
+        .sum();
+    Some((before + error.column()).saturating_sub(1))
+}
+
 /// The cause and position of an error of `serde_json`, whose own text can quote a key or a value.
 pub(crate) fn describe(error: &serde_json::Error) -> String {
     let text = error.to_string();

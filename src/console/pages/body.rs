@@ -6,7 +6,7 @@ use std::ops::Range;
 use indicatif::{HumanBytes, HumanCount};
 
 use crate::base::text::on_one_line;
-use crate::console::cause::Mark;
+use crate::console::mark::Mark;
 
 /// Bytes that a page shows.
 const SHOWN_BYTES: usize = 16 << 10;

@@ -10,10 +10,13 @@ use axum::response::{IntoResponse as _, Response};
 use super::body::Body;
 use super::text::{Outlook, Row, age, long, short, time};
 use super::{Page, Problem, render};
-use crate::config::{Loaded, Settings};
+use crate::base::position::Position;
+use crate::config::Settings;
+use crate::console::mark::Evidence;
 use crate::console::params::{Filter, Params};
-use crate::console::{Console, cause};
+use crate::console::{Console, mark};
 use crate::dead_letter::Recovered;
+use crate::delivery::Rejection;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::reader::at;
@@ -57,6 +60,7 @@ struct Now {
     transformed: Option<Body>,
     /// Columns and values, for a table.
     row: Vec<(String, String)>,
+    rejection: Option<Rejection>,
 }
 
 /// A dead letter, and its original or why that cannot be read.
@@ -87,6 +91,16 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let error = letter.summary.error.as_deref().unwrap_or_default();
     let original = original.as_ref().map_err(Kept::to_string);
     let config = config.ok().flatten();
+    let evidence = Evidence {
+        body: original
+            .as_ref()
+            .ok()
+            .and_then(|original| original.body.as_deref())
+            .unwrap_or_default(),
+        rejection_now: now.rejection.as_ref(),
+        config: config.as_ref(),
+    };
+    let position = mark::position(&letter.summary, evidence);
     render(&LetterPage {
         stream: &console.backend.stream,
         row: Row::of(&letter),
@@ -96,8 +110,8 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         facts: facts(&letter),
         headers: original
             .clone()
-            .and_then(|original| headers(original, error)),
-        body: original.and_then(|original| body(original, &letter, config.as_ref())),
+            .and_then(|original| headers(original, position.as_ref())),
+        body: original.and_then(|original| body(original, &letter, position.as_ref())),
         now,
     })
 }
@@ -129,6 +143,7 @@ impl Now {
             outlook: Outlook::unknown(why),
             transformed: None,
             row: Vec::new(),
+            rejection: None,
         }
     }
 
@@ -139,8 +154,11 @@ impl Now {
             outlook: Outlook::of(&forecast, settings),
             transformed: None,
             row: Vec::new(),
+            rejection: None,
         };
-        if let Ok(Outcome::Stored(stored)) = forecast {
+        if let Ok(Outcome::Rejected(rejection)) = forecast {
+            now.rejection = Some(rejection);
+        } else if let Ok(Outcome::Stored(stored)) = forecast {
             let record = &stored.record;
             now.transformed = (record.is_transformed() && !record.is_encrypted())
                 .then(|| Body::of(&record.payload, None));
@@ -177,7 +195,7 @@ fn facts(letter: &Letter) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-fn headers(original: &Recovered, error: &str) -> Result<Vec<Header>, String> {
+fn headers(original: &Recovered, position: Option<&Position>) -> Result<Vec<Header>, String> {
     let headers = original.headers.as_ref();
     let headers = headers.ok_or("The dead letter does not have the headers.")?;
     let note = |name: &str, value: String| Header {
@@ -198,7 +216,7 @@ fn headers(original: &Recovered, error: &str) -> Result<Vec<Header>, String> {
             name: short(name),
             value: std::str::from_utf8(value)
                 .map_or_else(|_| long(&value.escape_ascii().to_string()), long),
-            is_marked: cause::is_in_header(error, name, value),
+            is_marked: matches!(position, Some(Position::Header(marked)) if marked.eq_ignore_ascii_case(name)),
         });
     let more = headers
         .len()
@@ -208,7 +226,11 @@ fn headers(original: &Recovered, error: &str) -> Result<Vec<Header>, String> {
     Ok(shown.chain(more).collect())
 }
 
-fn body(original: &Recovered, letter: &Letter, config: Option<&Loaded>) -> Result<Body, String> {
+fn body(
+    original: &Recovered,
+    letter: &Letter,
+    position: Option<&Position>,
+) -> Result<Body, String> {
     let summary = &letter.summary;
     if original.sealed.is_some() {
         return Err(ENCRYPTED.to_owned());
@@ -223,7 +245,6 @@ fn body(original: &Recovered, letter: &Letter, config: Option<&Loaded>) -> Resul
             short(why)
         ));
     };
-    let error = summary.error.as_deref().unwrap_or_default();
-    let mark = cause::in_body(letter.reason(), error, body, config);
+    let mark = position.and_then(|position| mark::in_body(position, body));
     Ok(Body::of(body, mark.as_ref()))
 }

@@ -6,6 +6,7 @@ use std::cell::OnceCell;
 use std::sync::OnceLock;
 
 use crate::base::json::{self, Members};
+use crate::base::position::Position;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -124,6 +125,11 @@ impl<'a> JsonBody<'a> {
     /// Why [`text`](Self::text) is `None`.
     pub(crate) fn why_not_json(&self) -> String {
         json::why_not_strict(self.bytes)
+    }
+
+    /// Where the body stops being JSON.
+    pub(crate) fn fault_position(&self) -> Option<Position> {
+        json::fault_offset(self.bytes).map(Position::Byte)
     }
 
     /// A field of the outermost object, as it is written.

@@ -41,6 +41,7 @@ pub(super) fn given_up(
             error_type,
             detail,
             quote: None,
+            position: None,
         },
     )
 }
@@ -73,6 +74,7 @@ pub(super) fn lost(
         error_type: ErrorType::UndeliverableMessage,
         detail: format!("the body is gone from the stream; {}", advisory.detail()),
         quote: None,
+        position: None,
     };
     Received::doomed(envelope, reply, incarnation, verdict)
 }

@@ -210,5 +210,6 @@ fn undeliverable(detail: String) -> Rejection {
         error_type: ErrorType::UndeliverableMessage,
         detail,
         quote: None,
+        position: None,
     }
 }

@@ -51,6 +51,7 @@ impl PullSource {
                 "the message has {length} bytes with its subjects and headers, and a pull may bring {limit} ({whose})"
             ),
             quote: None,
+            position: None,
         })
     }
 }

@@ -84,6 +84,7 @@ impl Unread {
                         "delivered {deliveries} times and never settled; dead-lettered unread"
                     ),
                     quote: None,
+                    position: None,
                 }));
             }
         }

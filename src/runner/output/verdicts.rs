@@ -110,5 +110,6 @@ const fn rejection(reason: ReasonCode, detail: String) -> Rejection {
         error_type: ErrorType::AttemptsExhausted,
         detail,
         quote: None,
+        position: None,
     }
 }

@@ -9,6 +9,7 @@ use super::keys::{KeyRing, KeyRingError};
 use super::settings::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticitySettings, SignatureRule, SignedField,
 };
+use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
@@ -191,7 +192,8 @@ impl Asked {
             None => Ok(()),
             Some(name) => {
                 let detail = format!("the header {name} occurs twice, or in two spellings");
-                Err(reject(ReasonCode::AuthenticityHeaderAmbiguous, detail))
+                Err(reject(ReasonCode::AuthenticityHeaderAmbiguous, detail)
+                    .at(Position::Header(name.clone())))
             }
         }
     }
@@ -286,5 +288,6 @@ fn reject(reason: ReasonCode, detail: impl Into<String>) -> Box<Rejection> {
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
         quote: None,
+        position: None,
     })
 }

@@ -245,5 +245,6 @@ fn failed() -> Box<Rejection> {
         error_type: ErrorType::Transform,
         detail: "the random generator or the cipher has failed".into(),
         quote: None,
+        position: None,
     })
 }

@@ -213,6 +213,7 @@ fn rejection(error: &MetadataError) -> Box<Rejection> {
         error_type: ErrorType::Validation,
         detail: error.to_string(),
         quote: None,
+        position: None,
     })
 }
 

@@ -12,6 +12,7 @@ use super::encrypted;
 use super::error::PolicyError;
 use super::schema::Schema;
 use super::settings::{PolicyRule, PolicySettings};
+use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Metadata, Qos};
@@ -179,7 +180,9 @@ impl Rule {
             if size > limit {
                 let detail =
                     format!("the payload has {size} bytes, the limit of a rule is {limit}");
-                return Err(violation(ReasonCode::PayloadTooLarge, detail));
+                return Err(
+                    violation(ReasonCode::PayloadTooLarge, detail).at(Position::Excess(limit))
+                );
             }
         }
         Ok(())
@@ -213,7 +216,7 @@ impl Rule {
         if !body.is_json() {
             let cause = body.why_not_json();
             let detail = format!("a rule for the subject requires strict JSON: {cause}");
-            return Err(violation(ReasonCode::PayloadNotJson, detail));
+            return Err(violation(ReasonCode::PayloadNotJson, detail).at(body.fault_position()));
         }
         let Some(schema) = &self.schema else {
             return Ok(());
@@ -221,9 +224,9 @@ impl Rule {
         // Strict JSON can always be read.
         let value =
             tree.get_or_insert_with(|| serde_json::from_slice(body.bytes()).unwrap_or_default());
-        schema
-            .judge(value)
-            .map_err(|misfit| violation(ReasonCode::SchemaViolation, misfit.to_string()))
+        schema.judge(value).map_err(|misfit| {
+            violation(ReasonCode::SchemaViolation, misfit.to_string()).at(misfit.position())
+        })
     }
 }
 
@@ -250,5 +253,6 @@ fn violation(reason: ReasonCode, detail: impl Into<String>) -> Box<Rejection> {
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
         quote: None,
+        position: None,
     })
 }

@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::branching::doubling;
 use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
 use crate::base::json;
+use crate::base::position::Position;
 
 /// Bytes of an error message about a schema. Such a message quotes the schema.
 const MAX_REASON: usize = 300;
@@ -87,6 +88,15 @@ pub(super) struct Misfit {
     /// The first place, as a JSON pointer. Names that the schema does not have are `*`, since they could be data.
     at: String,
     keyword: String,
+}
+
+impl Misfit {
+    /// `None` for the document as a whole.
+    pub(super) fn position(&self) -> Option<Position> {
+        self.at
+            .starts_with('/')
+            .then(|| Position::Pointer(self.at.clone()))
+    }
 }
 
 impl Schema {

@@ -79,6 +79,7 @@ fn assert_violates(
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
         quote: None,
+        position: None,
     };
     assert_eq!(
         check(rules, envelope, metadata).map_err(|violation| *violation),
@@ -617,6 +618,7 @@ fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
             error_type: ErrorType::PolicyViolation,
             detail: "a rule for the subject requires a priority".into(),
             quote: None,
+            position: None,
         };
         let verdict = gate.judge(&body("CANARY")).verdict;
         if only_warns {

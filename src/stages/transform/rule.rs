@@ -14,6 +14,7 @@ use super::hash::HashKey;
 use super::settings::{Method, RuleSettings};
 use super::target::Target;
 use super::trace::Trace;
+use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -169,7 +170,8 @@ impl Run<'_> {
             } else {
                 ReasonCode::DecodeFailed
             };
-            self.rejection("decode", reason, error)
+            self.rejection("decode", reason, &error)
+                .at(error.position())
         })?;
         if decoded.body.len() > self.shared.max_payload_bytes {
             return Err(self.not_edited("decode", EditError::TooLarge));
@@ -269,9 +271,11 @@ impl Run<'_> {
             }
             let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
             let json = self.body(step, record, edited.as_deref())?;
-            let Edited { json, matches } = self
-                .redact(json, path, redaction.method)
-                .map_err(|error| self.not_edited(step, error))?;
+            let Edited { json, matches } =
+                self.redact(json, path, redaction.method).map_err(|error| {
+                    self.not_edited(step, error)
+                        .at(Position::Path(redaction.path.to_string()))
+                })?;
             edited = json.or(edited);
             self.note_matches(index, matches);
         }
@@ -350,13 +354,19 @@ impl Run<'_> {
     fn failed(&self, step: impl Display, failure: &Failure, record: &Record) -> Box<Rejection> {
         if *failure == Failure::NotJson {
             let why = record.json_body().why_not_json();
-            return self.rejection(
-                step,
-                ReasonCode::PayloadNotJson,
-                format!("{failure}: {why}"),
-            );
+            return self
+                .rejection(
+                    step,
+                    ReasonCode::PayloadNotJson,
+                    format!("{failure}: {why}"),
+                )
+                .at(record.json_body().fault_position());
         }
-        self.rejection(step, ReasonCode::ExpressionFailed, failure)
+        let rejection = self.rejection(step, ReasonCode::ExpressionFailed, failure);
+        if let Failure::Missing(path) = failure {
+            return rejection.at(Position::Path(path.clone()));
+        }
+        rejection
     }
 
     fn not_edited(&self, step: impl Display, error: EditError) -> Box<Rejection> {
@@ -382,6 +392,7 @@ impl Run<'_> {
             error_type: ErrorType::Transform,
             detail: format!("{}.{step}: {why}", self.rule.key),
             quote: None,
+            position: None,
         })
     }
 }

@@ -108,6 +108,7 @@ pub(crate) fn letter(
         error_type: ErrorType::PolicyViolation,
         detail: "made by a test".into(),
         quote: None,
+        position: None,
     };
     let failed_at =
         REJECTED.plus(Duration::from_secs(60) * u32::try_from(envelope.stream_sequence).unwrap());

@@ -253,6 +253,7 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
             error_type: ErrorType::Validation,
             detail: "it is not JSON".into(),
             quote: None,
+            position: None,
         })
     };
     let fields = [SignedField::Subject, SignedField::MissionMetadata];

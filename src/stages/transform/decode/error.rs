@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::Encoding;
 use crate::base::json::{self, MAX_DEPTH};
+use crate::base::position::Position;
 
 /// Why a body cannot be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +28,16 @@ pub(crate) enum DecodeError {
 }
 
 impl DecodeError {
+    /// Where decoding stopped, in the input of the step that failed.
+    pub(crate) const fn position(&self) -> Option<Position> {
+        match self {
+            Self::Invalid { failure, .. } | Self::OtherEncoding { failure, .. } => {
+                Some(Position::Byte(failure.offset))
+            }
+            Self::TooLarge { .. } | Self::Empty { .. } => None,
+        }
+    }
+
     pub(super) fn new(encoding: Encoding, input: &[u8], limit: usize, failure: Failure) -> Self {
         if failure.cause == Cause::TooLarge {
             return Self::TooLarge { encoding, limit };
