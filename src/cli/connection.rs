@@ -68,11 +68,6 @@ impl Choice {
         let urls = list.split(',').map(|url| url.trim().to_owned());
         Self::Urls(origin, urls.collect())
     }
-
-    /// The context that `nats context select` has chosen.
-    pub(super) fn selected_context() -> Option<Self> {
-        selected_context().map(|name| Self::Context("the selected context", name))
-    }
 }
 
 impl ConnectionFlags {
@@ -88,17 +83,19 @@ impl ConnectionFlags {
         "domain",
     ];
 
-    /// The servers that a flag or, failing that, a variable names. A URL replaces the context as a
-    /// whole, so that the context's credentials never go to another server.
-    pub(super) fn named_servers(&self) -> Option<Choice> {
+    /// Flags come before variables, and these before the selected context. A URL replaces the
+    /// context as a whole, so that the context's credentials never go to another server.
+    pub(super) fn servers(&self) -> Option<Choice> {
         if let Some(list) = &self.server {
             Some(Choice::urls("--server", list.expose()))
         } else if let Some(name) = &self.context {
             Some(Choice::Context("--context", name.clone()))
         } else if let Some(list) = variable("NATS_URL") {
             Some(Choice::urls("NATS_URL", &list))
+        } else if let Some(name) = variable("NATS_CONTEXT") {
+            Some(Choice::Context("NATS_CONTEXT", name))
         } else {
-            variable("NATS_CONTEXT").map(|name| Choice::Context("NATS_CONTEXT", name))
+            selected_context().map(|name| Choice::Context("the selected context", name))
         }
     }
 
@@ -123,7 +120,7 @@ impl ConnectionFlags {
             request_timeout: REQUEST_TIMEOUT,
             ping_interval: PING_INTERVAL,
         };
-        match self.named_servers() {
+        match self.servers() {
             Some(Choice::Context(_, name)) => apply_context(&name, &mut settings)?,
             Some(Choice::Urls(_, urls)) => apply_urls(&urls.join(","), &mut settings)?,
             None => apply_urls("", &mut settings)?,

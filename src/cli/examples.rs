@@ -84,11 +84,12 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink dlq", &[
         ("In a browser", "jetsink dlq ui"),
-        ("Count by reason and subject", "jetsink dlq stats"),
+        ("Count by reason, cause and subject", "jetsink dlq stats"),
     ]),
     ("jetsink dlq ls", &[
         ("The last two hours", "jetsink dlq ls --since 2h"),
         ("By reason and subject, for scripts", "jetsink dlq ls --reason sink_refused --subject 'orders.eu.>' --format json"),
+        ("By the error and a field of the body", "jetsink dlq ls --error 'column total' --where 'payload.total > 100'"),
         ("Without a configuration", "jetsink dlq ls --server nats://127.0.0.1:4222 --stream ORDERS_DLQ"),
     ]),
     ("jetsink dlq stats", &[
@@ -103,6 +104,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("See what would be published", "jetsink dlq redrive --reason sink_refused --dry-run"),
         ("Publish 100 per second, and wait for the outcome", "jetsink dlq redrive --reason sink_refused --rate 100 --wait"),
         ("Write to this pipeline's sink, unseen by other consumers", "jetsink dlq redrive 17 18 --through-pipeline"),
+        ("Each letter into the sink of its own pipeline", "jetsink dlq redrive -c pipelines/ --through-pipeline"),
     ]),
     ("jetsink dlq discard", &[
         ("One dead letter", "jetsink dlq discard 17 --because obsolete"),

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::Options;
 use super::transcript::Recorder;
-use crate::config::{self, Effective, Environment, Loaded};
-use crate::nats::{Connection, ConnectionSettings, NatsError};
+use crate::nats::{Connection, NatsError};
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::pipelines::Pipelines;
 use crate::operations::dead_letters::session::Session;
 use crate::stages::encryption::Decryptor;
 
@@ -16,18 +16,11 @@ pub(super) struct Backend {
     connection: Connection,
     pub(super) stream: String,
     request_timeout: Duration,
-    config: Option<ConfigSource>,
+    /// As they were at the start.
+    pipelines: Pipelines,
     decryptor: Arc<Decryptor>,
     pub(super) audit_file: Option<PathBuf>,
     pub(super) log: fn(&str),
-}
-
-/// What it takes to load the configuration again.
-pub(crate) struct ConfigSource {
-    pub(crate) path: PathBuf,
-    pub(crate) first: Effective,
-    /// The console stays on the server that it has connected to.
-    pub(crate) connection: ConnectionSettings,
 }
 
 impl Backend {
@@ -36,7 +29,7 @@ impl Backend {
             connection: session.connection.clone(),
             stream: session.pages.stream().to_owned(),
             request_timeout: session.request_timeout,
-            config: options.config,
+            pipelines: session.pipelines.clone(),
             decryptor: Arc::clone(&session.decryptor),
             audit_file: options.audit_file,
             log: options.log,
@@ -47,7 +40,7 @@ impl Backend {
         Arc::new(Recorder::new(self.log))
     }
 
-    /// A session with the stream's present state, and without settings.
+    /// A session with the stream's present state, and without pipelines.
     pub(super) async fn session(&self, recorder: Arc<Recorder>) -> Result<Session, DlqError> {
         // A request would only time out, and suggest a missing permission.
         if !self.connection.is_connected() {
@@ -62,17 +55,8 @@ impl Backend {
         })
     }
 
-    /// Reads the configuration again, so that the operator can correct it and see the effect.
-    /// `None` if the console was started without one.
-    pub(super) fn configuration(&self) -> Result<Option<Loaded>, DlqError> {
-        let Some(source) = &self.config else {
-            return Ok(None);
-        };
-        let mut loaded = config::reload(&source.path, &source.first, &Environment::of_process())
-            .map_err(|error| {
-                DlqError::refused(format!("the configuration is not valid: {error}"))
-            })?;
-        loaded.settings.connection = source.connection.clone();
-        Ok(Some(loaded))
+    /// The pipelines as their files are now.
+    pub(super) fn pipelines(&self) -> Result<Pipelines, DlqError> {
+        self.pipelines.reload()
     }
 }

@@ -76,7 +76,8 @@ impl Job {
         let previewed = async {
             let mut session = self.session(&backend).await?;
             if self.work.needs_settings() {
-                session.settings = backend.configuration()?.map(|loaded| loaded.settings);
+                session.pipelines = backend.pipelines()?;
+                session.say_all(&session.pipelines.warnings);
             }
             Box::pin(self.work.preview(session)).await
         };

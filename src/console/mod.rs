@@ -33,7 +33,7 @@ use tokio::net::TcpListener;
 
 use self::access::Token;
 use self::backend::Backend;
-pub(crate) use self::backend::ConfigSource;
+
 use self::job::Jobs;
 use self::survey::Surveys;
 use crate::operations::dead_letters::DlqError;
@@ -44,7 +44,7 @@ pub(crate) struct Options {
     /// A loopback address.
     pub(crate) listen: SocketAddr,
     pub(crate) audit_file: Option<PathBuf>,
-    pub(crate) config: Option<ConfigSource>,
+
     /// Takes the lines that must outlast a page: results, and audit lines without a file.
     pub(crate) log: fn(&str),
 }
@@ -68,7 +68,7 @@ pub(crate) struct Server {
 pub(crate) struct RemainingJobs(Arc<Console>);
 
 impl Server {
-    /// The console uses the connection, the stream and the keys of the session.
+    /// The console uses the connection, the stream, the pipelines and the keys of the session.
     pub(crate) async fn bind(session: &Session, options: Options) -> Result<Self, DlqError> {
         let listen = options.listen;
         let failed = |error| cannot_listen(listen, &error);

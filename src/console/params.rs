@@ -5,14 +5,19 @@ use url::form_urlencoded::{self, Serializer};
 
 use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
+use crate::message::expression::Expression;
 use crate::operations::arguments::{
     ArgumentError, parse_header, parse_range, parse_reason, parse_time,
 };
 use crate::operations::dead_letters::selection::Selection;
 
 /// The fields of a [`Selection`], with their labels.
-const FILTERS: [(&str, &str); 11] = [
+const FILTERS: [(&str, &str); 15] = [
     ("reason", "Reason"),
+    ("cause", "Cause"),
+    ("error", "Error contains"),
+    ("body", "Body contains"),
+    ("where", "Expression"),
     ("subject", "Subject"),
     ("since", "Since"),
     ("until", "Until"),
@@ -102,6 +107,10 @@ impl Condition {
                     .collect::<Result<_, _>>()?
             }
             "subject" => selection.subject.push(SubjectPattern::parse(value)?),
+            "cause" => selection.cause.push(value.to_owned()),
+            "error" => selection.error.push(value.to_owned()),
+            "body" => selection.body.push(value.to_owned()),
+            "where" => selection.condition = Some(Expression::parse(value)?),
             "since" => selection.since = Some(parse_time(value)?),
             "until" => selection.until = Some(parse_time(value)?),
             "from-stream" => selection.from_stream.push(value.to_owned()),
@@ -186,5 +195,35 @@ impl Filter {
             .extend_pairs(more)
             .finish();
         format!("./?{query}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_field_of_a_filter_narrows_the_selection() {
+        for (name, _) in FILTERS {
+            let value = match name {
+                "reason" => "sink_refused",
+                "stage" => "sink",
+                "since" | "until" => "2h",
+                "header" => "a=b",
+                "where" => "payload.a == 1",
+                _ => "7",
+            };
+            let selection = Filter::default().with(name, value).selection().unwrap();
+            assert!(!selection.is_everything(), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_field_by_its_label() {
+        let error = Filter::default()
+            .with("sequence", "9..7")
+            .selection()
+            .unwrap_err();
+        assert_eq!(error.to_string(), "Sequence: the range is empty");
     }
 }

@@ -18,6 +18,7 @@ use super::transcript::Recorder;
 use crate::base::error::chain;
 use crate::nats::StreamState;
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::cause::cause;
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::frequent::Counts;
 use crate::operations::dead_letters::letter::Letter;
@@ -27,7 +28,7 @@ use crate::operations::dead_letters::session::Session;
 
 const MAX_SURVEYS: usize = 6;
 const MAX_ROWS: usize = 1000;
-/// Memory for the distinct reasons of a survey, and again for its subjects.
+/// Memory for the distinct reasons of a survey, and again for its causes and its subjects.
 const COUNTS_BYTES: usize = 2 << 20;
 /// How long a page waits for a new survey. A small stream is read by then.
 const FIRST_WAIT: Duration = Duration::from_millis(250);
@@ -40,6 +41,7 @@ const OUTDATED_AFTER: Duration = Duration::from_secs(60);
 pub(super) struct Findings {
     pub(super) letters: u64,
     pub(super) reasons: Counts,
+    pub(super) causes: Counts,
     pub(super) subjects: Counts,
     pub(super) durables: Durables,
     pub(super) timeline: Timeline,
@@ -54,6 +56,7 @@ impl Findings {
         Self {
             letters: 0,
             reasons: Counts::within(COUNTS_BYTES),
+            causes: Counts::within(COUNTS_BYTES),
             subjects: Counts::within(COUNTS_BYTES),
             durables: Durables::default(),
             timeline: Timeline::default(),
@@ -67,6 +70,7 @@ impl Findings {
         let at = letter.rejected_at();
         self.letters += 1;
         self.reasons.add(letter.reason());
+        self.causes.add(&cause(summary));
         self.subjects.add(&summary.subject);
         self.durables.add(summary);
         let second = at.0.div_euclid(1_000_000_000);

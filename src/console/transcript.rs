@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::operations::dead_letters::session::Reporter;
+use crate::operations::dead_letters::session::{LetterNote, Reporter};
 use crate::operations::progress::Progress;
 
 /// Notes about single dead letters. Further ones are only counted.
@@ -27,19 +27,47 @@ impl Phase {
     }
 }
 
+/// A warning, or a note about the dead letter with the sequence `letter`.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    pub(super) letter: Option<u64>,
+    pub(super) text: String,
+    /// The new dead letter of a message that was rejected again.
+    pub(super) successor: Option<u64>,
+}
+
+impl From<&str> for Line {
+    fn from(text: &str) -> Self {
+        Self {
+            letter: None,
+            text: text.to_owned(),
+            successor: None,
+        }
+    }
+}
+
 /// What an operation has reported so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transcript {
     /// The last phase stays after its end, so that the meter does not jump back.
     pub(super) phase: Option<Phase>,
-    pub(super) lines: Vec<String>,
+    pub(super) lines: Vec<Line>,
     notes: usize,
 }
 
 impl Transcript {
-    fn push(&mut self, line: &str) {
+    fn push(&mut self, line: Line) {
         if self.lines.len() < MAX_LINES {
-            self.lines.push(line.to_owned());
+            self.lines.push(line);
+        }
+    }
+
+    fn push_note(&mut self, line: Line) {
+        self.notes += 1;
+        if self.notes <= MAX_NOTES {
+            self.push(line);
+        } else if self.notes == MAX_NOTES + 1 {
+            self.push("further ones are only counted".into());
         }
     }
 }
@@ -94,21 +122,23 @@ impl Progress for Recorder {
     fn end(&self) {}
 
     fn note(&self, text: &str) {
-        let mut transcript = self.transcript.lock();
-        transcript.notes += 1;
-        if transcript.notes <= MAX_NOTES {
-            transcript.push(text);
-        } else if transcript.notes == MAX_NOTES + 1 {
-            transcript.push("further ones are only counted");
-        }
+        self.transcript.lock().push_note(text.into());
     }
 
     fn say(&self, text: &str) {
-        self.transcript.lock().push(text);
+        self.transcript.lock().push(text.into());
     }
 }
 
 impl Reporter for Recorder {
+    fn note_letter(&self, note: &LetterNote) {
+        self.transcript.lock().push_note(Line {
+            letter: Some(note.sequence),
+            text: note.text.clone(),
+            successor: note.successor,
+        });
+    }
+
     fn audit_lines(&self, lines: &str) {
         (self.log)(lines);
     }

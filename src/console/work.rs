@@ -6,17 +6,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::pages::text::{Outlook, Row, long};
+use super::backend::Backend;
+use super::pages::text::{Outlook, Row, advice};
 use super::params::{Filter, InputError, Params};
-use crate::config::Settings;
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::cause::cause_of_error;
 use crate::operations::dead_letters::discard;
 use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::frequent::Counts;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::Originals;
+use crate::operations::dead_letters::pipelines::Pipelines;
 use crate::operations::dead_letters::previewed::Previewed;
-use crate::operations::dead_letters::reader::at;
-use crate::operations::dead_letters::redrive::{self, Planned, PublishOptions, Route, forecast};
+use crate::operations::dead_letters::redrive::{self, Planned, Prediction, PublishOptions, Route};
 use crate::operations::dead_letters::selection::Chosen;
 use crate::operations::dead_letters::session::Session;
 
@@ -24,6 +25,8 @@ use crate::operations::dead_letters::session::Session;
 pub(super) const MAX_LETTERS: u64 = 1_000_000;
 /// Dead letters that a preview lists, and again of those that would stay.
 const MAX_LISTED: usize = 10;
+/// Memory for the distinct causes of a preview.
+const CAUSES_BYTES: usize = 1 << 20;
 const MAX_BECAUSE_BYTES: usize = 1000;
 /// How long a redrive waits for the pipeline, if the operator asks for that.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,6 +35,31 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) enum Action {
     Redrive { route: Route, rate: Option<u32> },
     Discard { because: String },
+}
+
+/// The choice of the form between the routes of a redrive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Publish,
+    Pipeline,
+}
+
+impl Way {
+    /// Publishing would give a message to the other consumers of its stream a second time.
+    pub(super) async fn recommended(
+        backend: &Backend,
+        pipelines: Pipelines,
+    ) -> Result<Self, DlqError> {
+        let session = Session {
+            pipelines,
+            ..backend.session(backend.recorder()).await?
+        };
+        Ok(if redrive::has_several_consumers(&session).await {
+            Self::Pipeline
+        } else {
+            Self::Publish
+        })
+    }
 }
 
 /// Which dead letters the operator has chosen.
@@ -59,7 +87,6 @@ pub(super) struct Work {
 }
 
 /// What a confirmation would do.
-#[derive(Default)]
 pub(super) struct Preview {
     pub(super) letters: Previewed,
     pub(super) durables: Durables,
@@ -69,23 +96,54 @@ pub(super) struct Preview {
     pub(super) kept: u64,
     /// The first of these, each with the reason.
     pub(super) kept_listed: Vec<(u64, String)>,
+    /// Of a redrive: the messages that no known pipeline has checked.
+    pub(super) unchecked: u64,
+    /// Of a redrive: the messages that their pipelines would reject again, and why.
+    pub(super) rejected_again: u64,
+    pub(super) causes: Counts,
+    /// Dead letters that have the same original as an earlier one.
+    pub(super) shared_copies: u64,
     /// The run uses the configuration of its preview.
-    settings: Option<Settings>,
+    pipelines: Pipelines,
 }
 
 impl Preview {
-    fn add(&mut self, letter: &Letter) {
+    fn new(pipelines: Pipelines) -> Self {
+        Self {
+            letters: Previewed::default(),
+            durables: Durables::default(),
+            listed: Vec::new(),
+            kept: 0,
+            kept_listed: Vec::new(),
+            unchecked: 0,
+            rejected_again: 0,
+            causes: Counts::within(CAUSES_BYTES),
+            shared_copies: 0,
+            pipelines,
+        }
+    }
+
+    fn add(&mut self, letter: &Letter, prediction: Option<&Prediction>) {
         self.letters.insert(letter);
         self.durables.add(&letter.summary);
         if self.listed.len() < MAX_LISTED {
-            self.listed.push((Row::of(letter), None));
+            self.listed
+                .push((Row::of(letter), prediction.map(Outlook::predicted)));
+        }
+        match prediction {
+            Some(Prediction::Unchecked) => self.unchecked += 1,
+            Some(Prediction::Rejected(rejection)) => {
+                self.rejected_again += 1;
+                self.causes.add(&cause_of_error(&rejection.detail));
+            }
+            Some(Prediction::Passes) | None => {}
         }
     }
 
     fn add_kept(&mut self, letter: &Letter, why: &str) {
         self.kept += 1;
         if self.kept_listed.len() < MAX_LISTED {
-            self.kept_listed.push((letter.sequence, long(why)));
+            self.kept_listed.push((letter.sequence, advice(why)));
         }
     }
 }
@@ -123,10 +181,11 @@ impl Figures {
 }
 
 impl Work {
-    pub(super) fn of(params: &Params) -> Result<Self, InputError> {
+    /// `default_way` applies to a redrive whose form does not choose one.
+    pub(super) fn of(params: &Params, default_way: Way) -> Result<Self, InputError> {
         let action = match params.get("action") {
             Some("redrive") => Action::Redrive {
-                route: route(params)?,
+                route: route(params, default_way)?,
                 rate: rate(params)?,
             },
             Some("discard") => {
@@ -166,10 +225,7 @@ impl Work {
     /// Changes nothing. For a redrive, this is its dry run.
     pub(super) async fn preview(&self, mut session: Session) -> Result<Preview, DlqError> {
         session.can_delete()?;
-        let mut preview = Preview {
-            settings: session.settings.clone(),
-            ..Preview::default()
-        };
+        let mut preview = Preview::new(session.pipelines.clone());
         let chosen = self.chosen.clone();
         let tally = match &self.action {
             Action::Redrive { route, rate } => {
@@ -182,7 +238,7 @@ impl Work {
                 };
                 let planned: &mut Planned<'_> = &mut |letter, destination| {
                     match destination {
-                        Ok(_) => preview.add(letter),
+                        Ok(planned) => preview.add(letter, Some(&planned.prediction)),
                         Err(why) => preview.add_kept(letter, &why.0),
                     }
                     Ok(())
@@ -190,7 +246,7 @@ impl Work {
                 let plan = request.plan(&session).await?;
                 let report = Box::pin(plan.run(&mut session, planned)).await?;
                 report.ended?;
-                add_outlooks(&mut preview, &mut session).await;
+                preview.shared_copies = report.outcome.shared_copies;
                 report.tally
             }
             Action::Discard { because } => {
@@ -201,7 +257,7 @@ impl Work {
                     audit_file: None,
                 };
                 let plan = request.plan(&session)?;
-                plan.inspect(&mut session, |letter| preview.add(letter))
+                plan.inspect(&mut session, |letter| preview.add(letter, None))
                     .await?
             }
         };
@@ -217,7 +273,7 @@ impl Work {
         audit_file: Option<&Path>,
         figures: &mut Figures,
     ) -> Result<(), DlqError> {
-        session.settings = preview.settings.clone();
+        session.pipelines = preview.pipelines.clone();
         let chosen = Chosen::Previewed(Arc::new(preview.letters.clone()));
         let handled = match &self.action {
             Action::Redrive { route, rate } => {
@@ -256,15 +312,20 @@ impl Work {
     }
 }
 
-fn route(params: &Params) -> Result<Route, InputError> {
-    match params.get("way") {
-        Some("pipeline") => Ok(Route::ThroughPipeline),
-        Some("publish") | None => Ok(Route::Publish {
+fn route(params: &Params, default_way: Way) -> Result<Route, InputError> {
+    let way = match params.get("way") {
+        Some("pipeline") => Way::Pipeline,
+        Some("publish") => Way::Publish,
+        Some(_) => return Err(InputError::Other("the way must be publish or pipeline")),
+        None => default_way,
+    };
+    Ok(match way {
+        Way::Pipeline => Route::ThroughPipeline,
+        Way::Publish => Route::Publish {
             options: PublishOptions::default(),
             wait: params.get("wait").map(|_| VERDICT_TIMEOUT),
-        }),
-        Some(_) => Err(InputError::Other("the way must be publish or pipeline")),
-    }
+        },
+    })
 }
 
 fn rate(params: &Params) -> Result<Option<u32>, InputError> {
@@ -287,6 +348,9 @@ async fn run_redrive(
     if outcome.already_there > 0 {
         figures.done("were there already", outcome.already_there);
     }
+    if outcome.shared_copies > 0 {
+        figures.done("shared a copy", outcome.shared_copies);
+    }
     if let Some(verdicts) = outcome.verdicts {
         figures.done("accepted", verdicts.accepted);
         figures.problem("rejected again", verdicts.rejected_again);
@@ -296,20 +360,4 @@ async fn run_redrive(
     figures.problem("sent and not deleted", outcome.not_deleted);
     report.ended?;
     Ok(outcome.redriven + outcome.kept + outcome.not_deleted)
-}
-
-/// A dead letter that cannot be read again just has no outlook: the run reports what is wrong.
-async fn add_outlooks(preview: &mut Preview, session: &mut Session) {
-    let Some(settings) = &preview.settings else {
-        return;
-    };
-    let mut originals = Originals::new(&session.connection);
-    for (row, outlook) in &mut preview.listed {
-        if let Ok((letter, message)) = at(session, row.sequence).await
-            && let Ok(recovered) = letter.original(session, message).await
-        {
-            let forecast = forecast(&recovered, &mut originals, settings).await;
-            *outlook = Some(Outlook::of(&forecast, settings));
-        }
-    }
 }

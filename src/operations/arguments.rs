@@ -6,6 +6,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::reason::ReasonCode;
 use crate::base::subject::{SubjectError, SubjectPattern, is_service};
 use crate::config::{nearest, parse_duration};
+use crate::message::expression::ExpressionError;
 
 /// Why a value cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +31,8 @@ pub(crate) enum ArgumentError {
     NotAHeader,
     #[error(transparent)]
     Subject(#[from] SubjectError),
+    #[error(transparent)]
+    Expression(#[from] ExpressionError),
     #[error("it has a wildcard")]
     Wildcard,
     #[error(

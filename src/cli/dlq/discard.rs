@@ -9,6 +9,7 @@ use tokio::signal::ctrl_c;
 use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close};
+use crate::cli::decrypt::Keys;
 use crate::operations::dead_letters::discard::{Outcome, Report, Request};
 use crate::operations::dead_letters::durables::Durables;
 
@@ -20,6 +21,8 @@ pub(in crate::cli) struct Arguments {
     /// Append the audit lines to this file, synced before a letter is deleted; without it they go to standard error
     #[arg(long, value_name = "FILE")]
     audit_file: Option<PathBuf>,
+    #[command(flatten)]
+    keys: Keys,
     #[command(flatten)]
     change: Change,
     #[command(flatten)]
@@ -33,7 +36,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         ));
     }
     let terminal = Terminal::shared();
-    let mut session = arguments.target.open(&terminal).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let request = Request {
         chosen: arguments.change.chosen.chosen()?,
         limit: arguments.change.limit(),

@@ -8,6 +8,7 @@ use super::selection::ChosenFlags;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::text::counted;
+use crate::cli::decrypt::Keys;
 use crate::operations::dead_letters::export::{export, export_to_file};
 
 #[derive(Debug, Args)]
@@ -16,6 +17,8 @@ pub(in crate::cli) struct Arguments {
     #[arg(short = 'o', long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     chosen: ChosenFlags,
@@ -23,7 +26,10 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments.target.open(&terminal).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let chosen = arguments.chosen.chosen()?;
     let report = match &arguments.output {
         Some(path) => export_to_file(&mut session, &chosen, path).await?,

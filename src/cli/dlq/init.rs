@@ -11,6 +11,7 @@ use crate::base::subject::SubjectPattern;
 use crate::cli::output;
 use crate::config::{Settings, parse_duration, parse_size};
 use crate::nats::FactsReader;
+use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::provision::{Event, Request};
 
 #[derive(Debug, Args)]
@@ -52,12 +53,54 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
     };
-    let settings = arguments.target.load()?.map(|loaded| loaded.settings);
-    if arguments.print {
-        print(&request, settings.as_ref())
-    } else {
-        create(&request, &arguments.target, settings).await
+    let pipelines = arguments.target.load()?;
+    if pipelines.is_absent() {
+        return init(arguments, &request, None).await;
     }
+    if pipelines.single().is_none() && arguments.print {
+        return print_folder(&request, pipelines.all());
+    }
+    let mut ended = Failure::unless_none_left(pipelines.warnings.len() as u64);
+    let wanted = pipelines
+        .all()
+        .iter()
+        .filter(|pipeline| needs_streams(pipeline));
+    for (pipeline, request) in request.for_each(wanted)? {
+        if let Err(failure) = init(arguments, &request, Some(pipeline.settings().clone())).await
+            && let Err(earlier) = std::mem::replace(&mut ended, Err(failure))
+        {
+            let _code_of_the_last_failure = earlier.report();
+        }
+    }
+    ended
+}
+
+/// In a folder, a pipeline may do without dead letters.
+fn needs_streams(pipeline: &Pipeline) -> bool {
+    pipeline.name.is_none() || (pipeline.settings().dead_letter.is_some() && !pipeline.is_stopped())
+}
+
+async fn init(
+    arguments: &Arguments,
+    request: &Request,
+    settings: Option<Settings>,
+) -> Result<(), Failure> {
+    if arguments.print {
+        print(request, settings.as_ref())
+    } else {
+        create(request, &arguments.target, settings).await
+    }
+}
+
+fn print_folder(request: &Request, pipelines: &[Pipeline]) -> Result<(), Failure> {
+    if request.replicas.is_none() {
+        output::to_stderr(
+            "one replica is printed; give --replicas if the source streams have more\n",
+        );
+    }
+    let pipelines = pipelines.iter().filter(|pipeline| needs_streams(pipeline));
+    let commands = request.commands_for_all(pipelines)?;
+    Ok(std::io::stdout().write_all(commands.as_bytes())?)
 }
 
 fn print(request: &Request, settings: Option<&Settings>) -> Result<(), Failure> {

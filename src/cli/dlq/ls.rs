@@ -8,6 +8,7 @@ use super::print::Layout;
 use super::selection::SelectionFlags;
 use super::target::Target;
 use super::{Failure, Terminal, close};
+use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::reader::newest_first;
@@ -25,6 +26,8 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     selection: SelectionFlags,
@@ -32,7 +35,10 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments.target.open(&terminal).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
     terminal.answer(layout.head())?;

@@ -46,7 +46,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum Command {
     /// List dead letters, newest first
     Ls(ls::Arguments),
-    /// Count dead letters by reason, stage, origin and subject
+    /// Count dead letters by reason, cause, stage, origin and subject
     Stats(stats::Arguments),
     /// Show one dead letter with its original
     Show(show::Arguments),

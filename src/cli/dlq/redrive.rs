@@ -14,6 +14,7 @@ use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::cli::partition::PartitionFlag;
 use crate::config::parse_duration;
+use crate::delivery::Rejection;
 use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::letter::Letter;
@@ -42,7 +43,7 @@ pub(in crate::cli) struct Arguments {
     /// Send the body only
     #[arg(long)]
     without_headers: bool,
-    /// Send the dead letters of the configuration's durable (-c) through its checks and into its sink; no other consumer sees them
+    /// Send each dead letter through the checks of its own pipeline (-c) and into that sink; no other consumer sees it
     #[arg(long, conflicts_with_all = ["to", "to_stream", "overwrite", "keep_message_id", "without_headers", "max_redrives"])]
     through_pipeline: bool,
     /// Only report what would be done
@@ -102,11 +103,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .open_with_keys(&terminal, &arguments.keys)
         .await?;
-    let settings = session.settings.take();
-    let settings = settings.map(|settings| arguments.partition.narrow(settings));
-    session.settings = settings
-        .transpose()
-        .map_err(|error| Failure::refused(error.to_string()))?;
+    let narrowed = session
+        .pipelines
+        .narrow(|settings| arguments.partition.narrow(settings));
+    narrowed.map_err(|error| Failure::refused(error.to_string()))?;
     let request = arguments.request()?;
     let how = request.route.in_words();
     let mut plan = request.plan(&session).await?;
@@ -126,9 +126,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     } = Box::pin(plan.run(&mut session, &mut print_line)).await?;
     if arguments.dry_run {
         if arguments.format == Format::Text {
-            terminal.answer(&format!(
-                "would redrive {} {how}, keep {}\n",
-                outcome.redriven, outcome.kept
+            terminal.answer(&dry_run_summary(
+                &outcome,
+                &how,
+                !session.pipelines.is_absent(),
             ))?;
         }
     } else if uses_stdout {
@@ -152,6 +153,32 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     Failure::unless_none_left(outcome.kept + outcome.not_deleted + unaccepted + tally.newer)
 }
 
+fn dry_run_summary(outcome: &Outcome, how: &str, has_pipelines: bool) -> String {
+    let mut text = format!(
+        "would redrive {} {how}, keep {}",
+        outcome.redriven, outcome.kept
+    );
+    if outcome.shared_copies > 0 {
+        text.push_str(&format!(
+            "; {} would share the copy of another letter",
+            outcome.shared_copies
+        ));
+    }
+    if outcome.predicted_rejections > 0 {
+        text.push_str(&format!(
+            "; {} would be rejected again",
+            outcome.predicted_rejections
+        ));
+    }
+    if outcome.unchecked > 0 && has_pipelines {
+        text.push_str(&format!(
+            "; {} not checked by a pipeline",
+            outcome.unchecked
+        ));
+    }
+    text + "\n"
+}
+
 fn summary(outcome: &Outcome, format: Format) -> String {
     if format == Format::Json {
         return json_line(json!(outcome));
@@ -161,6 +188,12 @@ fn summary(outcome: &Outcome, format: Format) -> String {
         text.push_str(&format!(
             " ({} of them were there already)",
             outcome.already_there
+        ));
+    }
+    if outcome.shared_copies > 0 {
+        text.push_str(&format!(
+            " ({} of them share the copy of another letter)",
+            outcome.shared_copies
         ));
     }
     text.push_str(&format!(", kept {}", outcome.kept));
@@ -184,26 +217,47 @@ fn summary(outcome: &Outcome, format: Format) -> String {
 /// The line of a dead letter in a dry run.
 fn line(letter: &Letter, destination: &Result<Destination, Kept>, format: Format) -> String {
     let sequence = letter.sequence;
+    let in_words = |rejection: &Rejection| format!("{}: {}", rejection.reason, rejection.detail);
+    let sent = match destination {
+Ok(destination) => destination.expected_refusal().map_or(Ok(destination), |refusal| {
+Err(format!("refused by the sink: {} (unless the table has other column types than the configuration)", in_words(refusal)))
+}),
+Err(why) => Err(why.to_string()),
+};
+    let planned = sent.as_ref().ok();
+    let rejection = planned
+        .and_then(|planned| planned.prediction.rejection())
+        .map(in_words);
     if format == Format::Json {
-        let sent = destination.as_ref().ok();
         return json_line(json!({
             "sequence": sequence,
-            "redrive": destination.is_ok(),
-            "to": sent.and_then(|target| target.subject.as_ref()),
-            "to_stream": sent.and_then(|target| target.stream.as_ref()),
-            "from_source_stream": sent.is_some_and(|destination| destination.from_source_stream),
-            "kept_because": destination.as_ref().err().map(Kept::to_string),
+            "redrive": sent.is_ok(),
+            "to": planned.and_then(|planned| planned.subject.as_ref()),
+            "to_stream": planned.and_then(|planned| planned.stream.as_ref()),
+            "from_source_stream": planned.is_some_and(|planned| planned.from_source_stream),
+            "shares_copy": planned.is_some_and(|planned| planned.shares_copy),
+            "rejected_again_because": rejection,
+            "kept_because": sent.as_ref().err(),
         }));
     }
-    let what = match destination {
-        Ok(Destination {
-            subject, stream, ..
-        }) => {
-            let to = subject.as_deref().unwrap_or("pipeline");
-            let stream = stream
-                .as_ref()
-                .map_or_else(String::new, |stream| format!(" in stream {stream}"));
-            format!("-> {to}{stream}")
+    let what = match sent {
+        Ok(planned) => {
+            let mut what = format!("-> {}", planned.subject.as_deref().unwrap_or("pipeline"));
+            what.extend(
+                planned
+                    .stream
+                    .as_ref()
+                    .map(|stream| format!(" in stream {stream}")),
+            );
+            what.extend(
+                planned
+                    .shares_copy
+                    .then_some(", as the copy of an earlier letter"),
+            );
+            what.extend(
+                rejection.map(|rejection| format!("; would be rejected again: {rejection}")),
+            );
+            what
         }
         Err(why) => format!("kept: {why}"),
     };

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use clap::Args;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 
 use super::Failure;
 use crate::base::clock::Timestamp;
@@ -11,6 +11,7 @@ use crate::base::reason::Stage;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::cli::output;
+use crate::message::expression::Expression;
 use crate::operations::arguments::{parse_header, parse_range, parse_reason, parse_time};
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::selection::{Chosen, Selection};
@@ -26,6 +27,18 @@ pub(super) struct SelectionFlags {
     /// Reason code, or error type of dead letters without a reason
     #[arg(long, value_delimiter = ',', value_parser = parse_reason)]
     reason: Vec<String>,
+    /// Text in the error; upper and lower case are the same
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    error: Vec<String>,
+    /// One cause, exactly as `dlq stats` shows it
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    cause: Vec<String>,
+    /// Text in the body of the original
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    body: Vec<String>,
+    /// An expression over the original, such as 'payload.total > 100'
+    #[arg(long = "where", value_name = "EXPRESSION", value_parser = Expression::parse)]
+    condition: Option<Expression>,
     /// Subject of the original; wildcards * and > as in NATS
     #[arg(long, value_name = "PATTERN", value_parser = SubjectPattern::parse)]
     subject: Vec<SubjectPattern>,
@@ -69,6 +82,10 @@ impl SelectionFlags {
             until: self.until,
             header: self.header.clone(),
             key: self.key.clone(),
+            error: self.error.clone(),
+            cause: self.cause.clone(),
+            body: self.body.clone(),
+            condition: self.condition.clone(),
         }
     }
 }

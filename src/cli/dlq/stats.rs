@@ -10,6 +10,7 @@ use super::{Failure, Terminal, close};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
 use crate::base::text::on_one_line;
+use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::operations::dead_letters::frequent::{Count, Counts};
 use crate::operations::dead_letters::stats::Stats;
@@ -23,15 +24,18 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 20)]
     top: usize,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     selection: SelectionFlags,
 }
 
 /// Each table with its name in JSON and its heading.
-const fn tables(stats: &Stats) -> [(&'static str, &'static str, &Counts); 4] {
+const fn tables(stats: &Stats) -> [(&'static str, &'static str, &Counts); 5] {
     [
         ("reasons", "reason", &stats.reasons),
+        ("causes", "cause", &stats.causes),
         ("stages", "stage", &stats.stages),
         ("origins", "stream > durable", &stats.origins),
         ("subjects", "subject", &stats.subjects),
@@ -77,6 +81,10 @@ fn as_json(stats: &Stats, top: usize) -> Map<String, Value> {
         ("messages", json!(tally.messages)),
         ("no_dead_letters", json!(tally.strangers)),
         ("newer_format", json!(tally.newer)),
+        (
+            "not_searched",
+            json!(tally.unsearched + tally.without_result),
+        ),
         ("incomplete", json!(tally.incomplete())),
     ];
     let tables = tables(stats)
@@ -99,7 +107,10 @@ fn json_of((value, Count { at_least, at_most }): (&str, Count)) -> Value {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments.target.open(&terminal).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let stats = Stats::count(&mut session, &arguments.selection.selection()).await?;
     terminal.answer(&match arguments.format {
         Format::Text => as_text(&stats, arguments.top),

@@ -9,6 +9,7 @@ use super::selection::SelectionFlags;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::text::on_one_line;
+use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::operations::dead_letters::follow::follow;
 use crate::operations::dead_letters::letter::Letter;
@@ -29,6 +30,8 @@ pub(in crate::cli) struct Arguments {
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
     target: Target,
     #[command(flatten)]
     selection: SelectionFlags,
@@ -36,7 +39,10 @@ pub(in crate::cli) struct Arguments {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments.target.open(&terminal).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
     terminal.answer(layout.head())?;
@@ -54,6 +60,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if tally.newer > 0 {
         session.reporter.say(&skipped_newer(tally.newer));
     }
+    session.say_all(&tally.search_remarks());
     if !arguments.no_follow {
         let on_letter = |letter: &Letter| {
             show(&terminal, layout, letter)?;

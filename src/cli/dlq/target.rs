@@ -11,10 +11,11 @@ use parking_lot::Mutex;
 use super::{Failure, Terminal};
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::decrypt::Keys;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
-use crate::config::{Loaded, Settings};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, folder, output};
+use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Observer};
 use crate::operations::arguments::parse_literal_tokens;
+use crate::operations::dead_letters::pipelines::Pipelines;
 use crate::operations::dead_letters::session::{Session, find_stream};
 
 const MAX_REPORTED_DENIALS: usize = 8;
@@ -23,13 +24,12 @@ const MAX_REPORTED_DENIALS: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 #[command(
     next_help_heading = "Server and stream",
-    mut_arg("context", |flag| flag.help("A context of the nats command; without it NATS_CONTEXT")),
     mut_arg("inbox_prefix", without_wildcard),
     mut_arg("domain", without_wildcard)
 )]
 pub(super) struct Target {
-    /// The daemon's configuration: its [nats] and [dead_letter] sections are used. Without any of these flags ./jetsink.toml
-    #[arg(short = 'c', long = "config", value_name = "FILE", conflicts_with_all = ConnectionFlags::IDS)]
+    /// The daemon's configuration, or its folder of pipelines. Without any of these flags ./jetsink.toml
+    #[arg(short = 'c', long = "config", value_name = "FILE|FOLDER", conflicts_with_all = ConnectionFlags::IDS)]
     config: Option<PathBuf>,
     /// The dead-letter stream; without it the one that captures dead_letter.subject of the configuration
     #[arg(long, value_name = "NAME")]
@@ -48,8 +48,27 @@ fn without_wildcard(flag: Arg) -> Arg {
 impl Target {
     /// Connects, and reads the state of the stream.
     pub(super) async fn open(&self, terminal: &Arc<Terminal>) -> Result<Session, Failure> {
-        let settings = self.load()?.map(|loaded| loaded.settings);
-        self.open_with(terminal, settings).await
+        let mut pipelines = self.load()?;
+        let mut settings = pipelines.server()?;
+        if settings.is_none() && self.stream.is_none() {
+            return Err(Failure::refused(
+                "which stream? Name it by --stream, or give the daemon's file by -c",
+            ));
+        }
+        let (connection, request_timeout) = self.connect(settings.as_mut()).await?;
+        if let Some(settings) = &settings {
+            pipelines.set_connection(&settings.connection);
+        }
+        let stream = match &self.stream {
+            Some(stream) => stream.clone(),
+            None => find_stream(&connection, &pipelines).await?,
+        };
+        let reporter = Arc::clone(terminal);
+        Ok(Session {
+            pipelines,
+            request_timeout,
+            ..Session::open(connection, &stream, reporter).await?
+        })
     }
 
     /// The same, for a command that can decrypt.
@@ -62,31 +81,6 @@ impl Target {
         Ok(Session {
             decryptor,
             ..self.open(terminal).await?
-        })
-    }
-
-    /// The same with settings that are loaded already.
-    pub(super) async fn open_with(
-        &self,
-        terminal: &Arc<Terminal>,
-        mut settings: Option<Settings>,
-    ) -> Result<Session, Failure> {
-        let unnamed = || {
-            Failure::refused("which stream? Name it by --stream, or give the daemon's file by -c")
-        };
-        if settings.is_none() && self.stream.is_none() {
-            return Err(unnamed());
-        }
-        let (connection, request_timeout) = self.connect(settings.as_mut()).await?;
-        let stream = match &self.stream {
-            Some(stream) => stream.clone(),
-            None => find_stream(&connection, settings.as_ref().ok_or_else(unnamed)?).await?,
-        };
-        let reporter = Arc::clone(terminal);
-        Ok(Session {
-            settings,
-            request_timeout,
-            ..Session::open(connection, &stream, reporter).await?
         })
     }
 
@@ -118,7 +112,7 @@ impl Target {
     }
 
     /// The file that -c names, or the usual one if no flag names a server or a stream.
-    pub(super) fn config(&self) -> Option<PathBuf> {
+    fn config(&self) -> Option<PathBuf> {
         let usual = || {
             Some(PathBuf::from(DEFAULT_CONFIG))
                 .filter(|path| *self == Self::default() && path.exists())
@@ -127,9 +121,30 @@ impl Target {
     }
 
     /// Loads the configuration, if one is given.
-    pub(super) fn load(&self) -> Result<Option<Loaded>, Failure> {
-        let loaded = self.config().map(|config| ConfigFile { config }.load());
-        loaded.transpose().map_err(|_| Failure::Configuration)
+    pub(super) fn load(&self) -> Result<Pipelines, Failure> {
+        let Some(config) = self.config() else {
+            return Ok(Pipelines::default());
+        };
+        let file = ConfigFile { config };
+        if !file.is_folder() {
+            let loaded = file.load().map_err(|_reported| Failure::Configuration)?;
+            return Ok(Pipelines::of_file(&file.config, loaded));
+        }
+        let pipelines = Pipelines::of_folder(&file.config).unwrap_or_default();
+        if pipelines.all().is_empty() {
+            // This reports a folder that is unreadable or empty.
+            if let Ok(folder) = folder::load(&file.config) {
+                output::to_stderr(&format!(
+                    "{}\nno pipeline is valid\n",
+                    folder::problems(&folder).join("\n")
+                ));
+            }
+            return Err(Failure::Configuration);
+        }
+        for warning in &pipelines.warnings {
+            output::to_stderr(&format!("{warning}\n"));
+        }
+        Ok(pipelines)
     }
 }
 

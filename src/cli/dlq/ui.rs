@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,7 +12,7 @@ use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
 use crate::cli::output::to_stderr;
-use crate::console::{ConfigSource, Options, Server};
+use crate::console::{Options, Server};
 use crate::operations::dead_letters::discard::open_audit_file;
 
 /// How long a stop waits for a redrive or discard to complete what is in flight.
@@ -51,27 +50,14 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if let Some(path) = &arguments.audit_file {
         open_audit_file(path)?;
     }
-    let target = &arguments.target;
-    let decryptor = Arc::new(arguments.keys.read().map_err(Failure::refused)?);
-    let (settings, effective) = target
-        .load()?
-        .map(|loaded| (loaded.settings, loaded.effective))
-        .unzip();
     let terminal = Terminal::shared();
-    let mut session = target.open_with(&terminal, settings).await?;
-    session.decryptor = decryptor;
-    let config = match (target.config(), effective, &session.settings) {
-        (Some(path), Some(first), Some(settings)) => Some(ConfigSource {
-            path,
-            first,
-            connection: settings.connection.clone(),
-        }),
-        _ => None,
-    };
+    let session = arguments
+        .target
+        .open_with_keys(&terminal, &arguments.keys)
+        .await?;
     let options = Options {
         listen: arguments.listen,
         audit_file: arguments.audit_file.clone(),
-        config,
         log: to_stderr,
     };
     let server = Server::bind(&session, options).await?;

@@ -43,10 +43,7 @@ impl Server {
         ];
         let local = || Choice::urls("--server", LOCAL_SERVER);
         Self {
-            choice: flags
-                .named_servers()
-                .or_else(Choice::selected_context)
-                .unwrap_or_else(local),
+            choice: flags.servers().unwrap_or_else(local),
             options: options
                 .into_iter()
                 .filter_map(|(flag, key, value)| Some((flag, key, value?)))

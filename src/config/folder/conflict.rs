@@ -21,10 +21,15 @@ type Shared = (String, String, &'static str);
 /// Whether two pipelines certainly read one stream. With other credentials, the same name can be
 /// that of another account's stream.
 pub(crate) fn reads_same_stream(ours: &Settings, theirs: &Settings) -> bool {
-    let (our_server, their_server) = (&ours.connection, &theirs.connection);
+    ours.consumer.stream == theirs.consumer.stream && uses_same_account(ours, theirs)
+}
+
+/// Whether both connect to one server with the same credentials.
+pub(crate) fn uses_same_account(ours: &Settings, theirs: &Settings) -> bool {
+    let our_server = &ours.connection;
+    let their_server = &theirs.connection;
     let is_their_server = |server| their_server.servers.contains(server);
-    ours.consumer.stream == theirs.consumer.stream
-        && ours.context == theirs.context
+    ours.context == theirs.context
         && (ours.context.is_some() || our_server.servers.iter().any(is_their_server))
         && our_server.api == their_server.api
         && our_server.sign_in == their_server.sign_in

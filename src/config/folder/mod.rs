@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) use self::conflict::{conflict, reads_same_stream};
+pub(crate) use self::conflict::{conflict, reads_same_stream, uses_same_account};
 use super::extends::{Chain, Layers, identity};
 use super::{ConfigError, Environment, Loaded, Origin, Place, Problem, Settings, document};
 use crate::base::input::{Input, expand_home};

@@ -1,10 +1,10 @@
-//! A body as it is stored. It is never parsed and written again, which would change numbers and
-//! hide a key that occurs twice.
+//! The part of a body that a page shows.
 
 use std::ops::Range;
 
 use indicatif::{HumanBytes, HumanCount};
 
+use super::indent::indent;
 use crate::base::text::on_one_line;
 use crate::console::mark::Mark;
 
@@ -34,7 +34,13 @@ pub(super) struct Body {
 
 impl Body {
     pub(super) fn of(body: &[u8], mark: Option<&Mark>) -> Self {
+        let mut extent = HumanBytes(body.len() as u64).to_string();
         let marked = mark.map_or(0..0, |mark| whole_characters(body, mark.bytes.clone()));
+        let indented = indent(body, &marked).filter(|indented| indented.text != body);
+        let (body, marked) = match &indented {
+            Some(indented) => (indented.text.as_slice(), indented.marked.clone()),
+            None => (body, marked),
+        };
         let start = if marked.start + CONTEXT_BYTES < SHOWN_BYTES {
             0
         } else {
@@ -52,8 +58,14 @@ impl Body {
             let pieces = pieces(bytes);
             Some(Run { pieces, is_marked })
         });
-        let mut extent = HumanBytes(body.len() as u64).to_string();
-        if shown.len() < body.len() {
+        let is_partial = shown.len() < body.len();
+        if indented.is_some() {
+            extent.push_str(if is_partial {
+                ", indented, showing a part"
+            } else {
+                ", indented"
+            });
+        } else if is_partial {
             let first = HumanCount(shown.start as u64 + 1);
             let last = HumanCount(shown.end as u64);
             extent.push_str(&format!(", showing bytes {first} to {last}"));

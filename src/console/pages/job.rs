@@ -9,13 +9,16 @@ use axum::extract::{RawQuery, State};
 use axum::response::Redirect;
 use indicatif::HumanCount;
 
-use super::text::{Meter, letters, long};
+use super::text::{Meter, advice, letters, long};
 use super::{Page, Problem, render};
 use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
 use crate::console::params::Params;
-use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, Work};
+use crate::console::transcript::Line;
+use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, Way, Work};
 use crate::operations::dead_letters::DlqError;
+
+const MAX_CAUSES: usize = 5;
 
 #[derive(Template)]
 #[template(path = "console/templates/job.html", config = "src/admin/askama.toml")]
@@ -27,14 +30,14 @@ struct JobPage<'a> {
     verb: &'static str,
     is_redrive: bool,
     back: String,
-    /// Warnings and notes, as the command would print them.
-    lines: Vec<String>,
+    /// Warnings and notes.
+    lines: Vec<Line>,
     step: Step<'a>,
 }
 
 enum Step<'a> {
     Previewing(Meter),
-    Refused(&'a str),
+    Refused(String),
     Ready(Ready<'a>),
     Cancelled,
     /// With whether a stop was requested.
@@ -49,7 +52,10 @@ struct Ready<'a> {
     facts: Vec<(&'static str, String)>,
     /// `3 dead letters`, if any would stay.
     kept: Option<String>,
-    rejected_again: usize,
+    /// How many of them a pipeline has checked.
+    checked: HumanCount,
+    /// The most frequent causes for which they would be rejected again.
+    causes: Vec<(HumanCount, String)>,
     is_capped: bool,
 }
 
@@ -66,8 +72,15 @@ pub(super) async fn start(
     State(console): State<Arc<Console>>,
     form: Bytes,
 ) -> Result<Redirect, Problem> {
-    let work = Work::of(&Params::of_form(&form))?;
-    Ok(to_page(&console.jobs.start(work, &console.backend)))
+    let params = Params::of_form(&form);
+    let backend = &console.backend;
+    let default_way = if params.get("action") == Some("redrive") && params.get("way").is_none() {
+        Way::recommended(backend, backend.pipelines()?).await?
+    } else {
+        Way::Publish
+    };
+    let work = Work::of(&params, default_way)?;
+    Ok(to_page(&console.jobs.start(work, backend)))
 }
 
 pub(super) async fn confirm(
@@ -102,7 +115,9 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let is_redrive = matches!(job.work.action, Action::Redrive { .. });
     let step = match &state {
         JobState::Previewing => Step::Previewing(meter),
-        JobState::Refused(why) => Step::Refused(why),
+        JobState::Refused(why) => {
+            Step::Refused(why.lines().map(advice).collect::<Vec<_>>().join("\n"))
+        }
         JobState::Ready(preview) => Step::Ready(Ready::of(preview, &job.work)),
         JobState::Cancelled => Step::Cancelled,
         JobState::Running => Step::Running(meter, job.is_stopping()),
@@ -115,7 +130,14 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         verb: if is_redrive { "Redrive" } else { "Discard" },
         is_redrive,
         back: job.work.scope.filter.link(&[]),
-        lines: transcript.lines.iter().map(|line| long(line)).collect(),
+        lines: transcript
+            .lines
+            .into_iter()
+            .map(|line| Line {
+                text: advice(&line.text),
+                ..line
+            })
+            .collect(),
         step,
     })
 }
@@ -148,21 +170,26 @@ impl<'a> Ready<'a> {
         match &work.action {
             Action::Redrive { route, rate } => {
                 facts.push(("Sent", route.in_words()));
+                if preview.shared_copies > 0 {
+                    let copies = HumanCount(count - preview.shared_copies);
+                    facts.push(("Copies", format!("{copies}, one for each original")));
+                }
                 facts.extend(rate.map(|rate| ("Rate", format!("at most {rate}/s"))));
             }
             Action::Discard { because } => facts.push(("Because", long(because))),
         }
-        let outlooks = preview
-            .listed
-            .iter()
-            .filter_map(|(_, outlook)| outlook.as_ref());
+        let (causes, _) = preview.causes.top(MAX_CAUSES);
+        let causes = causes
+            .into_iter()
+            .map(|(cause, count)| (HumanCount(count.at_least), long(cause)));
         Self {
             preview,
             count,
             letters: letters(count),
             facts,
             kept: (preview.kept > 0).then(|| letters(preview.kept)),
-            rejected_again: outlooks.filter(|outlook| outlook.state == "bad").count(),
+            checked: HumanCount(count - preview.unchecked),
+            causes: causes.collect(),
             is_capped: count == MAX_LETTERS,
         }
     }

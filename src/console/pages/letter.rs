@@ -17,6 +17,7 @@ use crate::console::params::{Filter, Params};
 use crate::console::{Console, mark};
 use crate::dead_letter::Recovered;
 use crate::delivery::Rejection;
+use crate::operations::dead_letters::cause::cause;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::reader::at;
@@ -39,6 +40,7 @@ struct LetterPage<'a> {
     row: Row,
     error: String,
     same_reason: String,
+    same_cause: String,
     can_delete: bool,
     facts: Vec<(&'static str, String)>,
     /// Or why they are missing.
@@ -81,16 +83,24 @@ async fn open(console: &Console, query: Option<String>) -> Result<Opened, Proble
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
     let (session, letter, original) = open(&console, query).await?;
-    let config = console.backend.configuration();
-    let now = match (&config, &original) {
-        (Ok(Some(config)), Ok(original)) => Now::of(original, &session, &config.settings).await,
-        (Ok(None), _) => Now::unknown("Start the console with -c FILE to check the message."),
-        (Err(failure), _) => Now::unknown(&failure.to_string()),
-        (_, Err(why)) => Now::unknown(&why.0),
+    let pipelines = console.backend.pipelines();
+    let pipeline = match &pipelines {
+        Ok(pipelines) if pipelines.is_absent() => Err(Kept(
+            "Start the console with -c FILE or -c FOLDER to check the message.".into(),
+        )),
+        Ok(pipelines) => pipelines
+            .of_letter(&letter.summary)
+            .map(|(_, pipeline)| pipeline),
+        Err(error) => Err(Kept(error.to_string())),
     };
+    let now = match (&pipeline, &original) {
+        (Ok(pipeline), Ok(original)) => Now::of(original, &session, pipeline.settings()).await,
+        (Err(why), _) | (_, Err(why)) => Now::unknown(&why.0),
+    };
+    let pipeline = pipeline.ok();
     let error = letter.summary.error.as_deref().unwrap_or_default();
     let original = original.as_ref().map_err(Kept::to_string);
-    let config = config.ok().flatten();
+
     let evidence = Evidence {
         body: original
             .as_ref()
@@ -98,7 +108,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
             .and_then(|original| original.body.as_deref())
             .unwrap_or_default(),
         rejection_now: now.rejection.as_ref(),
-        config: config.as_ref(),
+        config: pipeline.map(|pipeline| &pipeline.loaded),
     };
     let position = mark::position(&letter.summary, evidence);
     render(&LetterPage {
@@ -106,8 +116,11 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         row: Row::of(&letter),
         error: long(error),
         same_reason: Filter::default().with("reason", letter.reason()).link(&[]),
+        same_cause: Filter::default()
+            .with("cause", &cause(&letter.summary))
+            .link(&[]),
         can_delete: !session.state.keeps_all,
-        facts: facts(&letter),
+        facts: facts(&letter, pipeline.and_then(|pipeline| pipeline.name.clone())),
         headers: original
             .clone()
             .and_then(|original| headers(original, position.as_ref())),
@@ -172,7 +185,7 @@ impl Now {
     }
 }
 
-fn facts(letter: &Letter) -> Vec<(&'static str, String)> {
+fn facts(letter: &Letter, pipeline: Option<String>) -> Vec<(&'static str, String)> {
     let summary = &letter.summary;
     let when = |at| format!("{} ({})", time(at), age(at).replace(' ', "\u{a0}"));
     let number = |number: u64| number.to_string();
@@ -183,6 +196,7 @@ fn facts(letter: &Letter) -> Vec<(&'static str, String)> {
         ("Stage", summary.stage.clone()),
         ("Source stream", summary.stream.clone()),
         ("Original sequence", summary.stream_sequence.map(number)),
+        ("Pipeline", pipeline),
         ("Durable", summary.consumer.clone()),
         ("Deliveries", summary.delivery_count.map(number)),
         ("Sink", summary.sink.clone()),

@@ -2,6 +2,7 @@
 
 mod body;
 mod chart;
+mod indent;
 mod job;
 mod letter;
 mod overview;

@@ -1,4 +1,4 @@
-//! The first page: the dead letters of a filter over time, by reason and subject, and as a list.
+//! The first page: the dead letters of a filter over time, by reason, cause and subject, and as a list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,14 +84,14 @@ struct Results {
     remarks: Vec<String>,
     error: Option<String>,
     chart: Option<Chart>,
-    groups: [Group; 2],
+    groups: [Group; 3],
     rows: Vec<Row>,
     position: String,
     newer: Option<String>,
     older: Option<String>,
 }
 
-/// The most frequent reasons, or subjects.
+/// The most frequent reasons, causes or subjects.
 struct Group {
     title: &'static str,
     values: Vec<GroupValue>,
@@ -213,7 +213,7 @@ fn beyond_rows(findings: &Findings, view: &View) -> Option<String> {
     (findings.letters > findings.rows.len() as u64).then(|| view.link(&older, &[]))
 }
 
-fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 2]) {
+fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 3]) {
     let timeline = &findings.timeline;
     let uncharted = BTreeMap::new();
     let (by_reason, by_subject) = if view.by_subject {
@@ -224,6 +224,7 @@ fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group;
     let mut series = Vec::new();
     let groups = [
         ("Reasons", "reason", &findings.reasons, by_reason),
+        ("Causes", "cause", &findings.causes, &uncharted),
         ("Subjects", "subject", &findings.subjects, by_subject),
     ]
     .map(|(title, field, counts, charted)| {

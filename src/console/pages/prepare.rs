@@ -9,7 +9,8 @@ use super::text::letters;
 use super::{Page, render};
 use crate::console::Console;
 use crate::console::params::Params;
-use crate::console::work::{MAX_LETTERS, Scope};
+use crate::console::work::{MAX_LETTERS, Scope, Way};
+use crate::operations::dead_letters::pipelines::Pipelines;
 
 #[derive(Template)]
 #[template(
@@ -24,8 +25,10 @@ struct Prepare<'a> {
     chosen: String,
     back: String,
     max_letters: u64,
-    /// The name of the configured sink.
-    sink: Option<&'static str>,
+    /// What the route through the pipeline writes into; `None` without a configuration.
+    sink: Option<String>,
+    /// That route is the default, since a stream has several consumers.
+    prefers_pipeline: bool,
     /// Whether the pipeline's new dead letters can be watched.
     can_wait: bool,
     audit_target: String,
@@ -36,12 +39,26 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let scope = Scope::of(&params)?;
     let backend = &console.backend;
     let is_redrive = params.get("action") != Some("discard");
-    let config = if is_redrive {
-        backend.configuration()?
+    let pipelines = if is_redrive {
+        backend.pipelines()?
     } else {
-        None
+        Pipelines::default()
     };
-    let settings = config.map(|loaded| loaded.settings);
+    let sink = match pipelines.single() {
+        Some(pipeline) => Some(format!(
+            "the {} sink of the configuration",
+            pipeline.settings().sink.name()
+        )),
+        None => {
+            (!pipelines.is_absent()).then(|| "the sink of the pipeline that rejected it".to_owned())
+        }
+    };
+    let can_wait = pipelines
+        .all()
+        .iter()
+        .any(|pipeline| pipeline.settings().dead_letter.is_some());
+    let prefers_pipeline =
+        sink.is_some() && Way::recommended(backend, pipelines).await? == Way::Pipeline;
     let chosen = match (
         scope.sequences.as_slice(),
         scope.filter.conditions.as_slice(),
@@ -58,8 +75,9 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         chosen,
         back: scope.filter.link(&[]),
         max_letters: MAX_LETTERS,
-        sink: settings.as_ref().map(|settings| settings.sink.name()),
-        can_wait: settings.is_some_and(|settings| settings.dead_letter.is_some()),
+        sink,
+        prefers_pipeline,
+        can_wait,
         audit_target: backend.audit_file.as_ref().map_or_else(
             || "the standard error of jetsink dlq ui".to_owned(),
             |path| path.display().to_string(),

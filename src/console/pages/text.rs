@@ -12,6 +12,7 @@ use crate::config::Settings;
 use crate::console::transcript::Phase;
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::redrive::Prediction;
 use crate::operations::preview::Outcome;
 
 /// Characters of a text in a list.
@@ -25,6 +26,21 @@ pub(super) fn short(text: &str) -> String {
 
 pub(in crate::console) fn long(text: &str) -> String {
     cut(text, LONG_CHARACTERS)
+}
+
+/// The flags that the form of a redrive has a control for, with its label.
+const CONTROLS: [(&str, &str); 4] = [
+    ("--through-pipeline", "“Directly into the sink”"),
+    ("--wait", "“Wait for the pipeline”"),
+    ("--consumer", "the filter “Durable” with"),
+    ("--from-stream", "the filter “Source stream” with"),
+];
+
+/// Advice of an operation, with the controls of the console in place of flags.
+pub(in crate::console) fn advice(text: &str) -> String {
+    CONTROLS
+        .iter()
+        .fold(long(text), |text, (flag, label)| text.replace(flag, label))
 }
 
 fn cut(text: &str, characters: usize) -> String {
@@ -126,11 +142,30 @@ impl Outlook {
         }
     }
 
+    /// For a row of a preview.
+    pub(in crate::console) fn predicted(prediction: &Prediction) -> Self {
+        match prediction {
+            Prediction::Unchecked => {
+                Self::unknown("The console has no usable configuration of its pipeline.")
+            }
+            Prediction::Passes => Self {
+                state: "good",
+                verdict: "Passes the checks",
+                detail: "The destination is not asked, and can still refuse it.".to_owned(),
+            },
+            Prediction::Rejected(rejection) => Self {
+                state: "bad",
+                verdict: "Rejected again",
+                detail: long(&format!("{}: {}", rejection.reason, rejection.detail)),
+            },
+        }
+    }
+
     pub(super) fn unknown(why: &str) -> Self {
         Self {
             state: "warn",
             verdict: "Unknown",
-            detail: why.lines().map(long).collect::<Vec<_>>().join("\n"),
+            detail: why.lines().map(advice).collect::<Vec<_>>().join("\n"),
         }
     }
 }

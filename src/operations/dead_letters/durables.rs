@@ -35,11 +35,12 @@ impl Durables {
 
     /// Names the durables to the operator if there are several, or if it is not the one of the configuration.
     pub(crate) fn report(&self, session: &Session) {
-        let configured = session.settings.as_ref().map(|settings| &settings.consumer);
+        let pipelines = session.pipelines.all();
         let is_foreign = |(durable, stream): &(String, String)| {
-            configured.is_some_and(|configured| {
-                !configured.has_durable(durable) || configured.stream != *stream
-            })
+            !pipelines.is_empty()
+                && !pipelines
+                    .iter()
+                    .any(|pipeline| pipeline.has_durable(stream, durable))
         };
         if self.named.len() > 1 || self.named.keys().any(is_foreign) {
             session

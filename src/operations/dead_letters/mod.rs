@@ -3,9 +3,11 @@
 //! | file | what it does |
 //! |---|---|
 //! | `session` | the open dead-letter stream, and where an operation reports to |
+//! | `pipelines` | the configured pipelines, and which of them has made a dead letter |
 //! | `selection`, `previewed` | which dead letters an operation works on |
 //! | `reader` | reads the chosen dead letters |
 //! | `letter` | one dead letter |
+//! | `cause` | its error without the variable parts |
 //! | `original` | finds the complete original of a dead letter |
 //! | `delete` | deletes dead letters |
 //! | `durables`, `frequent` | count dead letters by durable, and by any value |
@@ -14,6 +16,7 @@
 //! permissions. `redrive` and `discard` return a plan first, so that the caller can ask the
 //! operator. `redrive` deletes a letter only when its original is confirmed.
 
+pub(crate) mod cause;
 mod delete;
 pub(crate) mod discard;
 pub(crate) mod durables;
@@ -24,6 +27,7 @@ pub(crate) mod frequent;
 pub(crate) mod import;
 pub(crate) mod letter;
 pub(crate) mod original;
+pub(crate) mod pipelines;
 pub(crate) mod previewed;
 pub(crate) mod provision;
 pub(crate) mod reader;

@@ -6,12 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::DlqError;
+use super::cause::cause;
 use super::previewed::Previewed;
 use super::session::Session;
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
-use crate::dead_letter::Summary;
-use crate::message::envelope::Headers;
+use crate::dead_letter::{Recovered, Summary};
+use crate::message::envelope::{Envelope, Headers, SourceNames};
+use crate::message::expression::Expression;
+use crate::message::record::Record;
+use crate::operations::message::Message;
 
 /// How far the clock of a daemon may be ahead of the clocks of the servers.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
@@ -51,6 +55,25 @@ pub(crate) struct Selection {
     pub(crate) header: Vec<(String, String)>,
     /// Idempotency key.
     pub(crate) key: Vec<String>,
+    /// Text in the error, in any letter case.
+    pub(crate) error: Vec<String>,
+    /// The whole [`cause`].
+    pub(crate) cause: Vec<String>,
+    /// Text in the body of the original.
+    pub(crate) body: Vec<String>,
+    /// An expression over the original.
+    pub(crate) condition: Option<Expression>,
+}
+
+/// Whether the original of a dead letter matches. Only `Yes` selects the letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Match {
+    Yes,
+    No,
+    /// The dead letter lacks what the selection reads, or has it only in encrypted form.
+    Unsearchable,
+    /// The expression fails, as for a missing field.
+    NoResult,
 }
 
 impl Selection {
@@ -104,17 +127,51 @@ impl Selection {
                     .stream_sequence
                     .is_some_and(|sequence| range.contains(&sequence))
             })
+            && self.fits_error(summary)
             && self.since.is_none_or(|since| at >= since)
             && self.until.is_none_or(|until| at < until)
     }
 
-    /// Whether the original's headers must be read as well.
-    pub(crate) fn needs_headers(&self) -> bool {
-        !self.header.is_empty()
+    fn fits_error(&self, summary: &Summary) -> bool {
+        let contains = |text: &String| {
+            let error = summary.error.as_deref().unwrap_or_default();
+            error.to_lowercase().contains(&text.to_lowercase())
+        };
+        (self.error.is_empty() || self.error.iter().any(contains))
+            && (self.cause.is_empty() || self.cause.contains(&cause(summary)))
+    }
+
+    /// Whether the original must be read as well.
+    pub(super) fn needs_original(&self) -> bool {
+        !self.header.is_empty() || !self.body.is_empty() || self.condition.is_some()
+    }
+
+    pub(super) fn needs_body(&self) -> bool {
+        !self.body.is_empty() || self.condition.as_ref().is_some_and(Expression::reads_body)
+    }
+
+    /// Whether the original matches, as far as the dead letter has it.
+    pub(super) fn fits_original(&self, original: &Recovered) -> Match {
+        if !self.fits_headers(original.headers.as_ref()) {
+            return Match::No;
+        }
+        if self.needs_body() && original.body.is_none() {
+            return Match::Unsearchable;
+        }
+        let body = original.body.as_deref().unwrap_or_default();
+        if !self.body.is_empty() {
+            let body = String::from_utf8_lossy(body);
+            if !self.body.iter().any(|text| body.contains(text)) {
+                return Match::No;
+            }
+        }
+        self.condition
+            .as_ref()
+            .map_or(Match::Yes, |condition| evaluate(condition, original))
     }
 
     /// Whether the original's headers match: for each name, one of the values.
-    pub(crate) fn fits_headers(&self, headers: Option<&Headers>) -> bool {
+    fn fits_headers(&self, headers: Option<&Headers>) -> bool {
         self.header.iter().all(|(name, _)| {
             let wanted = self
                 .header
@@ -132,6 +189,33 @@ impl Selection {
     }
 }
 
+fn evaluate(condition: &Expression, original: &Recovered) -> Match {
+    // Headers that were left out must not pass for headers that the message did not have.
+    let text = condition.to_string();
+    if original.headers.is_none() && (text.contains("headers") || text.contains("message_id")) {
+        return Match::Unsearchable;
+    }
+    match condition.holds(&Record::new(envelope(original))) {
+        Ok(true) => Match::Yes,
+        Ok(false) => Match::No,
+        Err(_) => Match::NoResult,
+    }
+}
+
+fn envelope(original: &Recovered) -> Envelope {
+    let summary = &original.summary;
+    let message = Message {
+        subject: summary.subject.clone(),
+        headers: original.headers.clone().unwrap_or_default(),
+        payload: original.body.clone().unwrap_or_default(),
+        stored_at: summary.stored_at.or(summary.failed_at).unwrap_or_default(),
+        stream_sequence: summary.stream_sequence.unwrap_or_default(),
+    };
+    let stream = summary.stream.as_deref().unwrap_or_default();
+    let durable = summary.consumer.as_deref().unwrap_or_default();
+    message.envelope(SourceNames::shared(stream, durable))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,6 +229,7 @@ mod tests {
             consumer: Some("sink".into()),
             reason: Some("payload_too_large".into()),
             stage: Some("size".into()),
+            error: Some("the payload has 12 bytes".into()),
             failed_at: Some(Timestamp(100)),
             idempotency_key: Some("stream-sequence:ORDERS:42".into()),
             ..Summary::default()
@@ -168,6 +253,9 @@ mod tests {
             until: Some(Timestamp(101)),
             header: Vec::new(),
             key: text("stream-sequence:ORDERS:42"),
+            error: text("HAS 12"),
+            cause: text("the payload has N bytes"),
+            ..Selection::default()
         };
         assert!(fitting.fits(&summary(), Timestamp(0)));
         for other in [
@@ -204,6 +292,14 @@ mod tests {
                 ..fitting.clone()
             },
             Selection {
+                error: text("has 13"),
+                ..fitting.clone()
+            },
+            Selection {
+                cause: text("the payload has N"),
+                ..fitting.clone()
+            },
+            Selection {
                 key: text("x"),
                 ..fitting.clone()
             },
@@ -213,6 +309,48 @@ mod tests {
                 "{other:?}"
             );
         }
+    }
+
+    #[test]
+    fn an_original_is_selected_only_if_it_is_known_to_match() {
+        let original = |body: Option<&'static str>| Recovered {
+            summary: summary(),
+            headers: None,
+            redacted: Vec::new(),
+            body: body.map(Into::into),
+            sealed: None,
+        };
+        let order = Some(r#"{"total":"n/a"}"#);
+        for (condition, body, expected) in [
+            ("payload.total == 'n/a'", order, Match::Yes),
+            ("payload.total == 'none'", order, Match::No),
+            ("payload.totl == 'n/a'", order, Match::NoResult),
+            ("payload.total == 'n/a'", Some("text"), Match::NoResult),
+            ("!has(payload.total)", None, Match::Unsearchable),
+            ("!has(headers.Tenant)", order, Match::Unsearchable),
+            (
+                "subject == 'orders.new' && stream_sequence == 42",
+                None,
+                Match::Yes,
+            ),
+        ] {
+            let selection = Selection {
+                condition: Some(Expression::parse(condition).unwrap()),
+                ..Selection::default()
+            };
+            assert_eq!(
+                selection.fits_original(&original(body)),
+                expected,
+                "{condition}"
+            );
+        }
+        let search = Selection {
+            body: vec!["n/a".into()],
+            ..Selection::default()
+        };
+        assert_eq!(search.fits_original(&original(order)), Match::Yes);
+        assert_eq!(search.fits_original(&original(Some("{}"))), Match::No);
+        assert_eq!(search.fits_original(&original(None)), Match::Unsearchable);
     }
 
     #[test]

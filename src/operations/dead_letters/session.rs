@@ -1,6 +1,6 @@
 //! The open dead-letter stream, and where an operation reports to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::DlqError;
-use crate::config::Settings;
+use super::pipelines::Pipelines;
 use crate::nats::{
     Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
     find_capturing_stream,
@@ -52,7 +52,7 @@ pub(crate) struct Session {
     pub(crate) connection: Connection,
     pub(crate) pages: StreamPages,
     pub(crate) state: StreamState,
-    pub(crate) settings: Option<Settings>,
+    pub(crate) pipelines: Pipelines,
     pub(crate) request_timeout: Duration,
     pub(crate) reporter: Arc<dyn Reporter>,
     /// The keys that open encrypted bodies.
@@ -61,24 +61,41 @@ pub(crate) struct Session {
     pub(crate) stop: CancellationToken,
 }
 
-/// The stream that captures the dead letters of a configuration.
+/// The one stream that captures the dead letters of the pipelines.
 pub(crate) async fn find_stream(
     connection: &Connection,
-    settings: &Settings,
+    pipelines: &Pipelines,
 ) -> Result<String, DlqError> {
-    let Some(dead_letter) = &settings.dead_letter else {
-        return Err(DlqError::refused(
-            "the configuration has no [dead_letter] section: name the stream by --stream",
-        ));
-    };
-    if let Some(stream) = &dead_letter.stream {
-        return Ok(stream.clone());
+    let mut streams = BTreeSet::new();
+    let mut uncaptured = None;
+    for pipeline in pipelines.all() {
+        let Some(dead_letter) = &pipeline.settings().dead_letter else {
+            continue;
+        };
+        let subject = dead_letter.captured_subjects();
+        if let Some(stream) = &dead_letter.stream {
+            streams.insert(stream.clone());
+        } else if let Some(stream) = find_capturing_stream(connection, &subject).await? {
+            streams.insert(stream);
+        } else {
+            uncaptured = Some(subject);
+        }
     }
-    let subject = dead_letter.captured_subjects();
-    let found = find_capturing_stream(connection, &subject).await?;
-    found.ok_or_else(|| {
-        let why = format!("no stream captures {subject}; make one with jetsink dlq init -c FILE");
-        NatsError::Missing(why).into()
+    if streams.len() > 1 {
+        return Err(DlqError::refused(format!(
+            "the pipelines have several dead-letter streams: {}; choose one by --stream",
+            Vec::from_iter(streams).join(", ")
+        )));
+    }
+    streams.pop_first().ok_or_else(|| match uncaptured {
+        Some(subject) => {
+            let why =
+                format!("no stream captures {subject}; make one with jetsink dlq init -c FILE");
+            NatsError::Missing(why).into()
+        }
+        None => DlqError::refused(
+            "the configuration has no [dead_letter] section: name the stream by --stream",
+        ),
     })
 }
 
@@ -95,7 +112,7 @@ impl Session {
             connection,
             pages,
             state,
-            settings: None,
+            pipelines: Pipelines::default(),
             request_timeout: DEFAULT_REQUEST_TIMEOUT,
             reporter,
             decryptor: Arc::default(),

@@ -1,6 +1,7 @@
 //! Counts dead letters by what they have in common.
 
 use super::DlqError;
+use super::cause::cause;
 use super::frequent::Counts;
 use super::letter::Letter;
 use super::reader::{Letters, Tally};
@@ -16,6 +17,7 @@ pub(crate) struct Stats {
     pub(crate) oldest: Option<Timestamp>,
     pub(crate) newest: Option<Timestamp>,
     pub(crate) reasons: Counts,
+    pub(crate) causes: Counts,
     pub(crate) stages: Counts,
     /// By `stream > durable`.
     pub(crate) origins: Counts,
@@ -50,6 +52,7 @@ impl Stats {
         let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let origin = format!("{} > {}", text(&summary.stream), text(&summary.consumer));
         self.reasons.add(letter.reason());
+        self.causes.add(&cause(summary));
         self.stages.add(&text(&summary.stage));
         self.origins.add(&origin);
         self.subjects.add(&summary.subject);

@@ -2,6 +2,7 @@
 
 mod console;
 mod edge_cases;
+mod folder;
 mod init;
 pub(crate) mod list;
 mod manage;
@@ -15,4 +16,5 @@ mod shared_stream;
 mod since;
 mod terminal;
 mod through_pipeline;
+mod triage;
 mod unreadable_messages;

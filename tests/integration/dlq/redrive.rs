@@ -127,7 +127,7 @@ async fn originals_come_back_as_they_were_and_in_their_order() {
         first
             .header("Nats-Msg-Id")
             .unwrap()
-            .starts_with("jetsink.redrive.DLQ.1.")
+            .starts_with("jetsink.redrive.SRC.1.")
     );
     assert!(first.headers.find("Tenant: a").unwrap() < first.headers.find("Tenant: b").unwrap());
     let to = dlq(
@@ -163,12 +163,10 @@ async fn originals_come_back_as_they_were_and_in_their_order() {
 async fn a_letter_stays_when_another_message_has_the_id_of_its_redrive() {
     let rig = Rig::start().await;
     letters(&rig, 1).await;
-    let letter = rig
-        .client
-        .api("STREAM.MSG.GET.DLQ", &json!({ "seq": 1 }))
-        .await;
-    let stored_at: jiff::Timestamp = letter["message"]["time"].as_str().unwrap().parse().unwrap();
-    let id = format!("jetsink.redrive.DLQ.1.{}.1", stored_at.as_nanosecond());
+    let id = format!(
+        "jetsink.redrive.SRC.1.{}.1",
+        envelope(1).build().stored_at.0
+    );
     let mut headers = async_nats::HeaderMap::new();
     headers.insert("Nats-Msg-Id", id.as_str());
     rig.client

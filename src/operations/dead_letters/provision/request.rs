@@ -1,5 +1,6 @@
 //! The streams that a request and a configuration ask for together. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
@@ -7,6 +8,7 @@ use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::pipelines::Pipeline;
 
 /// How long a restart of the daemon may take.
 const RESTART_TIME: Duration = Duration::from_secs(60);
@@ -15,7 +17,7 @@ const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The dead-letter stream to create. What is not set comes from the configuration or is a default.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) stream: Option<String>,
     pub(crate) subjects: Vec<SubjectPattern>,
@@ -38,6 +40,57 @@ pub(super) struct Advisories<'a> {
 }
 
 impl Request {
+    /// One request for each pipeline. Pipelines whose dead-letter streams would have the same name
+    /// get one stream for all their subjects, since a stream is never changed once it exists.
+    pub(crate) fn for_each<'a>(
+        &self,
+        pipelines: impl Iterator<Item = &'a Pipeline>,
+    ) -> Result<Vec<(&'a Pipeline, Self)>, DlqError> {
+        let mut planned: Vec<(&Pipeline, StreamPlan)> = Vec::new();
+        for pipeline in pipelines {
+            let mut earlier = planned.iter().map(|(_, plan)| plan);
+            let mut plan = self.dead_letters(Some(pipeline.settings()), None, 1)?;
+            if self.name(Some(pipeline.settings())).is_none()
+                && let Some(shared) = earlier.find(|earlier| earlier.subjects == plan.subjects)
+            {
+                plan.name.clone_from(&shared.name);
+            }
+            planned.push((pipeline, plan));
+        }
+        let request_for = |name: &str| {
+            let sharing = planned.iter().filter(|(_, plan)| plan.name == name);
+            let subjects: BTreeSet<_> = sharing.flat_map(|(_, plan)| &plan.subjects).collect();
+            let subjects = subjects
+                .into_iter()
+                .filter_map(|subject| SubjectPattern::parse(subject).ok());
+            Self {
+                subjects: subjects.collect(),
+                ..self.clone()
+            }
+        };
+        let requests = planned
+            .iter()
+            .map(|(pipeline, plan)| (*pipeline, request_for(&plan.name)));
+        Ok(requests.collect())
+    }
+
+    /// As [`commands`](Self::commands), with each stream once.
+    pub(crate) fn commands_for_all<'a>(
+        &self,
+        pipelines: impl Iterator<Item = &'a Pipeline>,
+    ) -> Result<String, DlqError> {
+        let mut commands = String::new();
+        let mut captured = BTreeSet::new();
+        for (pipeline, request) in self.for_each(pipelines)? {
+            let subjects: Vec<_> = request.subjects.iter().map(ToString::to_string).collect();
+            // The first command is that of the dead-letter stream.
+            let skipped = usize::from(!captured.insert(subjects));
+            let lines = request.commands(Some(pipeline.settings()))?;
+            commands.extend(lines.split_inclusive('\n').skip(skipped));
+        }
+        Ok(commands)
+    }
+
     /// The `nats` commands that create the same streams, one on each line.
     pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
         let replicas = self.replicas.unwrap_or(1);

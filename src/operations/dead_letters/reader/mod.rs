@@ -12,9 +12,9 @@ pub(crate) use self::lookup::at;
 pub(crate) use self::newest_first::newest_first;
 use self::parts::Assembler;
 pub(crate) use self::tally::{Tally, skipped_newer};
-use super::letter::Found;
+use super::letter::{Found, Letter};
 use super::previewed::Previewed;
-use super::selection::{Chosen, Selection};
+use super::selection::{Chosen, Match, Selection};
 use super::session::Session;
 use super::{DlqError, separate_kept};
 use crate::nats::StreamMessage;
@@ -208,17 +208,37 @@ impl Letters {
             {
                 continue;
             }
-            if self.selection.needs_headers() {
-                let original = separate_kept(letter.as_stored(session, message.clone()).await)?;
-                let headers = original.ok().and_then(|original| original.headers);
-                if !self.selection.fits_headers(headers.as_ref()) {
-                    continue;
-                }
+            if self.selection.needs_original()
+                && !self
+                    .fits_original(session, &letter, message.clone())
+                    .await?
+            {
+                continue;
             }
             self.returned += 1;
             self.report(session);
             return Ok(Some((letter, message)));
         }
+    }
+
+    async fn fits_original(
+        &mut self,
+        session: &mut Session,
+        letter: &Letter,
+        message: Option<StreamMessage>,
+    ) -> Result<bool, DlqError> {
+        let original = if self.selection.needs_body() {
+            letter.original(session, message).await
+        } else {
+            letter.as_stored(session, message).await
+        };
+        let found = separate_kept(original)?.map_or(Match::Unsearchable, |original| {
+            self.selection.fits_original(&original)
+        });
+        let tally = &mut self.assembler.tally;
+        tally.unsearched += u64::from(found == Match::Unsearchable);
+        tally.without_result += u64::from(found == Match::NoResult);
+        Ok(found == Match::Yes)
     }
 
     /// Where the next page begins. After the range, jetsink reads on only while a letter of the range lacks a part.

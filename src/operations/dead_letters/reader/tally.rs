@@ -13,6 +13,10 @@ pub(crate) struct Tally {
     named: [u64; 3],
     /// Dead letters in a later version of the format, and their parts.
     pub(crate) newer: u64,
+    /// Dead letters that lack what the selection reads.
+    pub(crate) unsearched: u64,
+    /// Dead letters for which the expression of the selection fails.
+    pub(crate) without_result: u64,
     /// Dead letters whose later parts are missing.
     pub(super) unfinished: u64,
     /// Later parts whose first part was not found. The newer window counts a part whose dead letter begins in an older window.
@@ -59,8 +63,21 @@ impl Tally {
                 counted(self.orphans, "part")
             ));
         }
+        remarks.extend(self.search_remarks());
         if self.newer > 0 {
             remarks.push(skipped_newer(self.newer));
+        }
+        remarks
+    }
+
+    /// The remarks about dead letters that the selection could not decide on.
+    pub(crate) fn search_remarks(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if self.unsearched > 0 {
+            remarks.push(format!("skipped {} whose original cannot be searched: it is not included, or it is encrypted and --key-file is missing", counted(self.unsearched, "dead letter")));
+        }
+        if self.without_result > 0 {
+            remarks.push(format!("skipped {} for which the expression has no result, as when a field is missing or has another type, or the body is not JSON", counted(self.without_result, "dead letter")));
         }
         remarks
     }

@@ -1,101 +1,233 @@
-//! Tells the operator which other consumers get the messages of a redrive. They may have stored the originals already.
+//! Tells the operator which other consumers get the messages of a redrive, and which of them would
+//! store a message a second time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::text::on_one_line;
+use roaring::RoaringTreemap;
+
+use crate::base::clock::Timestamp;
+use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
-use crate::jetstream::api::ConsumerInfo;
+use crate::jetstream::api::{ConsumerInfo, nanoseconds};
 use crate::jetstream::preflight::Seen;
 use crate::nats::FactsReader;
+use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::session::Session;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 64;
 /// The most consumers that one warning names.
 const MAX_NAMED_CONSUMERS: usize = 10;
-const INSTEAD: &str =
-    "--through-pipeline writes into the sink of one pipeline and publishes nothing";
+const RECOMMENDATION: &str = "--through-pipeline is recommended: it writes each message only into the sink of the pipeline that rejected it";
 
 /// The consumers of the streams that a redrive publishes to.
 #[derive(Debug)]
 pub(super) struct Audience {
     reader: FactsReader,
-    /// By stream, the consumers that no warning has named yet.
-    unnamed: BTreeMap<String, Vec<ConsumerInfo>>,
+    /// By stream; `None` if its consumers cannot be listed.
+    streams: BTreeMap<String, Option<Vec<Receiver>>>,
+    has_warned_of_repeats: bool,
+}
+
+/// A consumer. The sets have the sequences of originals in its stream.
+#[derive(Debug)]
+struct Receiver {
+    info: ConsumerInfo,
+    is_named: bool,
+    /// It gets their copies.
+    copied: RoaringTreemap,
+    /// The redrive has its dead letters for them.
+    rejected: RoaringTreemap,
 }
 
 impl Audience {
     pub(super) fn new(session: &Session) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
-            unnamed: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            has_warned_of_repeats: false,
         }
     }
 
-    /// Warns of the consumers that get a message of this stream and subject, but for the durable of its dead letter. It names
-    /// each consumer once.
-    pub(super) async fn warn(
+    /// Notes that the message of a dead letter goes to this stream and subject. Warns of the
+    /// consumers that get it, but for the durable of the letter, and names each consumer once.
+    pub(super) async fn add(
         &mut self,
         session: &Session,
         letter: &Summary,
         stream: &str,
         subject: &str,
     ) {
-        if !self.unnamed.contains_key(stream) && self.unnamed.len() < MAX_STREAMS {
-            let consumers = self.list(session, stream).await;
-            self.unnamed.insert(stream.to_owned(), consumers);
+        if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
+            let receivers = self.list(session, stream).await;
+            self.streams.insert(stream.to_owned(), receivers);
         }
-        let Some(consumers) = self.unnamed.get_mut(stream) else {
+        let Some(Some(receivers)) = self.streams.get_mut(stream) else {
             return;
         };
-        let origin = letter
-            .consumer
-            .as_ref()
-            .filter(|_| letter.stream.as_deref() == Some(stream));
+        let is_home = letter.stream.as_deref() == Some(stream);
+        let origin = letter.consumer.as_ref().filter(|_| is_home);
+        let sequence = letter.stream_sequence.filter(|_| is_home);
         // The message returns to its partition, where the partitions of other pipelines get it too.
         let partition = origin.and_then(|durable| super::partition_of_durable(durable));
         let stored = partition.map(|partition| format!("{partition}.{subject}"));
-        let is_reached = |consumer: &mut ConsumerInfo| {
-            let mut subjects = stored.as_deref().into_iter().chain([subject]);
-            Some(&consumer.name) != origin && subjects.any(|one| consumer.config.delivers(one))
-        };
-        let mut names: Vec<_> = consumers
-            .extract_if(.., is_reached)
-            .map(|consumer| consumer.name)
-            .collect();
-        if names.is_empty() {
-            return;
+        let mut names = Vec::new();
+        for receiver in receivers {
+            let config = &receiver.info.config;
+            if Some(&receiver.info.name) == origin {
+                receiver.rejected.extend(sequence);
+            } else if config.delivers(subject)
+                || stored
+                    .as_deref()
+                    .is_some_and(|stored| config.delivers(stored))
+            {
+                // With another subject, the copy can reach a consumer that the original did not.
+                let had_original = subject == letter.subject || config.delivers(&letter.subject);
+                receiver.copied.extend(sequence.filter(|_| had_original));
+                if !std::mem::replace(&mut receiver.is_named, true) {
+                    names.push(receiver.info.name.clone());
+                }
+            }
         }
         if names.len() > MAX_NAMED_CONSUMERS {
             let more = names.split_off(MAX_NAMED_CONSUMERS).len();
             names.push(format!("and {more} more"));
         }
-        let names = names.join(", ");
-        say(
-            session,
-            &format!("other consumers of stream {stream} get the redriven messages too: {names}"),
-        );
+        if !names.is_empty() {
+            let names = names.join(", ");
+            warn(
+                session,
+                &format!(
+                    "other consumers of stream {stream} get the redriven messages too: {names}"
+                ),
+            );
+        }
     }
 
-    async fn list(&self, session: &Session, stream: &str) -> Vec<ConsumerInfo> {
-        match self.reader.consumers(stream).await {
+    /// Names, once, the consumers that get copies of originals which they have not rejected.
+    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+        if std::mem::replace(&mut self.has_warned_of_repeats, true) {
+            return;
+        }
+        for (stream, receivers) in &self.streams {
+            let repeats = receivers.iter().flatten().map(|receiver| {
+                (
+                    &receiver.info.name,
+                    receiver.copied.difference_len(&receiver.rejected),
+                )
+            });
+            for (durable, count) in repeats
+                .filter(|(_, count)| *count > 0)
+                .take(MAX_NAMED_CONSUMERS)
+            {
+                let mut pipelines = session.pipelines.all().iter();
+                let pipeline = pipelines.find(|pipeline| pipeline.has_durable(stream, durable));
+                session.reporter.say(&on_one_line(&repeat_warning(
+                    durable, pipeline, count, is_sent,
+                )));
+            }
+        }
+    }
+
+    /// Why the durable of a letter may lack the copy that an earlier redrive has stored at this
+    /// time, perhaps for the letter of another pipeline.
+    pub(super) fn doubts_earlier_copy(
+        &self,
+        session: &Session,
+        letter: &Summary,
+        stream: &str,
+        copied_at: Timestamp,
+    ) -> Option<&'static str> {
+        let receivers = self.streams.get(stream).and_then(Option::as_ref);
+        let is_of_letter =
+            |receiver: &&Receiver| Some(&receiver.info.name) == letter.consumer.as_ref();
+        let durable = receivers.and_then(|receivers| receivers.iter().find(is_of_letter));
+        if durable.is_some_and(|durable| nanoseconds(&durable.info.created) > copied_at.0) {
+            return Some("its durable was created after that");
+        }
+        let is_only_consumer =
+            durable.is_some() && receivers.is_some_and(|receivers| receivers.len() == 1);
+        let pipeline = session.pipelines.of_letter(letter).ok();
+        let can_skip =
+            pipeline.is_some_and(|(_, pipeline)| pipeline.settings().gate.transform.can_skip());
+        (can_skip && !is_only_consumer)
+            .then_some("the keep of its pipeline may have skipped that copy")
+    }
+
+    async fn list(&self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
+        let consumers = match self.reader.consumers(stream).await {
             Seen::Found(consumers) => consumers,
+            Seen::Missing | Seen::NotAsked => Vec::new(),
             Seen::Unseen(_) => {
-                say(
+                warn(
                     session,
                     &format!(
                         "the consumers of stream {stream} cannot be listed, and others may get the redriven messages too"
                     ),
                 );
-                Vec::new()
+                return None;
             }
-            Seen::Missing | Seen::NotAsked => Vec::new(),
-        }
+        };
+        let receivers = consumers.into_iter().map(|info| Receiver {
+            info,
+            is_named: false,
+            copied: RoaringTreemap::new(),
+            rejected: RoaringTreemap::new(),
+        });
+        Some(receivers.collect())
     }
 }
 
-fn say(session: &Session, warning: &str) {
-    session
-        .reporter
-        .say(&format!("warning: {}; {INSTEAD}", on_one_line(warning)));
+/// Whether a stream that a configured pipeline reads has another consumer, or may have one.
+pub(crate) async fn has_several_consumers(session: &Session) -> bool {
+    let reader = FactsReader::new(&session.connection, session.request_timeout);
+    let mut streams = BTreeSet::new();
+    for pipeline in session.pipelines.all() {
+        let consumer = &pipeline.settings().consumer;
+        if !streams.insert(&consumer.stream) {
+            return true;
+        }
+        let has_other = match reader.consumers(&consumer.stream).await {
+            Seen::Found(consumers) => consumers
+                .iter()
+                .any(|other| !consumer.has_durable(&other.name)),
+            Seen::Unseen(_) => true,
+            Seen::Missing | Seen::NotAsked => false,
+        };
+        if has_other {
+            return true;
+        }
+    }
+    false
+}
+
+fn warn(session: &Session, warning: &str) {
+    session.reporter.say(&format!(
+        "warning: {}; {RECOMMENDATION}",
+        on_one_line(warning)
+    ));
+}
+
+fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {
+    let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
+    let who = name.map_or_else(
+        || format!("consumer {durable}"),
+        |name| format!("pipeline {name}"),
+    );
+    let verb = match (pipeline.is_some(), is_sent) {
+        (true, false) => "would store",
+        (true, true) => "stores",
+        (false, false) => "would get",
+        (false, true) => "gets",
+    };
+    let can_skip = pipeline.is_some_and(|pipeline| pipeline.settings().gate.transform.can_skip());
+    let exception = if can_skip {
+        ", unless its keep skips them"
+    } else {
+        ""
+    };
+    let messages = counted(count, "message");
+    format!(
+        "warning: {who} {verb} {messages} a second time{exception}: this redrive has no dead letter of it for them"
+    )
 }

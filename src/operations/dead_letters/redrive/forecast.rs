@@ -1,24 +1,98 @@
 //! What a configuration would do with the message of a dead letter. Nothing is written, and the
 //! sink stays closed.
 
-use super::pipeline::{envelope, foreign};
+use std::collections::BTreeMap;
+
+use super::lane::envelope;
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::dead_letter::Recovered;
+use crate::dead_letter::{Recovered, Summary};
+use crate::delivery::Rejection;
+use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::original::Originals;
+use crate::operations::dead_letters::session::Session;
+use crate::operations::message::Message;
 use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 
-/// The forecast for one dead letter, or why there is none. It reads only the keys and schemas for
+/// What a dry run expects the pipeline to do with a message that it would send.
+#[derive(Clone, Debug)]
+pub(crate) enum Prediction {
+    /// The pipeline is not known, or its keys or schemas cannot be read.
+    Unchecked,
+    Passes,
+    Rejected(Box<Rejection>),
+}
+
+impl Prediction {
+    pub(crate) fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            Self::Rejected(rejection) => Some(rejection),
+            Self::Unchecked | Self::Passes => None,
+        }
+    }
+}
+
+/// Predicts what pipelines do with the copies that a redrive publishes.
+#[derive(Default)]
+pub(super) struct Forecasts {
+    /// By the index of the pipeline; `None` if its checks cannot be opened.
+    previewers: BTreeMap<usize, Option<Previewer>>,
+}
+
+impl Forecasts {
+    /// The copy is checked with the headers that the redrive adds, since these count too.
+    pub(super) fn predict(
+        &mut self,
+        session: &Session,
+        letter: &Summary,
+        copy: &Message,
+    ) -> Prediction {
+        let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
+            return Prediction::Unchecked;
+        };
+        let settings = pipeline.settings();
+        let consumer = &settings.consumer;
+        let previewer = self.previewers.entry(index).or_insert_with(|| {
+            let opened = Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+            if let Err(error) = &opened {
+                session.reporter.say(&format!(
+                    "the messages of durable {} cannot be checked: {}",
+                    consumer.durable,
+                    chain(error)
+                ));
+            }
+            opened.ok()
+        });
+        let Some(previewer) = previewer else {
+            return Prediction::Unchecked;
+        };
+        let envelope = Envelope {
+            stored_at: SystemClock.now(),
+            ..copy.envelope(SourceNames::shared(&consumer.stream, &consumer.durable))
+        };
+        match previewer
+            .preview(envelope, SinkCheck::DeclaredTypes)
+            .outcome
+        {
+            Outcome::Stored(_) => Prediction::Passes,
+            // `Skips` has let it pass, so `keep` depends on something that only the server knows.
+            Outcome::Skipped => Prediction::Unchecked,
+            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                Prediction::Rejected(Box::new(rejection))
+            }
+        }
+    }
+}
+
+/// The forecast for one dead letter of this pipeline, or why there is none. It reads only the keys and schemas for
 /// the letter's subject.
 pub(crate) async fn forecast(
     letter: &Recovered,
     originals: &mut Originals,
     settings: &Settings,
 ) -> Result<Outcome, Kept> {
-    if let Some(why) = foreign(&letter.summary, settings) {
-        return Err(Kept(why));
-    }
     let envelope = envelope(originals, letter, settings).await?;
     let previewer = Previewer::for_subject(
         settings,

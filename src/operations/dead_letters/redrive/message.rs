@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
 
 use crate::base::clock::Timestamp;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
@@ -57,7 +58,7 @@ const MEANINGS: [(&str, &str); 5] = [
 /// What the message needs from its dead letter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
-    /// Where the dead letter is stored. jetsink makes the id of the redriven message from its place.
+    /// Where the dead letter is stored. Its place gives the id if that of the original is not known.
     pub(super) stream: &'a str,
     pub(super) sequence: u64,
     pub(super) stored_at: Timestamp,
@@ -164,17 +165,7 @@ pub(super) fn rebuild(
         letter.now,
     )?;
     let count = redriven + 1;
-    let id = kept_id(&received, options).unwrap_or_else(|| {
-        let Source {
-            stream,
-            sequence,
-            stored_at,
-            ..
-        } = letter;
-        format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0)
-            .into_bytes()
-            .into()
-    });
+    let id = kept_id(&received, options).unwrap_or_else(|| copy_id(letter, count, options).into());
     let message = |headers| Message {
         subject: subject.clone(),
         headers,
@@ -207,6 +198,32 @@ pub(super) fn rebuild(
     candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
         Kept("with the id and the count of a redrive it is above the server's max_payload; --through-pipeline needs neither".into())
     })
+}
+
+/// The same for all dead letters of one original, so that the stream stores one copy. A copy with
+/// another subject or without headers cannot stand for the plain one, and has another id.
+fn copy_id(letter: Source<'_>, count: u64, options: &PublishOptions) -> String {
+    let Origin {
+        stream,
+        sequence,
+        stored_at,
+    } = letter.origin.unwrap_or(Origin {
+        stream: letter.stream,
+        sequence: letter.sequence,
+        stored_at: letter.stored_at,
+    });
+    let mut id = format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0);
+    if options.without_headers {
+        id.push_str(".body");
+    }
+    if let Some(subject) = &options.to {
+        let digest = Sha256::digest(subject)
+            .first_chunk()
+            .copied()
+            .unwrap_or_default();
+        id.push_str(&format!(".{:016x}", u64::from_be_bytes(digest)));
+    }
+    id
 }
 
 impl Message {
@@ -483,6 +500,38 @@ mod tests {
             second.headers.all_ignoring_case(ORIGIN_HEADERS[0]).count(),
             1
         );
+    }
+
+    #[test]
+    fn the_letters_of_one_original_have_one_id_for_each_kind_of_copy() {
+        let id = |letter: u64, options: &PublishOptions| {
+            let origin = Origin {
+                stream: "A",
+                sequence: 3,
+                stored_at: Timestamp(1),
+            };
+            copy_id(
+                Source {
+                    sequence: letter,
+                    origin: Some(origin),
+                    ..LETTER
+                },
+                1,
+                options,
+            )
+        };
+        assert_eq!(id(7, &options()), "jetsink.redrive.A.3.1.1");
+        assert_eq!(id(8, &options()), id(7, &options()));
+        let to = |subject: &str| PublishOptions {
+            to: Some(subject.into()),
+            ..options()
+        };
+        let body = PublishOptions {
+            without_headers: true,
+            ..options()
+        };
+        let ids = [options(), to("a"), to("b"), body].map(|options| id(7, &options));
+        assert_eq!(std::collections::BTreeSet::from(ids).len(), 4);
     }
 
     #[test]

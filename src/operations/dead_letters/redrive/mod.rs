@@ -4,11 +4,14 @@
 //! One pass reads the dead letters in their order. For each, [`Originals`](super::original::Originals) finds the complete
 //! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
 //! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
-//! the same message ids, and the stream recognises the repeats.
+//! the same message ids, and the stream recognises the repeats. An id comes from the original, so the letters of
+//! several pipelines for one original make one copy.
 
 mod audience;
+mod copies;
 mod destinations;
 mod forecast;
+mod lane;
 mod message;
 mod pass;
 mod pipeline;
@@ -21,7 +24,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-pub(crate) use self::forecast::forecast;
+pub(crate) use self::audience::has_several_consumers;
+pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 pub(crate) use self::pass::Outcome;
 use self::pass::Pass;
@@ -34,6 +38,7 @@ use super::reader::{Letters, Tally};
 use super::selection::Chosen;
 use super::session::Session;
 use super::{DlqError, Kept, separate_kept};
+use crate::delivery::Rejection;
 use crate::nats::Requests;
 
 /// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
@@ -60,7 +65,7 @@ pub(crate) enum Route {
         /// How long to wait until the pipeline has accepted or rejected the messages.
         wait: Option<Duration>,
     },
-    /// Through the checks of the session's pipeline, and into its sink.
+    /// Through the checks of the pipeline that has made the dead letter, and into its sink.
     ThroughPipeline,
 }
 
@@ -95,6 +100,18 @@ pub(crate) struct Destination {
     pub(crate) stream: Option<String>,
     /// The letter lacks something, so the message comes from the source stream.
     pub(crate) from_source_stream: bool,
+    /// An earlier dead letter has the same original, so nothing is published for this one.
+    pub(crate) shares_copy: bool,
+    pub(crate) prediction: Prediction,
+}
+
+impl Destination {
+    /// Why the dead letter would stay: a pipeline deletes it only when its sink has the message.
+    pub(crate) fn expected_refusal(&self) -> Option<&Rejection> {
+        self.prediction
+            .rejection()
+            .filter(|_| self.subject.is_none())
+    }
 }
 
 /// How the messages are sent again.
@@ -128,7 +145,10 @@ impl Sender {
     async fn end(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
         let confirmed = self.confirm(pass).await;
         match self {
-            Self::Publish(publisher) => confirmed.and(publisher.decide(pass).await),
+            Self::Publish(publisher) => {
+                publisher.warn_of_repeats(pass.session, !pass.is_dry_run);
+                confirmed.and(publisher.decide(pass).await)
+            }
             Self::Pipeline(pipeline) => {
                 pipeline.close(pass.session).await;
                 confirmed
@@ -161,16 +181,17 @@ impl Plan {
         while durables.letters() < limit
             && let Some((letter, _)) = letters.next(session).await?
         {
-            match (&mut self.publisher, &session.settings) {
-                (Some(publisher), _) => publisher.preview(session, &letter.summary).await,
-                (None, Some(settings))
-                    if pipeline::foreign(&letter.summary, settings).is_some() =>
-                {
-                    continue;
-                }
-                (None, _) => {}
+            if let Some(publisher) = &mut self.publisher {
+                publisher.preview(session, &letter.summary).await;
+            } else if !session.pipelines.is_absent()
+                && session.pipelines.of_letter(&letter.summary).is_err()
+            {
+                continue;
             }
             durables.add(&letter.summary);
+        }
+        if let Some(publisher) = &mut self.publisher {
+            publisher.warn_of_repeats(session, false);
         }
         Ok(durables)
     }
@@ -264,12 +285,7 @@ impl Request {
                 next_at = next_at.max(Instant::now()) + pause;
             }
             if pass.is_dry_run {
-                if destination.is_ok() {
-                    pass.outcome.redriven += 1;
-                    pass.durables.add(&letter.summary);
-                } else {
-                    pass.outcome.kept += 1;
-                }
+                pass.count_planned(&letter, destination.as_ref().ok());
                 planned(&letter, &destination)?;
             } else if let Err(why) = destination {
                 pass.keep(&letter, &why.0);

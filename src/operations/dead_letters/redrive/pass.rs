@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use super::verdicts::Counts;
+use super::{Destination, Prediction};
 use crate::nats::Requests;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::delete::{Deletion, delete};
@@ -18,12 +19,20 @@ pub(crate) struct Outcome {
     pub(crate) redriven: u64,
     /// How many of these the stream or the sink had already.
     pub(crate) already_there: u64,
+    /// How many of these had the same original as an earlier letter, whose copy serves both.
+    pub(crate) shared_copies: u64,
     /// Not sent or not confirmed, so the dead letter stays.
     pub(crate) kept: u64,
     /// Confirmed, but the dead letter could not be deleted.
     pub(crate) not_deleted: u64,
     /// Confirmed messages that came from the source stream, since their dead letters lack something.
     from_source_stream: u64,
+    /// In a dry run: messages that would be sent, and that their pipeline would reject again.
+    #[serde(skip)]
+    pub(crate) predicted_rejections: u64,
+    /// In a dry run: messages that would be sent, and that no known pipeline has checked.
+    #[serde(skip)]
+    pub(crate) unchecked: u64,
     /// What the pipeline did with them, with `--wait`.
     #[serde(flatten)]
     pub(crate) verdicts: Option<Counts>,
@@ -49,13 +58,39 @@ pub(super) struct Taken {
 /// A dead letter whose message a stream or the sink has.
 pub(super) struct Confirmed {
     pub(super) taken: Taken,
-    pub(super) already_there: bool,
+    pub(super) receipt: Receipt,
+}
+
+/// How the message of a dead letter has come into the stream or the sink.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Receipt {
+    New,
+    AlreadyThere,
+    /// This redrive has published it for another dead letter.
+    SharedCopy,
 }
 
 impl Pass<'_> {
     pub(super) fn keep(&mut self, letter: &Letter, why: &str) {
         self.outcome.kept += 1;
         self.session.note(letter.sequence, format!("kept: {why}"));
+    }
+
+    /// Counts a dead letter of a dry run. Without a destination it would stay.
+    pub(super) fn count_planned(&mut self, letter: &Letter, destination: Option<&Destination>) {
+        let Some(destination) = destination.filter(|planned| planned.expected_refusal().is_none())
+        else {
+            self.outcome.kept += 1;
+            return;
+        };
+        self.durables.add(&letter.summary);
+        self.outcome.redriven += 1;
+        self.outcome.shared_copies += u64::from(destination.shares_copy);
+        match destination.prediction {
+            Prediction::Unchecked => self.outcome.unchecked += 1,
+            Prediction::Passes => {}
+            Prediction::Rejected(_) => self.outcome.predicted_rejections += 1,
+        }
     }
 
     pub(super) async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), DlqError> {
@@ -81,7 +116,8 @@ impl Pass<'_> {
                 }
             }
             self.outcome.redriven += 1;
-            self.outcome.already_there += u64::from(message.already_there);
+            self.outcome.already_there += u64::from(message.receipt == Receipt::AlreadyThere);
+            self.outcome.shared_copies += u64::from(message.receipt == Receipt::SharedCopy);
         }
         ended?;
         if self.outcome.not_deleted > failed_before {

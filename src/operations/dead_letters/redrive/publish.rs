@@ -3,13 +3,15 @@
 
 use std::time::Duration;
 
-use super::Destination;
 use super::audience::Audience;
+use super::copies::{Copies, OriginalId};
 use super::destinations::{Addressed, Captured, Destinations};
+use super::forecast::Forecasts;
 use super::message::{COUNT, PublishOptions, Source, rebuild};
-use super::pass::{Confirmed, Pass, Taken};
+use super::pass::{Confirmed, Pass, Receipt, Taken};
 use super::skips::Skips;
 use super::verdicts::Verdicts;
+use super::{Destination, Prediction};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
@@ -44,13 +46,25 @@ pub(super) struct Publisher {
     originals: Originals,
     destinations: Destinations,
     audience: Audience,
-    skips: Option<Skips>,
-    /// Published and not yet confirmed.
-    sent: Vec<(Ticket, Taken, Addressed)>,
+    skips: Skips,
+    /// `None` if the messages go elsewhere than to their pipelines.
+    forecasts: Option<Forecasts>,
+    copies: Copies,
+    sent: Vec<InFlight>,
+    /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
+    sharing: Vec<Confirmed>,
     bytes: usize,
     refusals: u32,
     /// For `--wait`.
     verdicts: Option<Verdicts>,
+}
+
+/// A message that is published and not yet confirmed.
+struct InFlight {
+    ticket: Ticket,
+    taken: Taken,
+    addressed: Addressed,
+    original: Option<OriginalId>,
 }
 
 /// Why a message is not confirmed.
@@ -76,8 +90,11 @@ impl Publisher {
             )));
         }
         let goes_elsewhere = options.to.is_some() || options.to_stream.is_some();
-        let settings = session.settings.as_ref().filter(|_| !goes_elsewhere);
-        let skips = settings.map(Skips::open).transpose()?.flatten();
+        let skips = if goes_elsewhere {
+            Skips::default()
+        } else {
+            Skips::open(&session.pipelines)?
+        };
         let subjects = session.state.subjects.iter();
         Ok(Self {
             options,
@@ -88,7 +105,10 @@ impl Publisher {
             destinations,
             audience: Audience::new(session),
             skips,
+            forecasts: (!goes_elsewhere).then(Forecasts::default),
+            copies: Copies::default(),
             sent: Vec::new(),
+            sharing: Vec::new(),
             bytes: 0,
             refusals: 0,
             verdicts: match wait {
@@ -106,8 +126,13 @@ impl Publisher {
             .expected(letter, subject, &self.options)
             .await
         {
-            self.audience.warn(session, letter, &stream, subject).await;
+            self.audience.add(session, letter, &stream, subject).await;
         }
+    }
+
+    /// Names the consumers that get a message a second time.
+    pub(super) fn warn_of_repeats(&mut self, session: &Session, is_sent: bool) {
+        self.audience.warn_of_repeats(session, is_sent);
     }
 
     /// Publishes the message of a dead letter.
@@ -127,12 +152,23 @@ impl Publisher {
             ""
         };
         let original = original.map_err(|why| DlqError::kept(format!("{why}{body_only}")))?;
-        if let Some(skips) = &self.skips {
-            skips.check(&recovered.summary, &original)?;
-        }
-        let addressed = self
-            .message(pass, &letter, &recovered.summary, original)
-            .await?;
+        let summary = &recovered.summary;
+        self.skips
+            .check(&pass.session.pipelines, summary, &original)?;
+        let original_id = origin(summary).map(|origin| OriginalId::of(origin, &original));
+        let message = self.message(pass, &letter, summary, original)?;
+        let copy = self.copy_of(pass, original_id).await?;
+        let addressed = match &copy {
+            Some(stored) => Addressed {
+                message,
+                stream: Some(stored.stream.clone()).filter(|name| !name.is_empty()),
+            },
+            None => {
+                self.destinations
+                    .check(summary, message, &self.options)
+                    .await?
+            }
+        };
         let subject = &addressed.message.subject;
         if pass.is_dry_run && self.destinations.of(subject).await == Captured::ByNone {
             return Err(DlqError::kept(format!(
@@ -141,49 +177,95 @@ impl Publisher {
         }
         if let Some(stream) = &addressed.stream {
             self.audience
-                .warn(pass.session, &recovered.summary, stream, subject)
+                .add(pass.session, summary, stream, subject)
                 .await;
         }
         let from_source_stream = carried(&recovered, self.options.without_headers).is_err();
-        let destination = Destination {
+        let mut destination = Destination {
             subject: Some(subject.clone()),
             stream: addressed.stream.clone(),
             from_source_stream,
+            shares_copy: copy.is_some(),
+            prediction: Prediction::Unchecked,
         };
-        if !pass.is_dry_run {
-            self.send(
-                pass,
-                Taken {
-                    letter,
-                    from_source_stream,
-                },
-                addressed,
-            )
-            .await?;
+        let taken = Taken {
+            letter,
+            from_source_stream,
+        };
+        if pass.is_dry_run {
+            if let Some(forecasts) = &mut self.forecasts {
+                destination.prediction =
+                    forecasts.predict(pass.session, summary, &addressed.message);
+            }
+            if let Some(original) = original_id {
+                // The copy has no sequence, and its stream may be unknown.
+                self.copies
+                    .insert(original, addressed.stream.as_deref().unwrap_or_default(), 0);
+            }
+        } else if let Some(stored) = copy {
+            self.share(pass, taken, subject, &stored).await?;
+        } else {
+            self.send(pass, taken, addressed, original_id).await?;
         }
         Ok(destination)
     }
 
-    /// The message to send, and the stream that must store it.
-    async fn message(
+    /// Where this redrive has stored a copy of the original. A copy in flight is awaited first.
+    async fn copy_of(
         &mut self,
+        pass: &mut Pass<'_>,
+        original: Option<OriginalId>,
+    ) -> Result<Option<Stored>, DlqError> {
+        let Some(original) = original else {
+            return Ok(None);
+        };
+        if self.sent.iter().any(|sent| sent.original == Some(original)) {
+            self.confirm(pass).await?;
+        }
+        Ok(self.copies.find(original).map(|(stream, sequence)| Stored {
+            stream: stream.to_owned(),
+            sequence,
+            duplicate: false,
+            domain: None,
+        }))
+    }
+
+    /// Takes a dead letter whose copy is confirmed already.
+    async fn share(
+        &mut self,
+        pass: &mut Pass<'_>,
+        taken: Taken,
+        subject: &str,
+        stored: &Stored,
+    ) -> Result<(), DlqError> {
+        if let Some(verdicts) = &mut self.verdicts {
+            verdicts
+                .sent(pass.session, &taken.letter, subject, stored, true)
+                .await;
+        }
+        self.sharing.push(Confirmed {
+            taken,
+            receipt: Receipt::SharedCopy,
+        });
+        if self.sharing.len() >= MAX_IN_FLIGHT {
+            self.confirm(pass).await?;
+        }
+        Ok(())
+    }
+
+    /// The message to send.
+    fn message(
+        &self,
         pass: &Pass<'_>,
         letter: &Letter,
         summary: &Summary,
         original: Message,
-    ) -> Result<Addressed, DlqError> {
-        let origin = || {
-            Some(Origin {
-                stream: summary.stream.as_deref()?,
-                sequence: summary.stream_sequence?,
-                stored_at: summary.stored_at?,
-            })
-        };
+    ) -> Result<Message, DlqError> {
         let source = Source {
             stream: pass.session.pages.stream(),
             sequence: letter.sequence,
             stored_at: letter.stored_at,
-            origin: origin(),
+            origin: origin(summary),
             now: SystemClock.now(),
             max_payload: pass.session.connection.max_payload(),
         };
@@ -200,10 +282,7 @@ impl Publisher {
         }
         Requests::check(&message.headers)
             .map_err(|error| DlqError::kept(format!("{error}{BODY_ONLY}")))?;
-        self.destinations
-            .check(summary, message, &self.options)
-            .await
-            .map_err(DlqError::Kept)
+        Ok(message)
     }
 
     async fn send(
@@ -211,6 +290,7 @@ impl Publisher {
         pass: &mut Pass<'_>,
         taken: Taken,
         addressed: Addressed,
+        original: Option<OriginalId>,
     ) -> Result<(), DlqError> {
         let message = &addressed.message;
         let most = if self.destinations.any_removes_settled() {
@@ -240,7 +320,12 @@ impl Publisher {
             .publish(&message.subject, &message.headers, message.payload.clone())
             .await?;
         self.bytes += message.payload.len();
-        self.sent.push((ticket, taken, addressed));
+        self.sent.push(InFlight {
+            ticket,
+            taken,
+            addressed,
+            original,
+        });
         if alone {
             self.confirm(pass).await
         } else {
@@ -252,15 +337,27 @@ impl Publisher {
     pub(super) async fn confirm(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
         let (mut answers, ended) = pass.session.answers(&mut pass.requests).await;
         let mut ended = ended.map_err(DlqError::from);
-        let mut confirmed = Vec::new();
+        let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
-        for (ticket, taken, Addressed { message, stream }) in std::mem::take(&mut self.sent) {
+        for sent in std::mem::take(&mut self.sent) {
+            let InFlight {
+                ticket,
+                taken,
+                addressed: Addressed { message, stream },
+                original,
+            } = sent;
             let Some(Answer::Published(answer)) = answers.remove(&ticket) else {
                 pass.outcome.kept += 1;
                 continue;
             };
             match self
-                .classify(pass, &message, stream.as_deref(), answer)
+                .classify(
+                    pass,
+                    &taken.letter.summary,
+                    &message,
+                    stream.as_deref(),
+                    answer,
+                )
                 .await
             {
                 Ok(stored) => {
@@ -268,17 +365,24 @@ impl Publisher {
                         verdicts
                             .sent(
                                 pass.session,
-                                taken.letter.sequence,
+                                &taken.letter,
                                 &message.subject,
                                 &stored,
+                                false,
                             )
                             .await;
                     }
-                    let already_there = stored.duplicate;
-                    confirmed.push(Confirmed {
-                        taken,
-                        already_there,
-                    });
+                    // Whether the copy of an earlier redrive serves a letter is decided for each letter.
+                    if let Some(original) = original.filter(|_| !stored.duplicate) {
+                        self.copies
+                            .insert(original, &stored.stream, stored.sequence);
+                    }
+                    let receipt = if stored.duplicate {
+                        Receipt::AlreadyThere
+                    } else {
+                        Receipt::New
+                    };
+                    confirmed.push(Confirmed { taken, receipt });
                 }
                 Err(Trouble::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
                 Err(Trouble::Other(why)) => {
@@ -306,7 +410,7 @@ impl Publisher {
             return Ok(());
         };
         let decided = verdicts.decide(pass.session).await;
-        pass.outcome.verdicts = Some(verdicts.counts);
+        pass.outcome.verdicts = Some(verdicts.counts());
         decided
     }
 
@@ -314,6 +418,7 @@ impl Publisher {
     async fn classify(
         &mut self,
         pass: &Pass<'_>,
+        letter: &Summary,
         message: &Message,
         expected: Option<&str>,
         answer: Result<Stored, Refused>,
@@ -365,14 +470,17 @@ impl Publisher {
         {
             Ok(Some(found))
                 if found.body == message.payload
-                    && found.headers.get(COUNT) == message.headers.get(COUNT) =>
-            {
-                return Ok(stored);
-            }
-            Ok(Some(_)) => "that one is another message; redrive the letter after the window",
+                    && found.headers.get(COUNT) == message.headers.get(COUNT) => {
+let doubt = self.audience.doubts_earlier_copy(pass.session, letter, &stored.stream, found.stored_at);
+let Some(doubt) = doubt else {
+return Ok(stored);
+};
+format!("an earlier redrive has sent it, and {doubt}; see whether the destination has it, then discard the letter, or use --through-pipeline")
+}
+            Ok(Some(_)) => "that one is another message; redrive the letter after the window".to_owned(),
             Ok(None) | Err(_) => {
                 "that message cannot be read: it was consumed since, or another one had the id; see whether its receiver has it, \
-                 then discard the letter, or redrive it after the window"
+                 then discard the letter, or redrive it after the window".to_owned()
             }
         };
         let Stored {
@@ -382,4 +490,13 @@ impl Publisher {
             "{stream} did not store it: message {sequence} has its Nats-Msg-Id (duplicate window); {why}"
         )))
     }
+}
+
+/// Where the original was stored, if the dead letter says it.
+fn origin(letter: &Summary) -> Option<Origin<'_>> {
+    Some(Origin {
+        stream: letter.stream.as_deref()?,
+        sequence: letter.stream_sequence?,
+        stored_at: letter.stored_at?,
+    })
 }

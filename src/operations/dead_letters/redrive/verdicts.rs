@@ -9,14 +9,17 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use crate::base::error::chain;
 use crate::base::subject::SubjectPattern;
+use crate::config::Settings;
 use crate::jetstream::api::ConsumerConfig;
 use crate::jetstream::preflight::Seen;
 use crate::nats::{FactsReader, Stored};
-use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::reader::Letters;
 use crate::operations::dead_letters::selection::Selection;
 use crate::operations::dead_letters::session::{LetterNote, Session};
+use crate::operations::dead_letters::{DlqError, Kept};
 
 /// How often the durable is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const STALL_DELAY: Duration = Duration::from_millis(500);
 /// How many messages jetsink waits for at once.
 const MAX_AWAITED: usize = 1000;
+const NEEDS_DEAD_LETTERS: &str =
+    "--wait needs a configuration with a [dead_letter] section: -c FILE";
 
 /// What the pipeline did with the messages.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -34,9 +39,101 @@ pub(crate) struct Counts {
     pub(crate) undecided: u64,
 }
 
-/// Messages that the pipeline has not judged yet.
+/// Follows the messages of a redrive at the durables of the configured pipelines.
 #[derive(Debug)]
 pub(super) struct Verdicts {
+    /// By the index of the pipeline, or why its durable cannot be followed.
+    durables: Vec<Result<Awaited, Kept>>,
+    /// Messages that no durable is followed for.
+    unfollowed: u64,
+}
+
+impl Verdicts {
+    /// Reads the durables first. If that of a single file cannot be read, nothing is sent.
+    pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, DlqError> {
+        if session.pipelines.is_absent() {
+            return Err(DlqError::refused(NEEDS_DEAD_LETTERS));
+        }
+        let mut durables = Vec::new();
+        for pipeline in session.pipelines.all() {
+            durables.push(
+                match Awaited::open(session, pipeline.settings(), max_wait).await {
+                    Err(error) if pipeline.name.is_none() => return Err(error),
+                    opened => opened.map_err(|error| Kept(chain(&error))),
+                },
+            );
+        }
+        Ok(Self {
+            durables,
+            unfollowed: 0,
+        })
+    }
+
+    /// Notes a copy that a stream has confirmed. In a folder, each dead letter is followed at its own
+    /// pipeline. The pipeline of a single file is followed once for each copy.
+    pub(super) async fn sent(
+        &mut self,
+        session: &Session,
+        letter: &Letter,
+        subject: &str,
+        stored: &Stored,
+        is_shared: bool,
+    ) {
+        let index = match session.pipelines.single() {
+            Some(_) if is_shared => return,
+            Some(_) => Ok(0),
+            None => session
+                .pipelines
+                .of_letter(&letter.summary)
+                .map(|(index, _)| index),
+        };
+        let why = match index.map(|index| self.durables.get_mut(index)) {
+            Ok(Some(Ok(awaited))) => {
+                if is_shared {
+                    // The pipeline may have rejected the copy before the last search.
+                    awaited.from = awaited.from.min(session.state.last.saturating_add(1));
+                }
+                return awaited
+                    .sent(session, letter.sequence, subject, stored)
+                    .await;
+            }
+            Ok(Some(Err(why))) => why.clone(),
+            Ok(None) => return,
+            Err(why) => why,
+        };
+        self.unfollowed += 1;
+        session.note(letter.sequence, format!("sent, and not followed: {why}"));
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.durables.iter().flatten().any(Awaited::is_full)
+    }
+
+    /// Waits until the durables have settled the messages, and reports those that were rejected again.
+    pub(super) async fn decide(&mut self, session: &mut Session) -> Result<(), DlqError> {
+        for awaited in self.durables.iter_mut().flatten() {
+            awaited.decide(session).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        let mut total = Counts {
+            undecided: self.unfollowed,
+            ..Counts::default()
+        };
+        for Awaited { counts, .. } in self.durables.iter().flatten() {
+            total.accepted += counts.accepted;
+            total.rejected_again += counts.rejected_again;
+            total.undecided += counts.undecided;
+        }
+        total
+    }
+}
+
+/// Messages that one durable has not settled yet.
+#[derive(Debug)]
+struct Awaited {
     reader: FactsReader,
     stream: String,
     durable: String,
@@ -46,23 +143,17 @@ pub(super) struct Verdicts {
     sent: BTreeMap<u64, u64>,
     /// New dead letters are searched from this sequence on.
     from: u64,
-    pub(super) counts: Counts,
+    counts: Counts,
 }
 
-impl Verdicts {
-    /// Reads the durable first. If that is not possible, nothing is sent.
-    pub(super) async fn open(session: &Session, max_wait: Duration) -> Result<Self, DlqError> {
-        let settings = session.settings.as_ref();
-        let letters = settings.and_then(|settings| {
-            settings
-                .dead_letter
-                .as_ref()
-                .map(|letters| (settings, letters))
-        });
-        let Some((settings, letters)) = letters else {
-            return Err(DlqError::refused(
-                "--wait needs a configuration with a [dead_letter] section: -c FILE",
-            ));
+impl Awaited {
+    async fn open(
+        session: &Session,
+        settings: &Settings,
+        max_wait: Duration,
+    ) -> Result<Self, DlqError> {
+        let Some(letters) = &settings.dead_letter else {
+            return Err(DlqError::refused(NEEDS_DEAD_LETTERS));
         };
         if settings.partitioned.is_some() {
             return Err(DlqError::refused(format!(
@@ -117,13 +208,7 @@ impl Verdicts {
     }
 
     /// Notes a message that a stream has confirmed.
-    pub(super) async fn sent(
-        &mut self,
-        session: &Session,
-        letter: u64,
-        subject: &str,
-        stored: &Stored,
-    ) {
+    async fn sent(&mut self, session: &Session, letter: u64, subject: &str, stored: &Stored) {
         if stored.stream != self.stream {
             self.counts.undecided += 1;
             session.note(
@@ -166,12 +251,12 @@ impl Verdicts {
         found.is_ok_and(|found| found.is_some_and(|found| !self.config.delivers(&found.subject)))
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.sent.len() >= MAX_AWAITED
     }
 
     /// Waits until the durable has settled the messages, and reports those that were rejected again.
-    pub(super) async fn decide(&mut self, session: &mut Session) -> Result<(), DlqError> {
+    async fn decide(&mut self, session: &mut Session) -> Result<(), DlqError> {
         let Some(last) = self.sent.last_key_value().map(|(last, _)| *last) else {
             return Ok(());
         };

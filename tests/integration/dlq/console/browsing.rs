@@ -59,7 +59,7 @@ async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_si
     browser.click(".letters .sequence a").await;
     let newest = total / 50 * 50;
     browser
-        .shows("#body", &format!("{{\"number\":{newest}}}"))
+        .shows("#body", &format!("\"number\": {newest}"))
         .await;
     browser.shows("#now", "Passes the checks").await;
     browser.click("#cause a").await;

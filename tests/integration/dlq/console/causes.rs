@@ -1,4 +1,4 @@
-//! The console marks the cause by the wording of an error, so these dead letters come from a real
+//! The console marks the cause by the position that a stage has recorded, so these dead letters come from a real
 //! daemon.
 
 use async_nats::HeaderMap;
@@ -28,14 +28,17 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     let cases = [
         (
             br#"{"items":[{"n":1},{"n":2.5}]}"#.to_vec(),
-            ":<mark>2.5</mark>}]}",
+            ": <mark>2.5</mark>\n    }\n  ]\n}",
         ),
         ("{\n\"größe\": 1 ü}".into(), ": 1 <mark>ü</mark>}"),
         (
             b"[1,\xff]".to_vec(),
             r#"[1,<mark><span class="escape">\xff</span></mark>]"#,
         ),
-        (br#"{"card":[4711]}"#.to_vec(), ":<mark>[4711]</mark>}"),
+        (
+            br#"{"card":[4711]}"#.to_vec(),
+            ": <mark>[\n    4711\n  ]</mark>\n}",
+        ),
         (
             [&[b'a'; 40_000][..], b"xyz"].concat(),
             "aaa<mark>xyz</mark>",
@@ -76,7 +79,9 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     configure(&rig, settings.clone().set("sink.no_such_key", 1));
     console.shows(&page, "the configuration is not valid").await;
     configure(&rig, settings.unset("pre_sink_policy"));
-    console.shows(&page, "Passes the checks").await;
+    let html = console.shows(&page, "Passes the checks").await;
+    assert!(html.contains("<mark>2.5</mark>"), "{html}");
+    assert_eq!(letters[0].json()["error_position"], "pointer:/items/1/n");
     let id = console
         .preview("action=redrive&way=pipeline", "Redrive 1 dead letter?")
         .await;

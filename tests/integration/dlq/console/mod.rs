@@ -6,3 +6,4 @@ mod causes;
 mod confirming;
 mod encrypted;
 mod fixture;
+mod folder;

@@ -1,0 +1,328 @@
+//! The pipelines whose dead letters an operation knows about: none, that of one file, or those of a
+//! folder.
+
+use std::path::{Path, PathBuf};
+
+use super::{DlqError, Kept};
+use crate::base::input::expand_home;
+use crate::config::folder::{Folder, uses_same_account};
+use crate::config::{self, ConfigError, Environment, Loaded, Settings};
+use crate::dead_letter::Summary;
+use crate::nats::ConnectionSettings;
+
+/// The end of the name of a file whose pipeline a daemon has been told to stop.
+const STOPPED_SUFFIX: &str = ".toml.off";
+
+/// One configured pipeline.
+#[derive(Clone, Debug)]
+pub(crate) struct Pipeline {
+    /// Its name in the folder; `None` for a single file.
+    pub(crate) name: Option<String>,
+    file: PathBuf,
+    pub(crate) loaded: Loaded,
+}
+
+/// The configuration of an operation. The default has no pipeline.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pipelines {
+    list: Vec<Pipeline>,
+    folder: Option<PathBuf>,
+    /// One line for each file of the folder that is not valid.
+    pub(crate) warnings: Vec<String>,
+    connected: Option<Box<Connected>>,
+}
+
+/// The server that an operation stays on when it reads the configuration again.
+#[derive(Clone, Debug)]
+struct Connected {
+    as_configured: Settings,
+    /// With the values of the context, if there is one.
+    connection: ConnectionSettings,
+}
+
+impl Pipeline {
+    pub(crate) const fn settings(&self) -> &Settings {
+        &self.loaded.settings
+    }
+
+    /// Whether its file has been renamed so that a daemon does not run it.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.file.to_string_lossy().ends_with(STOPPED_SUFFIX)
+    }
+
+    /// Whether a daemon that runs it keeps other writers out of its destination.
+    pub(super) fn locks_directory(&self) -> bool {
+        let settings = self.settings();
+        let exclusive = settings
+            .sink
+            .chosen()
+            .exclusive_use(&settings.consumer.durable);
+        exclusive.is_some_and(|exclusive| exclusive.key == "directory")
+    }
+
+    /// How to stop it in a daemon that runs a folder.
+    pub(super) fn how_to_stop(&self) -> String {
+        let file = self.file.to_string_lossy();
+        let file = file.strip_suffix(".off").unwrap_or(&file);
+        format!(
+            "rename {file} to {file}.off and send the daemon SIGHUP; after the redrive, rename the \
+             file back and send SIGHUP again"
+        )
+    }
+
+    pub(super) fn has_durable(&self, stream: &str, durable: &str) -> bool {
+        let consumer = &self.settings().consumer;
+        consumer.stream == stream && consumer.has_durable(durable)
+    }
+}
+
+impl Pipelines {
+    pub(crate) fn of_file(file: &Path, loaded: Loaded) -> Self {
+        Self {
+            list: vec![Pipeline {
+                name: None,
+                file: file.to_owned(),
+                loaded,
+            }],
+            ..Self::default()
+        }
+    }
+
+    /// The valid pipelines of a folder. Stopped ones count too, since a pipeline that locks its
+    /// directory must be stopped for a redrive.
+    pub(crate) fn of_folder(path: &Path) -> Result<Self, ConfigError> {
+        let environment = Environment::of_process();
+        let mut pipelines = Self {
+            folder: Some(path.to_owned()),
+            ..Self::default()
+        };
+        let folder = Folder::load(path, &environment, None)?;
+        for (name, checked) in &folder.pipelines {
+            let file = path.join(format!("{name}.toml"));
+            match checked {
+                Ok(valid) => pipelines.list.push(Pipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
+                Err(_) => pipelines.warnings.push(format!(
+                    "warning: {} is not valid, so its pipeline is left out; jetsink check -c {} says why",
+                    file.display(),
+                    path.display()
+                )),
+            }
+        }
+        // An invalid file may be the successor of a stopped one, with another destination.
+        if pipelines.warnings.is_empty() {
+            pipelines.add_stopped(path, &environment);
+        }
+        Ok(pipelines)
+    }
+
+    fn add_stopped(&mut self, folder: &Path, environment: &Environment) {
+        let entries = expand_home(folder)
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten();
+        let stopped = entries
+            .filter(|entry| entry.path().is_file())
+            .filter_map(|entry| {
+                let file_name = entry.file_name().into_string().ok()?;
+                let name = file_name.strip_suffix(STOPPED_SUFFIX)?.to_owned();
+                let file = folder.join(file_name);
+                let loaded = config::load(&file, environment).ok()?;
+                Some(Pipeline {
+                    name: Some(name),
+                    file,
+                    loaded,
+                })
+            });
+        let stopped: Vec<_> = stopped.collect();
+        // Where two files have one durable, a running one wins. Of two stopped ones, neither does.
+        let is_unambiguous = |pipeline: &&Pipeline| {
+            let consumer = &pipeline.settings().consumer;
+            let all = self.list.iter().chain(&stopped);
+            let same = all.filter(|other| other.has_durable(&consumer.stream, &consumer.durable));
+            same.count() == 1
+        };
+        let usable: Vec<_> = stopped.iter().filter(is_unambiguous).cloned().collect();
+        self.list.extend(usable);
+    }
+
+    /// The settings to connect with; `None` without a pipeline.
+    pub(crate) fn server(&self) -> Result<Option<Settings>, DlqError> {
+        let Some(first) = self.list.first() else {
+            return Ok(None);
+        };
+        self.require_account_of(first.settings())?;
+        Ok(Some(first.settings().clone()))
+    }
+
+    /// Another account can have a stream and a durable of the same names, and its sink must not get
+    /// the dead letters of this one.
+    fn require_account_of(&self, settings: &Settings) -> Result<(), DlqError> {
+        let mut pipelines = self.list.iter().filter(|pipeline| pipeline.name.is_some());
+        match pipelines.find(|pipeline| !uses_same_account(settings, pipeline.settings())) {
+            None => Ok(()),
+            Some(other) => Err(DlqError::refused(format!(
+                "{} uses another server or other credentials than the rest of the folder; name one \
+                 file with -c FILE",
+                other.file.display()
+            ))),
+        }
+    }
+
+    /// Gives every pipeline the connection that was made from [`server`](Self::server).
+    pub(crate) fn set_connection(&mut self, connection: &ConnectionSettings) {
+        if let (None, Some(first)) = (&self.connected, self.list.first()) {
+            self.connected = Some(Box::new(Connected {
+                as_configured: first.settings().clone(),
+                connection: connection.clone(),
+            }));
+        }
+        for pipeline in &mut self.list {
+            pipeline.loaded.settings.connection = connection.clone();
+        }
+    }
+
+    /// Reads the configuration again, so that the operator can correct it and see the effect.
+    pub(crate) fn reload(&self) -> Result<Self, DlqError> {
+        let reloaded = match (&self.folder, self.list.first()) {
+            (Some(folder), _) => Self::of_folder(folder),
+            (None, Some(Pipeline { file, loaded, .. })) => {
+                config::reload(file, &loaded.effective, &Environment::of_process())
+                    .map(|loaded| Self::of_file(file, loaded))
+            }
+            (None, None) => Ok(Self::default()),
+        };
+        let mut reloaded = reloaded.map_err(|error| {
+            DlqError::refused(format!("the configuration is not valid: {error}"))
+        })?;
+        if let Some(connected) = &self.connected {
+            reloaded.require_account_of(&connected.as_configured)?;
+            reloaded.connected = Some(connected.clone());
+            reloaded.set_connection(&connected.connection);
+        }
+        Ok(reloaded)
+    }
+
+    /// Replaces the settings of each pipeline, for instance by those of one partition.
+    pub(crate) fn narrow<E>(
+        &mut self,
+        narrow: impl Fn(Settings) -> Result<Settings, E>,
+    ) -> Result<(), E> {
+        for pipeline in &mut self.list {
+            pipeline.loaded.settings = narrow(pipeline.settings().clone())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn all(&self) -> &[Pipeline] {
+        &self.list
+    }
+
+    /// The pipeline, if the configuration is a single file.
+    pub(crate) fn single(&self) -> Option<&Pipeline> {
+        self.list.first().filter(|_| self.folder.is_none())
+    }
+
+    /// Whether the operator has given neither a file nor a folder.
+    pub(crate) const fn is_absent(&self) -> bool {
+        self.list.is_empty() && self.folder.is_none()
+    }
+
+    /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
+    pub(crate) fn of_letter(&self, letter: &Summary) -> Result<(usize, &Pipeline), Kept> {
+        if let Some(pipeline) = self.single() {
+            return require_same_durable(letter, pipeline.settings()).map(|()| (0, pipeline));
+        }
+        let stream = letter.stream.as_deref().unwrap_or("-");
+        let Some(durable) = &letter.consumer else {
+            return Err(Kept(
+                "it does not name its durable; give the file of its pipeline by -c FILE".into(),
+            ));
+        };
+        let mut pipelines = self.list.iter().enumerate();
+        pipelines.find(|(_, pipeline)| pipeline.has_durable(stream, durable)).ok_or_else(|| {
+            Kept(format!("it is from durable {durable} of stream {stream}, which no valid file of the folder has"))
+        })
+    }
+}
+
+fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), Kept> {
+    let pipeline_stream = &settings.consumer.stream;
+    let pipeline_durable = &settings.consumer.durable;
+    let stream = letter.stream.as_deref().unwrap_or("-");
+    if stream != pipeline_stream {
+        return Err(Kept(format!(
+            "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; \
+             --from-stream {pipeline_stream} skips such letters"
+        )));
+    }
+    match &letter.consumer {
+        Some(durable) if !settings.consumer.has_durable(durable) => Err(Kept(format!(
+            "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive \
+             it with the configuration of {durable}, or with -c FOLDER; --consumer \
+             {pipeline_durable} skips such letters"
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each file is its name, its durable and the port of its server.
+    fn folder(files: &[(&str, &str, u16)]) -> Pipelines {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, durable, port) in files {
+            let text = format!(
+                "nats.servers = ['nats://127.0.0.1:{port}']\n\
+                 consumer = {{ stream = 'S', durable = '{durable}' }}\n\
+                 sink.file.directory = '/data/{name}'\n"
+            );
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        Pipelines::of_folder(folder.path()).unwrap()
+    }
+
+    fn name_for(pipelines: &Pipelines, stream: &str, durable: &str) -> Option<String> {
+        let letter = Summary {
+            stream: Some(stream.into()),
+            consumer: Some(durable.into()),
+            ..Summary::default()
+        };
+        pipelines.of_letter(&letter).ok()?.1.name.clone()
+    }
+
+    #[test]
+    fn a_letter_belongs_to_the_one_file_with_its_stream_and_durable() {
+        let pipelines = folder(&[
+            ("new.toml", "a", 1),
+            ("old.toml.off", "a", 1),
+            ("files.toml.off", "b", 1),
+            ("one.toml.off", "c", 1),
+            ("other.toml.off", "c", 1),
+        ]);
+        assert_eq!(name_for(&pipelines, "S", "a").as_deref(), Some("new"));
+        assert_eq!(name_for(&pipelines, "S", "b").as_deref(), Some("files"));
+        assert_eq!(name_for(&pipelines, "S", "c"), None);
+        assert_eq!(name_for(&pipelines, "T", "a"), None);
+    }
+
+    #[test]
+    fn a_stopped_file_does_not_stand_in_for_an_invalid_one() {
+        let pipelines = folder(&[("new.toml", "a'", 1), ("old.toml.off", "a", 1)]);
+        assert_eq!(pipelines.warnings.len(), 1);
+        assert_eq!(name_for(&pipelines, "S", "a"), None);
+    }
+
+    #[test]
+    fn a_folder_with_two_servers_is_refused() {
+        let error = folder(&[("a.toml", "a", 1), ("b.toml", "a", 2)])
+            .server()
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("b.toml uses another server"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,111 @@
+//! Remembers which originals a redrive has published, so that it sends one copy however many
+//! pipelines have rejected the original. Pure.
+//!
+//! The stream recognises a repeated id too, but only within its duplicate window, and a stream that
+//! removes settled messages cannot show afterwards that it had the copy.
+
+use std::collections::{BTreeMap, HashMap};
+
+use sha2::{Digest as _, Sha256};
+
+use crate::message::envelope::Origin;
+use crate::operations::message::Message;
+
+/// About 50 MiB. Beyond that, only the stream recognises a repeat.
+const MAX_COPIES: usize = 1_000_000;
+
+/// The place and the content of an original. The content counts, since a dead letter may only be
+/// deleted for a copy of the very message that it holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct OriginalId([u8; 16]);
+
+impl OriginalId {
+    pub(super) fn of(origin: Origin<'_>, original: &Message) -> Self {
+        // One format of dead letters sorts the headers by name.
+        let mut headers: Vec<_> = original.headers.iter().collect();
+        headers.sort_by_key(|(name, _)| *name);
+        let mut digest = Sha256::new();
+        let mut add = |bytes: &[u8]| {
+            digest.update(bytes.len().to_le_bytes());
+            digest.update(bytes);
+        };
+        add(origin.stream.as_bytes());
+        add(&origin.sequence.to_le_bytes());
+        add(&origin.stored_at.0.to_le_bytes());
+        add(original.subject.as_bytes());
+        add(&original.payload);
+        for (name, value) in headers {
+            add(name.as_bytes());
+            add(value);
+        }
+        Self(digest.finalize().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// Where the copies are stored.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    /// By stream, the sequence of each copy.
+    by_stream: BTreeMap<String, HashMap<OriginalId, u64>>,
+    count: usize,
+}
+
+impl Copies {
+    pub(super) fn insert(&mut self, original: OriginalId, stream: &str, sequence: u64) {
+        if self.count < MAX_COPIES {
+            let copies = self.by_stream.entry(stream.to_owned()).or_default();
+            self.count += usize::from(copies.insert(original, sequence).is_none());
+        }
+    }
+
+    /// The stream and the sequence of the copy.
+    pub(super) fn find(&self, original: OriginalId) -> Option<(&str, u64)> {
+        let mut streams = self.by_stream.iter();
+        streams.find_map(|(stream, copies)| Some((stream.as_str(), *copies.get(&original)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::clock::Timestamp;
+    use crate::message::envelope::Headers;
+
+    fn id(sequence: u64, stored_at: i64, body: &'static str, names: &[&str]) -> OriginalId {
+        let mut headers = Headers::new();
+        for name in names {
+            headers.append(*name, "1");
+        }
+        let stored_at = Timestamp(stored_at);
+        let original = Message {
+            subject: "orders.new".into(),
+            headers,
+            payload: body.into(),
+            stored_at,
+            stream_sequence: sequence,
+        };
+        OriginalId::of(
+            Origin {
+                stream: "S",
+                sequence,
+                stored_at,
+            },
+            &original,
+        )
+    }
+
+    #[test]
+    fn only_the_same_message_from_the_same_place_has_a_copy() {
+        let mut copies = Copies::default();
+        copies.insert(id(1, 1, "a", &["A", "B"]), "S", 9);
+        assert_eq!(copies.find(id(1, 1, "a", &["B", "A"])), Some(("S", 9)));
+        for other in [
+            id(2, 1, "a", &["A", "B"]),
+            id(1, 2, "a", &["A", "B"]),
+            id(1, 1, "b", &["A", "B"]),
+            id(1, 1, "a", &["A"]),
+        ] {
+            assert_eq!(copies.find(other), None);
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! The way of redriven messages through one pipeline: its checks, its batch and its sink.
+
+use std::sync::Arc;
+
+use super::pass::{Confirmed, Pass, Receipt, Taken};
+use super::{Destination, Prediction, skips};
+use crate::base::error::chain;
+use crate::base::reason::ReasonCode;
+use crate::config::Settings;
+use crate::dead_letter::Recovered;
+use crate::delivery::Rejection;
+use crate::message::envelope::{Envelope, Identity, SourceNames};
+use crate::nats::replayed;
+use crate::operations::dead_letters::letter::Found;
+use crate::operations::dead_letters::original::{Originals, carried};
+use crate::operations::dead_letters::pipelines::Pipeline;
+use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::{DlqError, Kept};
+use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
+use crate::runner::Added;
+use crate::stages::Gate;
+
+pub(super) struct Lane {
+    pipeline: Pipeline,
+    mode: Mode,
+    /// The dead letters whose messages are in the batch of the replay.
+    batched: Vec<(Identity, Taken)>,
+    /// The sink has failed, and the other pipelines of the folder go on without it.
+    has_failed: bool,
+}
+
+enum Mode {
+    /// Only checks. The sink stays closed, since a daemon may have it open.
+    DryRun(Box<Previewer>),
+    Write(Box<OpenReplay>),
+}
+
+impl Lane {
+    pub(super) async fn open(
+        session: &Session,
+        pipeline: &Pipeline,
+        is_dry_run: bool,
+    ) -> Result<Self, DlqError> {
+        let settings = pipeline.settings();
+        if !is_dry_run
+            && settings
+                .partitioned
+                .as_ref()
+                .is_some_and(|all| !all.has_one_sink())
+        {
+            return Err(DlqError::refused(format!(
+                "each partition has a sink of its own; redrive one at a time, such as with jetsink dlq redrive --through-pipeline \
+                 --partition 0 --consumer {}",
+                settings.consumer.durable_of(0)
+            )));
+        }
+        let mode = if is_dry_run {
+            warn_of_lock(session, pipeline);
+            let previewer = Previewer::open(settings, Stages::All, Keys::All);
+            Mode::DryRun(Box::new(
+                previewer.map_err(|error| DlqError::refused(chain(&error)))?,
+            ))
+        } else {
+            Mode::Write(Box::new(open(session, pipeline).await?))
+        };
+        Ok(Self {
+            pipeline: pipeline.clone(),
+            has_failed: false,
+            mode,
+            batched: Vec::new(),
+        })
+    }
+
+    pub(super) fn writes_to_stdout(&self) -> bool {
+        self.pipeline.settings().sink.chosen().writes_to_stdout()
+    }
+
+    /// Checks the message of a dead letter, and prepares it for the sink.
+    pub(super) async fn redrive(
+        &mut self,
+        pass: &mut Pass<'_>,
+        originals: &mut Originals,
+        (letter, stored): Found,
+    ) -> Result<Destination, DlqError> {
+        self.require_working()?;
+        let recovered = letter.original(pass.session, stored).await?;
+        let envelope = envelope(originals, &recovered, self.pipeline.settings()).await?;
+        let from_source_stream = carried(&recovered, false).is_err();
+        let destination = Destination {
+            subject: None,
+            stream: None,
+            from_source_stream,
+            shares_copy: false,
+            prediction: Prediction::Unchecked,
+        };
+        if matches!(&self.mode, Mode::Write(open) if !open.replay.has_room_for(&envelope)) {
+            self.write(pass).await?;
+            self.require_working()?;
+        }
+        let replay = match &mut self.mode {
+            Mode::DryRun(previewer) => {
+                return predict(envelope, previewer).map(|prediction| Destination {
+                    prediction,
+                    ..destination
+                });
+            }
+            Mode::Write(open) => &mut open.replay,
+        };
+        let identity = envelope.identity();
+        let taken = Taken {
+            letter,
+            from_source_stream,
+        };
+        let added = match replay.add(replayed(envelope)).await {
+            Ok(added) => added,
+            Err(error) => {
+                let why = format!("stopped: {error}; repair the sink, then run the command again");
+                self.fail(pass.session, why)?;
+                return Err(self.failure().into());
+            }
+        };
+        match added {
+            Added::Batched => self.batched.push((identity, taken)),
+            Added::AlreadyStored => {
+                let confirmed = Confirmed {
+                    taken,
+                    receipt: Receipt::AlreadyThere,
+                };
+                pass.delete(&[confirmed]).await?;
+            }
+            Added::Skipped => return Err(skips::kept()),
+            Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
+        }
+        Ok(destination)
+    }
+
+    /// Writes the batch, and deletes the dead letters whose messages are committed.
+    pub(super) async fn write(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
+        let Mode::Write(open) = &mut self.mode else {
+            return Ok(());
+        };
+        if self.batched.is_empty() {
+            return Ok(());
+        }
+        let flushed = open.replay.flush().await;
+        let mut confirmed = Vec::new();
+        for (identity, taken) in std::mem::take(&mut self.batched) {
+            let mut refusals = flushed.refused.iter();
+            if flushed
+                .stored
+                .iter()
+                .any(|proof| proof.identity() == identity)
+            {
+                confirmed.push(Confirmed {
+                    taken,
+                    receipt: Receipt::New,
+                });
+            } else if let Some(rejected) = refusals.find(|rejected| rejected.identity() == identity)
+            {
+                let Rejection { reason, detail, .. } = rejected.rejection();
+                pass.keep(&taken.letter, &refused(*reason, detail));
+            } else if let Some((_, error)) =
+                flushed.left_out.iter().find(|(left, _)| *left == identity)
+            {
+                let why = format!("its destination still fails: {error}");
+                pass.keep(&taken.letter, &why);
+            } else {
+                pass.outcome.kept += 1;
+            }
+        }
+        pass.delete(&confirmed).await?;
+        flushed.error.map_or(Ok(()), |error| {
+            self.fail(
+                pass.session,
+                format!("stopped; the other dead letters stay: {error}"),
+            )
+        })
+    }
+
+    /// Ends the redrive, or in a folder only that of this pipeline.
+    fn fail(&mut self, session: &Session, why: String) -> Result<(), DlqError> {
+        let Some(name) = &self.pipeline.name else {
+            return Err(DlqError::Refused(why));
+        };
+        session.reporter.say(&format!("pipeline {name}: {why}"));
+        self.has_failed = true;
+        Ok(())
+    }
+
+    fn require_working(&self) -> Result<(), Kept> {
+        if self.has_failed {
+            Err(self.failure())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn failure(&self) -> Kept {
+        let name = self.pipeline.name.as_deref().unwrap_or_default();
+        Kept(format!("the sink of pipeline {name} has failed"))
+    }
+
+    /// Closes the sink.
+    pub(super) async fn close(&self, session: &Session) {
+        if let Mode::Write(open) = &self.mode
+            && let Err(error) = open.close().await
+        {
+            session
+                .reporter
+                .say(&format!("the sink could not finish everything: {error}"));
+        }
+    }
+}
+
+/// The message as the pipeline would receive it now, or why the dead letter has to stay.
+pub(super) async fn envelope(
+    originals: &mut Originals,
+    letter: &Recovered,
+    settings: &Settings,
+) -> Result<Envelope, Kept> {
+    let summary = &letter.summary;
+    let consumer = &settings.consumer;
+    let (Some(stored_at), Some(stream_sequence)) = (summary.stored_at, summary.stream_sequence)
+    else {
+        return Err(Kept(
+            "it does not say when and where its original was stored".into(),
+        ));
+    };
+    let original = originals.proven(letter).await?;
+    // With partitions the letter says which durable it is.
+    let durable = summary.consumer.as_ref().unwrap_or(&consumer.durable);
+    let envelope = Envelope {
+        stream_sequence,
+        consumer_sequence: 0,
+        delivery_count: summary.delivery_count.unwrap_or(1).max(1),
+        stored_at,
+        ..original.envelope(SourceNames::shared(&consumer.stream, durable))
+    };
+    Ok(envelope)
+}
+
+/// For a dry run: whether the checks and the sink would accept the message. A refusal that follows
+/// only from the declared column types is not certain, since the table can have other types.
+fn predict(envelope: Envelope, previewer: &Previewer) -> Result<Prediction, DlqError> {
+    match previewer
+        .preview(envelope.clone(), SinkCheck::DeclaredTypes)
+        .outcome
+    {
+        Outcome::Stored(_) => Ok(Prediction::Passes),
+        Outcome::Skipped => Err(skips::kept()),
+        Outcome::Rejected(rejection) => Err(rejected_again(&rejection)),
+        Outcome::Refused(rejection) => {
+            let without_types = previewer.preview(envelope, SinkCheck::Refusals).outcome;
+            if matches!(without_types, Outcome::Stored(_)) {
+                return Ok(Prediction::Rejected(Box::new(rejection)));
+            }
+            Err(DlqError::kept(refused(rejection.reason, &rejection.detail)))
+        }
+    }
+}
+
+fn warn_of_lock(session: &Session, pipeline: &Pipeline) {
+    if let Some(name) = &pipeline.name
+        && pipeline.locks_directory()
+        && !pipeline.is_stopped()
+    {
+        session.reporter.say(&format!(
+"pipeline {name}: a daemon that runs it locks its directory; to stop only this pipeline, {}",
+pipeline.how_to_stop()
+));
+    }
+}
+
+fn rejected_again(rejection: &Rejection) -> DlqError {
+    let Rejection {
+        stage,
+        reason,
+        detail,
+        ..
+    } = rejection;
+    DlqError::kept(format!(
+        "rejected again, {}: {reason}: {detail}",
+        stage.as_str()
+    ))
+}
+
+fn refused(reason: ReasonCode, detail: &str) -> String {
+    format!("refused by the sink: {reason}: {detail}")
+}
+
+async fn open(session: &Session, pipeline: &Pipeline) -> Result<OpenReplay, DlqError> {
+    let settings = pipeline.settings();
+    let gate =
+        Gate::open(settings.gate.clone()).map_err(|error| DlqError::refused(chain(&error)))?;
+    let opened = OpenReplay::open(
+        &session.connection,
+        settings,
+        Arc::new(gate),
+        Purpose::Redrive,
+    )
+    .await;
+    opened.map_err(|error| match error {
+        ReplayError::Locked(why) => DlqError::refused(format!(
+"the sink cannot be opened (a daemon that writes into it has to be stopped first): {why}; \
+             to stop only this pipeline of a folder, {}",
+pipeline.how_to_stop()
+)),
+ReplayError::Unavailable(why) => DlqError::refused(format!("the sink cannot be opened: {why}")),
+ReplayError::Refused(why) => DlqError::Refused(why),
+    })
+}
