@@ -19,6 +19,9 @@ use crate::world::{Setup, World};
 const SECOND: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(500);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A verdict needs about 20 failures, each after a witness, and further failing messages arrive
+/// between the witnesses.
+const ROOM_FOR_WITNESSES: usize = 50;
 
 /// Everything that a seed decides.
 #[derive(Debug)]
@@ -151,7 +154,7 @@ impl Case {
     /// out that other destinations work, of which repeated restarts in a pause can leave too little.
     fn leaves_room_for_witnesses(&self, world: &World) -> bool {
         let unsettled = world.server.facts().unwrap().ack_pending;
-        unsettled + self.setup.delivery.batch_size / 2 <= self.setup.durable.max_ack_pending
+        unsettled + ROOM_FOR_WITNESSES <= self.setup.durable.max_ack_pending
     }
 
     fn set_fault(&self, world: &World, fault: Option<DestinationFault>) {
