@@ -94,7 +94,7 @@ fn spellings(entry: &str) -> Vec<String> {
             .split(", ")
             .map(|value| format!("={value}"))
             .collect(),
-        None if synopsis.contains("[=") => vec![String::new(), "=?".into()],
+        None if synopsis.contains("[=<") => vec![String::new(), "=?".into()],
         None if synopsis.contains('<') => vec!["=?".into()],
         None => vec![String::new()],
     };
