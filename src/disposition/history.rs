@@ -21,9 +21,9 @@ pub(crate) struct History {
     pub(crate) busy_case: Case,
     /// Chance does not explain the failures, and only the limit for waiting keeps the record.
     pub(crate) is_convicted: bool,
-    /// The record has failed, for whatever cause, without another record having a part in that.
-    pub(crate) has_failed_alone: bool,
-    /// The same for a cause other than a busy or absent destination, so the record can be bad.
+    /// Failures, for whatever cause, in which no other record had a part.
+    pub(crate) failures_alone: u8,
+    /// One of those had a cause other than a busy or absent destination, so the record can be bad.
     pub(crate) is_isolated: bool,
     /// The largest batch in which the record can be written.
     pub(crate) largest_batch: usize,
@@ -84,7 +84,7 @@ impl Default for History {
             case: Case::default(),
             busy_case: Case::default(),
             is_convicted: false,
-            has_failed_alone: false,
+            failures_alone: 0,
             is_isolated: false,
             largest_batch: usize::MAX,
             is_split_by_destination: false,
@@ -118,6 +118,10 @@ impl History {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
+    pub(crate) const fn has_failed_alone(&self) -> bool {
+        self.failures_alone > 0
+    }
+
     /// Whether the record keeps being throttled while others pass, as at a locked row. That says
     /// nothing about the rate.
     pub(crate) fn is_throttled_alone(&self) -> bool {
@@ -126,10 +130,13 @@ impl History {
 
     /// `successes`: the successful writes of the sink so far.
     pub(crate) fn standing(&self, successes: u64) -> Standing {
-        if self.failures_among_successes >= 2 {
-            Standing::Persistent
-        } else if self.has_failed_alone && self.has_seen_success(successes) {
+        let is_persistent = self.failures_among_successes >= 2;
+        // A record that has failed in batches so far shows only now whether it is the cause.
+        let is_telling = !is_persistent || self.failures_alone == 1;
+        if is_telling && self.has_failed_alone() && self.has_seen_success(successes) {
             Standing::Repeated
+        } else if is_persistent {
+            Standing::Persistent
         } else {
             Standing::New
         }
@@ -154,7 +161,7 @@ impl History {
             waiting_since: self.last.map_or(now, |last| last.waiting_since),
             successes,
         });
-        self.has_failed_alone |= is_alone;
+        self.failures_alone = self.failures_alone.saturating_add(is_alone.into());
         self.is_isolated |= is_alone && matches!(cause, Cause::Unclear | Cause::SinkDown);
     }
 
@@ -179,7 +186,7 @@ impl History {
         self.awaits = Awaits::Delay;
         if !self.has_own_evidence() {
             self.failures_among_successes = 0;
-            self.has_failed_alone = false;
+            self.failures_alone = 0;
             self.largest_batch = usize::MAX;
         }
     }

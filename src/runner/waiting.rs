@@ -62,7 +62,7 @@ impl Wait {
             error,
             cause: history.cause(),
             failures: history.failures,
-            has_failed_alone: history.has_failed_alone,
+            has_failed_alone: history.has_failed_alone(),
             is_for_destination: false,
             is_logged: false,
         }

@@ -31,7 +31,7 @@ impl Tried {
     /// When the record last failed; `None` if it has only failed together with others.
     pub(super) fn tried_alone_at(&self) -> Option<Instant> {
         let history = &self.history;
-        let was_alone = history.largest_batch == 1 || history.has_failed_alone;
+        let was_alone = history.largest_batch == 1 || history.has_failed_alone();
         history.last.filter(|_| was_alone).map(|last| last.at)
     }
 }

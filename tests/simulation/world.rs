@@ -12,7 +12,7 @@ use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
 use jetsink::message::record::Content;
 use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
-use jetsink::sinks::kit::RequestPerMessage;
+use jetsink::sinks::kit::{Endpoint, Gateway, SimulatedHttp};
 use jetsink::telemetry::{Health, Metrics, NotReady};
 use jetsink::testing::builders::HeaderGate;
 use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
@@ -182,12 +182,10 @@ fn binding(
     }
 }
 
-/// A sink that sends each message to the scripted one in a request of its own.
-fn request_per_message(sink: &Arc<ScriptedSink>) -> Arc<dyn Sink> {
+/// An endpoint that passes each message on to the scripted sink.
+fn endpoint(sink: &Arc<ScriptedSink>) -> Arc<Endpoint> {
     let sink = Arc::clone(sink);
-    Arc::new(RequestPerMessage::new(Arc::new(move |envelope| {
-        Box::pin(Arc::clone(&sink).respond(envelope))
-    })))
+    Arc::new(move |envelope| Box::pin(Arc::clone(&sink).respond(envelope)))
 }
 
 /// The world.
@@ -206,6 +204,8 @@ pub(crate) struct World {
     pub(crate) restart_at: Vec<Option<Instant>>,
     /// The daemons send a request for each message, and its subject is its destination.
     pub(crate) has_destinations: bool,
+    /// The daemons send a request for each batch, which passes this gateway.
+    pub(crate) gateway: Option<Arc<Gateway>>,
     pub(crate) crashes: usize,
     pub(crate) failures: Vec<String>,
     starts: u64,
@@ -238,6 +238,7 @@ impl World {
             skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
             has_destinations: false,
+            gateway: None,
             crashes: 0,
             failures: Vec::new(),
             starts: 0,
@@ -313,7 +314,9 @@ impl World {
         let ports = Ports {
             gate: Arc::new(gate),
             sink: if self.has_destinations {
-                request_per_message(&sink)
+                Arc::new(SimulatedHttp::per_message(endpoint(&sink)))
+            } else if let Some(gateway) = self.gateway.clone() {
+                Arc::new(SimulatedHttp::per_batch(gateway, endpoint(&sink)))
             } else {
                 process.sink_that_crashes_on(&self.write_poison)
             },

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::rate_test::{Change, RateTest};
 use crate::disposition::Standing;
 
 /// Requests per second below which jetsink does not go by itself. Slower destinations send `Retry-After`, or the backoff of
@@ -78,6 +79,7 @@ pub(super) struct Limits {
     throttled_share: f64,
     /// The share of the retries that were throttled again, and when the last retry ended.
     stuck: (f64, Instant),
+    rate_test: RateTest,
     last_accepted: Option<Instant>,
 }
 
@@ -112,6 +114,7 @@ impl Limits {
             },
             throttled_share: 0.0,
             stuck: (0.0, now),
+            rate_test: RateTest::NEW,
             last_accepted: None,
         }
     }
@@ -190,10 +193,11 @@ impl Limits {
         if standing == Standing::Repeated {
             self.note_retry(feedback, now);
         }
+        self.follow_rate_test(feedback, standing, now);
         let are_messages_stuck = self.are_messages_stuck(now);
         let is_explained = standing == Standing::Persistent
             || (are_messages_stuck && (standing == Standing::Repeated || feedback.is_batch));
-        if !is_explained {
+        if !is_explained || (feedback.throttled == 0 && are_messages_stuck) {
             self.throttled_share = average(self.throttled_share, feedback, RESPONSES);
         }
         if are_messages_stuck && !self.is_far_above() {
@@ -223,6 +227,21 @@ impl Limits {
         self.stuck = (average(self.stuck.0, feedback, RETRIES), now);
     }
 
+    fn follow_rate_test(&mut self, feedback: Feedback, standing: Standing, now: Instant) {
+        let rate = self.adapted.map(|adapted| adapted.rate);
+        match self.rate_test.note(feedback, standing, rate, now) {
+            Some(Change::LiftLimit) => {
+                self.stuck = (1.0, now);
+                self.throttled_share = 0.0;
+            }
+            Some(Change::RestoreLimit(rate)) => {
+                self.throttled_share = 1.0;
+                self.limit_to(rate, 1.0, rate, false, now);
+            }
+            None => {}
+        }
+    }
+
     /// Whether certain messages are throttled at every try while others pass. A lower rate would
     /// not help them.
     fn are_messages_stuck(&self, now: Instant) -> bool {
@@ -230,7 +249,8 @@ impl Limits {
         let others_pass = self
             .last_accepted
             .is_some_and(|accepted| now.duration_since(accepted) < 2 * SECOND);
-        share > STUCK && now.duration_since(last_retry) < STUCK_MEMORY && others_pass
+        let is_recent = now.duration_since(last_retry) < STUCK_MEMORY;
+        share > STUCK && is_recent && others_pass && !self.rate_test.has_confirmed_limit()
     }
 
     fn decrease(&mut self, is_costly: bool, now: Instant) {
@@ -256,6 +276,10 @@ impl Limits {
             rate = peak;
             concurrency = f64::INFINITY;
         }
+        self.limit_to(rate, concurrency, peak, is_costly, now);
+    }
+
+    fn limit_to(&mut self, rate: f64, concurrency: f64, peak: f64, is_costly: bool, now: Instant) {
         self.epoch += 1;
         self.adapted = Some(Adapted {
             rate: rate.max(LOWEST_RATE),

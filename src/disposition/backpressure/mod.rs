@@ -3,6 +3,7 @@
 
 mod limits;
 mod pacer;
+mod rate_test;
 mod shares;
 
 use std::collections::BTreeSet;

@@ -205,7 +205,7 @@ impl Blame {
     /// Adds the write to the track record.
     fn observe(&self, write: &Write<'_>, committed: &[Committed], failed: &Failed) {
         let is_isolated = |history: &History| history.is_isolated;
-        let has_failed_alone = |history: &History| history.has_failed_alone;
+        let has_failed_alone = |history: &History| history.has_failed_alone();
         let mut unclear_tries = write.stored(committed, is_isolated);
         let is_plain = failed.is_empty() && write.histories.is_empty();
         let mut all_tries = (!is_plain).then(|| write.stored(committed, has_failed_alone));

@@ -12,7 +12,7 @@
 //! | `web` | sinks that speak HTTP | the HTTP client |
 
 #[cfg(feature = "testing")]
-pub use driver::simulated::{Endpoint, RequestPerMessage};
+pub use driver::simulated::{Endpoint, Gateway, SimulatedHttp};
 
 pub(super) mod disk;
 pub(super) mod driver;

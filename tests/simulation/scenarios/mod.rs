@@ -11,6 +11,7 @@ mod server;
 mod several_daemons;
 mod sink_trouble;
 mod stopping;
+mod throttled_batches;
 mod too_many_rejections;
 mod transform;
 

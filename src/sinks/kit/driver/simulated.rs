@@ -1,8 +1,10 @@
-//! Test builds only: a sink that sends each message in a request of its own, as the http sink does.
-//! The simulation uses it to run the real driver and pacer on a paused clock.
+//! Test builds only: a sink that makes requests as the http sink does. The simulation uses it to
+//! run the real driver and pacer on a paused clock.
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::try_join_all;
 
 use super::{Call, Grouping, LIMITS, Writer, write};
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -12,29 +14,50 @@ use crate::message::record::Record;
 
 /// The most requests in flight.
 const CONCURRENCY: usize = 64;
+const GATEWAY_LATENCY: Duration = Duration::from_millis(10);
 
 /// Makes the request for a message.
 pub type Endpoint = dyn Fn(Envelope) -> BoxFuture<'static, Result<(), Fault>> + Send + Sync;
 
-/// The subject of a message is its destination.
+/// Accepts or fails the request for a batch as a whole, before the endpoint gets its messages.
+pub type Gateway = dyn Fn(&[&Record]) -> Result<(), Fault> + Send + Sync;
+
+/// The sink.
 #[non_exhaustive]
-pub struct RequestPerMessage {
+pub struct SimulatedHttp {
     endpoint: Arc<Endpoint>,
+    /// `None`: each message is a request.
+    gateway: Option<Arc<Gateway>>,
 }
 
-impl RequestPerMessage {
-    /// A sink that sends its requests to this endpoint.
+impl SimulatedHttp {
+    /// Sends each message in a request of its own. The subject of a message is its destination.
     #[must_use]
-    pub fn new(endpoint: Arc<Endpoint>) -> Self {
-        Self { endpoint }
+    pub fn per_message(endpoint: Arc<Endpoint>) -> Self {
+        Self {
+            endpoint,
+            gateway: None,
+        }
+    }
+
+    /// Sends each batch in one request, to a single destination.
+    #[must_use]
+    pub fn per_batch(gateway: Arc<Gateway>, endpoint: Arc<Endpoint>) -> Self {
+        Self {
+            endpoint,
+            gateway: Some(gateway),
+        }
     }
 }
 
-impl Writer for RequestPerMessage {
+impl Writer for SimulatedHttp {
     type Request = ();
 
     fn grouping(&self) -> Grouping {
-        Grouping::Message
+        match self.gateway {
+            Some(_) => Grouping::Batch,
+            None => Grouping::Message,
+        }
     }
 
     fn concurrency(&self) -> usize {
@@ -44,19 +67,30 @@ impl Writer for RequestPerMessage {
     fn begin(&self, _messages: &[&Record]) {}
 
     fn encode(&self, (): &mut (), record: &Record) -> Result<Destination, Refusal> {
-        Ok(Destination::named(&record.subject))
+        Ok(match self.gateway {
+            Some(_) => Destination::default(),
+            None => Destination::named(&record.subject),
+        })
     }
 
     fn store<'a>(&'a self, (): &'a mut (), call: &'a Call<'a>) -> BoxFuture<'a, Result<(), Fault>> {
-        for record in call.messages() {
-            let response = (self.endpoint)(record.envelope().clone());
+        let send = |record: &&Record| (self.endpoint)(record.envelope().clone());
+        if let Some(gateway) = &self.gateway {
+            return Box::pin(async move {
+                tokio::time::sleep(GATEWAY_LATENCY).await;
+                gateway(call.messages())?;
+                try_join_all(call.messages().iter().map(send)).await?;
+                Ok(())
+            });
+        }
+        for response in call.messages().iter().map(send) {
             call.continue_with(|call| async move { (call, response.await) });
         }
         Box::pin(std::future::ready(Ok(())))
     }
 }
 
-impl Sink for RequestPerMessage {
+impl Sink for SimulatedHttp {
     fn name(&self) -> &'static str {
         "simulated"
     }
@@ -82,10 +116,10 @@ impl Sink for RequestPerMessage {
     }
 }
 
-impl std::fmt::Debug for RequestPerMessage {
+impl std::fmt::Debug for SimulatedHttp {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
-            .debug_struct("RequestPerMessage")
+            .debug_struct("SimulatedHttp")
             .finish_non_exhaustive()
     }
 }

@@ -1,0 +1,135 @@
+//! The one implementation of [`SinkSettings`] for the SQL databases.
+
+use std::sync::Arc;
+
+use super::routing::check_tables;
+use super::{Database, Dialect, Select, TableReader, TableSettings, TableSink};
+use crate::base::value::Checks;
+use crate::delivery::{BoxFuture, Sink};
+use crate::disposition::{Fault, PartialOutages, Refusal};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
+    SinkSettings, TableRows,
+};
+
+/// What differs between the settings of the SQL sinks.
+pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
+    const SHORTHAND: Shorthand;
+
+    /// The dialect that converts the rows of a preview.
+    fn dialect() -> Dialect<'static>;
+
+    /// See [`SinkSettings::batch_defaults`].
+    fn preferred_batches() -> BatchDefaults {
+        BatchDefaults::default()
+    }
+
+    fn table(&self) -> &TableSettings;
+
+    fn table_mut(&mut self) -> &mut TableSettings;
+
+    /// Checks the settings that only this database has.
+    fn check_database_values(&mut self, checks: &mut Checks<'_>);
+
+    /// The table and its database, without secrets: `orders of postgres://db/shop`.
+    fn shown_table(&self) -> String;
+
+    /// Inspects the single table of these settings, and changes nothing.
+    fn check_table(
+        self,
+        source: &Arc<SourceNames>,
+    ) -> impl Future<Output = Result<DestinationCheck, Fault>> + Send;
+
+    /// Connects to the database, and prepares the single table of these settings.
+    fn open_table(self) -> impl Future<Output = Result<impl Database + 'static, Fault>> + Send;
+}
+
+/// For each table, the settings of a sink that writes only there.
+fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
+    let alone = |table| {
+        let mut alone = settings.clone();
+        *alone.table_mut() = table;
+        alone
+    };
+    let tables = settings.table().each_table(&source.stream);
+    tables.into_iter().map(alone).collect()
+}
+
+#[diagnostic::do_not_recommend]
+impl<S: SqlSettings> SinkSettings for S {
+    fn check_values(&mut self, checks: &mut Checks<'_>) {
+        self.check_database_values(checks);
+        self.table_mut().check(checks);
+    }
+
+    fn batch_defaults(&self) -> BatchDefaults {
+        S::preferred_batches()
+    }
+
+    fn shorthand(&self) -> Option<Shorthand> {
+        Some(S::SHORTHAND)
+    }
+
+    fn destination(&self) -> String {
+        format!("into table {}", self.shown_table())
+    }
+
+    fn partial_outages(&self) -> PartialOutages {
+        PartialOutages::of_template(self.table().table_names().len() > 1)
+    }
+
+    fn keys_reading_body(&self) -> Vec<String> {
+        self.table().keys_reading_body()
+    }
+
+    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
+        self.table().refuses(envelope)
+    }
+
+    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+        S::dialect()
+            .preview(self.table(), record)
+            .map(TableRows::into_first)
+    }
+
+    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
+        S::dialect().preview(self.table(), record).map(Some)
+    }
+
+    fn takes_markers(&self, stream: &str) -> bool {
+        self.table().takes_markers(stream)
+    }
+
+    fn check_destination<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, DestinationCheck> {
+        let check = |settings: S| async move {
+            let check = settings.check_table(source).await;
+            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
+        };
+        let tables = each_table(self, source).into_iter();
+        Box::pin(check_tables(tables.map(check).collect()))
+    }
+
+    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        let reader = TableReader::new(self.clone(), self.table(), &source.stream)?;
+        Ok(Box::new(reader))
+    }
+
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            let mut databases = Vec::new();
+            for settings in each_table(self, source) {
+                let opened = settings.open_table().await;
+                databases.push(opened.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
+            }
+            Ok(Arc::new(TableSink::new(databases, self.table(), source)) as _)
+        })
+    }
+}
