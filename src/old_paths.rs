@@ -42,16 +42,9 @@ pub(crate) mod nats {
 
 pub(crate) mod sinks {
     pub use crate::message::record::{PayloadMode, RecordContent as Record};
-    #[cfg(any(feature = "clickhouse", feature = "postgres", feature = "sqlite"))]
+    #[cfg(feature = "_table")]
     pub use crate::sinks::kit::table;
-    #[cfg(any(
-        feature = "clickhouse",
-        feature = "http",
-        feature = "mqtt",
-        feature = "object_store",
-        feature = "otlp",
-        feature = "postgres"
-    ))]
+    #[cfg(feature = "_tls")]
     pub use crate::sinks::kit::tls;
 }
 

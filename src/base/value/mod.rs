@@ -15,12 +15,7 @@ use std::path::Path;
 
 pub use checks::{Checks, Mistake};
 pub(crate) use data_type::DataType;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "sqlite"
-))]
+#[cfg(feature = "_table")]
 pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;
 pub use duration::Span;

@@ -6,12 +6,7 @@
 //! [`Failure`] names only the kind of an error. A bare field path never reaches `cel`.
 
 #![cfg_attr(
-    not(any(
-        feature = "clickhouse",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "sqlite"
-    )),
+    not(feature = "_table"),
     expect(
         dead_code,
         unused_imports,

@@ -195,34 +195,19 @@ impl FieldPath {
     }
 
     /// Whether this is a field of the body, which must then be an object.
-    #[cfg(any(
-        feature = "clickhouse",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "sqlite"
-    ))]
+    #[cfg(feature = "_table")]
     pub(crate) fn needs_object(&self) -> bool {
         matches!(&self.fact, Fact::Within(Document::Payload, steps) if matches!(steps.first(), Some(Step::Field(_))))
     }
 
     /// Whether all messages of one subject have the same value here.
-    #[cfg(any(
-        feature = "clickhouse",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "sqlite"
-    ))]
+    #[cfg(feature = "_table")]
     pub(crate) const fn follows_from_subject(&self) -> bool {
         matches!(self.fact, Fact::Token(_) | Fact::Stream) || self.identifies_subject()
     }
 
     /// Whether two subjects of a key-value bucket never have the same value here.
-    #[cfg(any(
-        feature = "clickhouse",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "sqlite"
-    ))]
+    #[cfg(feature = "_table")]
     pub(crate) const fn identifies_subject(&self) -> bool {
         matches!(self.fact, Fact::Subject | Fact::KvKey)
     }

@@ -19,40 +19,11 @@ pub(super) mod driver;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub(super) mod forwarding;
 pub(super) mod ndjson;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "sqlite"
-))]
+#[cfg(feature = "_table")]
 pub mod table;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "elasticsearch",
-    feature = "http",
-    feature = "kafka",
-    feature = "mqtt",
-    feature = "mysql",
-    feature = "object_store",
-    feature = "otlp",
-    feature = "postgres"
-))]
+#[cfg(feature = "_tls")]
 pub mod tls;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "elasticsearch",
-    feature = "http",
-    feature = "mqtt",
-    feature = "mysql",
-    feature = "object_store",
-    feature = "postgres"
-))]
+#[cfg(feature = "_url")]
 pub(super) mod url;
-#[cfg(any(
-    feature = "clickhouse",
-    feature = "elasticsearch",
-    feature = "http",
-    feature = "object_store",
-    feature = "otlp"
-))]
+#[cfg(feature = "_web")]
 pub(super) mod web;
