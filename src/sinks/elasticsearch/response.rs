@@ -122,3 +122,6 @@ impl Diverted {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -208,3 +208,6 @@ impl Failure {
             .map_or_else(|| what.to_owned(), |code| format!("{what} ({code})"))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -153,3 +153,62 @@ impl Cause {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_code_names_its_cause() {
+        let cases = [
+            (Code::MessageSizeTooLarge, Cause::Record),
+            (Code::InvalidRecord, Cause::Record),
+            (Code::UnknownTopicOrPartition, Cause::Topic),
+            (Code::TopicAuthorizationFailed, Cause::Topic),
+            (Code::NotEnoughReplicas, Cause::Topic),
+            // The clock of the daemon or of the broker can be the cause.
+            (Code::InvalidTimestamp, Cause::Topic),
+            (Code::PolicyViolation, Cause::Throttling),
+            (Code::InvalidDifferentRecord, Cause::OtherRecord),
+            (Code::ProducerFenced, Cause::Producer),
+            (Code::SaslAuthenticationFailed, Cause::Producer),
+            (Code::Unknown, Cause::Unknown),
+            (Code::InvalidMessage, Cause::Unknown),
+        ];
+        for (code, cause) in cases {
+            assert_eq!(Cause::of(code), cause, "{code:?}");
+        }
+    }
+
+    #[test]
+    fn a_code_of_librdkafka_blames_the_producer_unless_it_has_a_meaning_of_its_own() {
+        let cases = [
+            (Code::MessageTimedOut, Cause::Producer),
+            (Code::AllBrokersDown, Cause::Producer),
+            (Code::Fenced, Cause::Producer),
+            (Code::UnknownTopic, Cause::Topic),
+            (Code::QueueFull, Cause::Throttling),
+            (Code::PurgeInflight, Cause::OtherRecord),
+        ];
+        for (code, cause) in cases {
+            assert_eq!(Cause::of(code), cause, "{code:?}");
+        }
+    }
+
+    #[test]
+    fn a_problem_of_a_topic_is_an_outage_with_a_remedy() {
+        let cases = [
+            (Code::UnknownTopic, "does not exist: create it"),
+            (Code::TopicAuthorizationFailed, "Write and Describe"),
+            (Code::InvalidTimestamp, "check the clocks"),
+            (Code::NotEnoughReplicas, "NotEnoughReplicas"),
+        ];
+        for (code, remedy) in cases {
+            let topic = "orders".into();
+            let fault = Fault::from(KafkaSinkError::Topic { topic, code });
+            assert!(matches!(fault, Fault::SinkDown { .. }), "{fault:?}");
+            assert!(fault.detail().starts_with("topic orders "), "{fault:?}");
+            assert!(fault.detail().contains(remedy), "{fault:?}");
+        }
+    }
+}

@@ -272,3 +272,6 @@ pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> String {
         Error::Driver(_) | Error::Other(_) | Error::Url(_) => error.to_string(),
     }
 }
+
+#[cfg(test)]
+mod tests;
