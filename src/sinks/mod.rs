@@ -1,6 +1,7 @@
 //! Sinks: where jetsink stores records.
 //!
-//! A sink is a folder here and one line in the list below. No other file of jetsink names it.
+//! A sink is a folder here and one line in the list below. A sink with a driver of its own also has a
+//! Cargo feature, which enables the parts of [`kit`] that it needs.
 //! [`kit`] is not a sink: it holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
 
 #[cfg(feature = "clickhouse")]

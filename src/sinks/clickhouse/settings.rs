@@ -11,21 +11,14 @@ use super::schema::{Schema, dialect};
 use super::session::Server;
 use super::views::Views;
 use crate::base::value::{Checks, Password, Span, Url};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
+use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
-use crate::sinks::kit::table::{
-    Layout, TableReader, TableSettings, TableSink, check_tables, qualified,
-};
+use crate::message::envelope::SourceNames;
+use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
-    SinkSettings, TableRows,
-};
+use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,16 +40,6 @@ pub struct ClickhouseSettings {
 }
 
 impl ClickhouseSettings {
-    /// For each table, the settings of a sink that writes only there.
-    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
-        let alone = |table| Self {
-            table,
-            ..self.clone()
-        };
-        let tables = self.table.each_table(&source.stream);
-        tables.into_iter().map(alone).collect()
-    }
-
     /// The fault when jetsink cannot look at the table.
     pub(super) fn cannot_use(&self, detail: &str) -> Fault {
         Fault::sink_down(format!("cannot use {}: {detail}", self.shown_url()))
@@ -73,7 +56,7 @@ impl ClickhouseSettings {
             .then(|| name.into_owned())
     }
 
-    async fn look(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
+    async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let server = Server::new(self).map_err(Fault::sink_down)?;
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
         let schema = Schema::read(&server, name, &layout)
@@ -140,13 +123,36 @@ impl UrlSettings for ClickhouseSettings {
     }
 }
 
-impl SinkSettings for ClickhouseSettings {
-    fn check_values(&mut self, checks: &mut Checks<'_>) {
+impl SqlSettings for ClickhouseSettings {
+    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+
+    fn dialect() -> Dialect<'static> {
+        dialect("", "")
+    }
+
+    /// Each insert makes a part of the table, which ClickHouse must merge with others. It wants few and large ones.
+    fn preferred_batches() -> BatchDefaults {
+        BatchDefaults {
+            batch_size: Some(5000),
+            linger: Some(Span(Duration::from_secs(1))),
+            ..BatchDefaults::default()
+        }
+    }
+
+    fn table(&self) -> &TableSettings {
+        &self.table
+    }
+
+    fn table_mut(&mut self) -> &mut TableSettings {
+        &mut self.table
+    }
+
+    fn check_database_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
         self.tls.check(checks);
-        self.table.check(checks);
         // In the names and texts of ClickHouse's SQL, a backslash begins an escape.
-        let (what, remedy) = ("has a name with a backslash", "choose a name without one");
+        let what = "has a name with a backslash";
+        let remedy = "choose a name without one";
         let mut tables = self.table.table_names().iter();
         checks.require(
             !tables.any(|name| name.contains('\\')),
@@ -162,81 +168,18 @@ impl SinkSettings for ClickhouseSettings {
         );
     }
 
-    /// Each insert makes a part of the table, which ClickHouse must merge with others. It wants few and large ones.
-    fn batch_defaults(&self) -> BatchDefaults {
-        BatchDefaults {
-            batch_size: Some(5000),
-            linger: Some(Span(Duration::from_secs(1))),
-            ..BatchDefaults::default()
-        }
-    }
-
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
-    }
-
-    fn destination(&self) -> String {
+    fn shown_table(&self) -> String {
         let table = &self.table.table;
         let database = self.database_in_url().filter(|_| !table.contains('.'));
         let database = database.map(|name| format!("{name}.")).unwrap_or_default();
-        format!("into table {database}{table} of {}", self.shown_url())
+        format!("{database}{table} of {}", self.shown_url())
     }
 
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.table.table_names().len() > 1)
+    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
+        self.inspect(source).await
     }
 
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.table.keys_reading_body()
-    }
-
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.table.refuses(envelope)
-    }
-
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        dialect("", "")
-            .preview(&self.table, record)
-            .map(TableRows::into_first)
-    }
-
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        dialect("", "").preview(&self.table, record).map(Some)
-    }
-
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.table.takes_markers(stream)
-    }
-
-    fn check_destination<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, DestinationCheck> {
-        let check = |settings: Self| async move {
-            let check = settings.look(source).await;
-            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
-        };
-        let tables = self.each_table(source).into_iter();
-        Box::pin(check_tables(tables.map(check).collect()))
-    }
-
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        let reader = TableReader::new(self.clone(), &self.table, &source.stream)?;
-        Ok(Box::new(reader))
-    }
-
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let mut databases = Vec::new();
-            for settings in self.each_table(source) {
-                let database = Clickhouse::open(settings).await;
-                databases
-                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
-            }
-            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
-        })
+    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
+        Clickhouse::open(self).await
     }
 }

@@ -13,18 +13,13 @@ use super::dialect::Flavor;
 use super::requirements::Inspection;
 use super::server::Server;
 use crate::base::value::{Checks, Password, Url};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
+use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
-use crate::sinks::kit::table::{TableReader, TableSettings, TableSink, check_tables};
+use crate::message::envelope::SourceNames;
+use crate::sinks::kit::table::{Database, Dialect, SqlSettings, TableSettings};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
-    SinkSettings, TableRows,
-};
+use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
 
 /// For connecting and for reading or creating one table.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,17 +46,7 @@ pub struct MysqlSettings {
 }
 
 impl MysqlSettings {
-    /// For each table, the settings of a sink that writes only there.
-    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
-        let alone = |table| Self {
-            table,
-            ..self.clone()
-        };
-        let tables = self.table.each_table(&source.stream);
-        tables.into_iter().map(alone).collect()
-    }
-
-    async fn check_table(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
+    async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let mut inspection = Inspection::connect(self).await?;
         let mut check = DestinationCheck {
             findings: inspection.warnings(),
@@ -123,86 +108,44 @@ impl UrlSettings for MysqlSettings {
     }
 }
 
-impl SinkSettings for MysqlSettings {
-    fn check_values(&mut self, checks: &mut Checks<'_>) {
-        self.check_url_keys(checks);
-        self.tls.check(checks);
-        self.table.check(checks);
+impl SqlSettings for MysqlSettings {
+    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+
+    /// MySQL and MariaDB have the same types.
+    fn dialect() -> Dialect<'static> {
+        Flavor::Mysql.dialect()
     }
 
     /// Each batch costs several round trips and one wait for the server's disk.
-    fn batch_defaults(&self) -> BatchDefaults {
+    fn preferred_batches() -> BatchDefaults {
         BatchDefaults {
             batch_size: Some(2000),
             ..BatchDefaults::default()
         }
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
+    fn table(&self) -> &TableSettings {
+        &self.table
     }
 
-    fn destination(&self) -> String {
-        format!("into table {} of {}", self.table.table, self.shown_url())
+    fn table_mut(&mut self) -> &mut TableSettings {
+        &mut self.table
     }
 
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.table.table_names().len() > 1)
+    fn check_database_values(&mut self, checks: &mut Checks<'_>) {
+        self.check_url_keys(checks);
+        self.tls.check(checks);
     }
 
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.table.keys_reading_body()
+    fn shown_table(&self) -> String {
+        format!("{} of {}", self.table.table, self.shown_url())
     }
 
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.table.refuses(envelope)
+    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
+        self.in_time(self.inspect(source)).await
     }
 
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        Ok(self.rows(record)?.unwrap_or_default().into_first())
-    }
-
-    /// Both servers have the same types.
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        Flavor::Mysql
-            .dialect()
-            .preview(&self.table, record)
-            .map(Some)
-    }
-
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.table.takes_markers(stream)
-    }
-
-    fn check_destination<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, DestinationCheck> {
-        let check = |settings: Self| async move {
-            let check = settings.in_time(settings.check_table(source)).await;
-            check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
-        };
-        let tables = self.each_table(source).into_iter();
-        Box::pin(check_tables(tables.map(check).collect()))
-    }
-
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        let reader = TableReader::new(self.clone(), &self.table, &source.stream)?;
-        Ok(Box::new(reader))
-    }
-
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let mut databases = Vec::new();
-            for settings in self.each_table(source) {
-                let database = self.in_time(Mysql::open(settings)).await;
-                databases
-                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
-            }
-            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
-        })
+    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
+        self.in_time(Mysql::open(self.clone())).await
     }
 }

@@ -12,19 +12,14 @@ use super::connection::{check_log, connect, read_table};
 use super::faults::cannot_use;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
+use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding, Past};
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
+use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Dialect, Layout, Repertoire, Replacement, Syntax, Table, TableReader, TableSettings, TableSink,
-    TextRules, check_tables, nullable_warning, quoted,
+    Database, Dialect, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table, TableSettings,
+    TextRules, nullable_warning, quoted,
 };
-use crate::sinks::{
-    DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand, SinkSettings,
-    TableRows,
-};
+use crate::sinks::{DestinationCheck, Shorthand};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -65,16 +60,6 @@ pub struct SqliteSettings {
 }
 
 impl SqliteSettings {
-    /// For each table, the settings of a sink that writes only there.
-    fn each_table(&self, source: &SourceNames) -> Vec<Self> {
-        let alone = |table| Self {
-            table,
-            ..self.clone()
-        };
-        let tables = self.table.each_table(&source.stream);
-        tables.into_iter().map(alone).collect()
-    }
-
     /// What the table lacks.
     pub(super) fn missing(&self, table: Option<&Table>) -> Option<Finding> {
         let layout = Layout::new(&self.table).for_table(table);
@@ -112,7 +97,7 @@ impl SqliteSettings {
     }
 
     /// Looks at the file without changing it.
-    fn look(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
+    fn inspect(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
         let mut check = DestinationCheck {
             past: Past::New {
                 empty_directory: None,
@@ -165,8 +150,22 @@ impl SqliteSettings {
     }
 }
 
-impl SinkSettings for SqliteSettings {
-    fn check_values(&mut self, checks: &mut Checks<'_>) {
+impl SqlSettings for SqliteSettings {
+    const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+
+    fn dialect() -> Dialect<'static> {
+        DIALECT
+    }
+
+    fn table(&self) -> &TableSettings {
+        &self.table
+    }
+
+    fn table_mut(&mut self) -> &mut TableSettings {
+        &mut self.table
+    }
+
+    fn check_database_values(&mut self, checks: &mut Checks<'_>) {
         checks.path(
             "path",
             &mut self.path,
@@ -181,77 +180,23 @@ impl SinkSettings for SqliteSettings {
             "names a database in memory, which would lose every message",
             "write the path of a database file",
         );
-        self.table.check(checks);
     }
 
-    fn shorthand(&self) -> Option<Shorthand> {
-        Some(super::shorthand::SHORTHAND)
+    fn shown_table(&self) -> String {
+        format!("{} of {}", self.table.table, self.path.display())
     }
 
-    fn destination(&self) -> String {
-        format!("into table {} of {}", self.table.table, self.path.display())
-    }
-
-    fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.table.table_names().len() > 1)
-    }
-
-    fn keys_reading_body(&self) -> Vec<String> {
-        self.table.keys_reading_body()
-    }
-
-    fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.table.refuses(envelope)
-    }
-
-    fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        DIALECT
-            .preview(&self.table, record)
-            .map(TableRows::into_first)
-    }
-
-    fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
-        DIALECT.preview(&self.table, record).map(Some)
-    }
-
-    fn takes_markers(&self, stream: &str) -> bool {
-        self.table.takes_markers(stream)
-    }
-
-    fn check_destination<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, DestinationCheck> {
-        let check = |settings: Self| {
-            let source = Arc::clone(source);
-            let checked = tokio::task::spawn_blocking(move || {
-                settings.look(&source).unwrap_or_else(|error| {
-                    DestinationCheck::down(cannot_use(&settings, &error).detail())
-                })
-            });
-            async { checked.await.unwrap_or_default() }
+    async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
+        let source = Arc::clone(source);
+        let inspect = move || {
+            self.inspect(&source)
+                .map_err(|error| cannot_use(&self, &error))
         };
-        let tables = self.each_table(source).into_iter();
-        Box::pin(check_tables(tables.map(check).collect()))
+        let inspected = tokio::task::spawn_blocking(inspect).await;
+        inspected.unwrap_or_else(|_| Ok(DestinationCheck::default()))
     }
 
-    fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        let reader = TableReader::new(self.clone(), &self.table, &source.stream)?;
-        Ok(Box::new(reader))
-    }
-
-    fn open<'a>(
-        &'a self,
-        source: &'a Arc<SourceNames>,
-    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        Box::pin(async move {
-            let mut databases = Vec::new();
-            for settings in self.each_table(source) {
-                let database = Sqlite::open(settings).await;
-                databases
-                    .push(database.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
-            }
-            Ok(Arc::new(TableSink::new(databases, &self.table, source)) as _)
-        })
+    async fn open_table(self) -> Result<impl Database + 'static, Fault> {
+        Sqlite::open(self).await
     }
 }

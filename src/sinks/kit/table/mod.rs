@@ -30,6 +30,7 @@ mod search;
 mod settings;
 mod sink;
 mod sql;
+mod sql_settings;
 mod storable;
 mod unmatched;
 mod version;
@@ -45,7 +46,6 @@ pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use epochs::EpochQuery;
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
-pub(in crate::sinks) use routing::check_tables;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use search::Search;
 pub(in crate::sinks) use sink::{Database, TableSink};
@@ -53,6 +53,7 @@ pub(in crate::sinks) use sql::{
     Dialect, Missing, Syntax, Table, TableColumn, list, literal, nullable_warning, qualified,
     quoted,
 };
+pub(in crate::sinks) use sql_settings::SqlSettings;
 pub(in crate::sinks) use version::Version;
 
 use crate::base::reason::ReasonCode;

@@ -74,7 +74,7 @@ impl TableSettings {
     }
 
     /// For each table, the settings of a sink that writes this stream only there.
-    pub(in crate::sinks) fn each_table(&self, stream: &str) -> Vec<Self> {
+    pub(super) fn each_table(&self, stream: &str) -> Vec<Self> {
         let mut shared = self.for_stream(stream);
         shared.mapping.tables.clear();
         let alone = |name: &String| Self {
@@ -115,7 +115,7 @@ impl TableSettings {
 }
 
 /// Runs the checks of all tables at once, and joins their results.
-pub(in crate::sinks) async fn check_tables(
+pub(super) async fn check_tables(
     checks: Vec<impl Future<Output = DestinationCheck>>,
 ) -> DestinationCheck {
     let mut checks = join_all(checks).await.into_iter();
