@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Each part owns its state, and calls only those after it in this order: intake, output, dead
-//! letters, settlement. One task, the [`Runner`] in `event_loop.rs`, waits for the events of all
+//! letters, settlement. One task, the [`Runner`] in `event_loop/`, waits for the events of all
 //! parts and never for a single message. Rounds, probes and requests run as tasks of the part that
 //! starts them.
 //!

@@ -1,44 +1,43 @@
 //! The loop: waits for the next event of any part, passes it on, and starts what is due.
 
+mod bind;
+mod handover;
+mod stop;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::warn;
 
 use super::backfill::Backfill;
-use super::binding::{Binding, Bound, CurrentBinding};
+use super::binding::CurrentBinding;
 use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
 use super::flow_control::{FlowControl, View};
 use super::freeze::Recovery;
 use super::in_hand::{InHand, Load};
 use super::intake::{Intake, IntakeEvent, Situation};
-use super::limits::{fit_crash_limit, fit_memory};
-use super::monitor::{Monitor, Occasion, Response};
+use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
 use super::parts::Parts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
-use super::standstill::Position;
 use super::turns::{Step, Turn, Turns};
-use super::unfinished::Unfinished;
-use crate::delivery::{Budget, ConsumerFacts, Received, Sink, SourceError};
+use crate::delivery::{Budget, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
 
 /// The loop wakes at least this often, so that liveness and metrics stay current.
 const TICK: Duration = Duration::from_secs(1);
-/// How long the stop asks the stream whether it still has the unfinished messages. At most a
-/// quarter of `delivery.shutdown_timeout`.
-const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the stop tries to give up the pin, within `delivery.shutdown_timeout`.
-const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The loop. All its tasks end when it is dropped.
 pub struct Runner {
@@ -60,15 +59,6 @@ pub struct Runner {
     wake_loop: Arc<Notify>,
     settings: Arc<DeliverySettings>,
     metrics: Arc<Metrics>,
-}
-
-/// What the stop does about rejected messages while the dead-letter stream does not confirm.
-#[derive(Clone, Copy, Debug)]
-enum Rejections {
-    /// jetsink does not wait for them. They stay on their stream.
-    MayStay,
-    /// jetsink waits for them, since their stream may have removed them.
-    AreAwaited,
 }
 
 impl Runner {
@@ -133,66 +123,6 @@ impl Runner {
         count
     }
 
-    /// Continues with this binding of the durable. Lowers limits to what the durable allows.
-    pub fn bind(&mut self, binding: Binding) {
-        let Binding {
-            source,
-            publisher,
-            acker,
-            watch,
-            durable,
-        } = binding;
-        let now = Instant::now();
-        let crash_limit = fit_crash_limit(self.settings.crash_limit, durable.max_deliver);
-        let (batch_size, bounds) = fit_memory(&self.settings, durable.max_ack_pending);
-        self.in_hand
-            .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
-        let permits = bounds.batches.messages;
-        self.intake
-            .bind(source, &durable, permits, crash_limit, &mut self.output);
-        self.output.bind(batch_size, durable.ack_wait, now);
-        let keeps_order = self.intake.catch_up().keeps_order();
-        self.settler
-            .freeze()
-            .watch(keeps_order.then_some(durable.ack_wait), now);
-        self.dead_letters.note_new_binding();
-        self.monitor.bind(durable.max_ack_pending, now);
-        if let Some(backfill) = &mut self.backfill {
-            backfill.bind(&durable);
-        }
-        let bound = Bound {
-            publisher,
-            acker,
-            watch,
-            durable,
-        };
-        self.binding.set(bound, crash_limit);
-        if let Some(unstarted) = self.unstarted.take() {
-            let (publish_queue, sink) = *unstarted;
-            self.start_background_tasks(publish_queue, sink);
-            self.output.begin_routine_probe(now);
-        }
-        self.start_due_requests();
-    }
-
-    fn start_background_tasks(&mut self, publish_queue: PublishQueue, sink: Arc<dyn Sink>) {
-        self.background
-            .spawn(publish_queue.run(Arc::clone(&self.settler)));
-        self.background.spawn(self.monitor.forward_ack_floor(sink));
-        if self.settings.in_progress {
-            self.background
-                .spawn(Arc::clone(&self.settler).extend_leases());
-        }
-    }
-
-    fn unbind(&mut self) {
-        self.binding.clear();
-        self.monitor.unbind();
-        self.settler.freeze().watch(None, Instant::now());
-        let rest = self.intake.unbind();
-        self.accept_deliveries(rest);
-    }
-
     /// Moves the messages of the bound durable until `stop`, then stops gracefully.
     ///
     /// # Errors
@@ -221,8 +151,6 @@ impl Runner {
             }
         }
     }
-
-    // One turn of the loop
 
     /// Starts every round that can start now.
     fn dispatch(&mut self) {
@@ -444,259 +372,11 @@ impl Runner {
         }
     }
 
-    fn accept_response(&mut self, response: Response) -> Result<(), SourceError> {
-        let now = Instant::now();
-        if response.occasion == Occasion::Handover {
-            self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
-        }
-        let Some(facts) = self.monitor.accept(response, now)? else {
-            return Ok(());
-        };
-        self.intake.note_durable(&facts, &mut self.output);
-        let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
-        let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
-        self.dead_letters
-            .make_room_for_trial(gets_nothing && could_get);
-        self.monitor.check_progress(facts, self.position(), now);
-        Ok(())
-    }
-
     fn situation(&self) -> Situation {
         Situation {
             may_pull: !self.flow_control.is_paused() && !self.turn.is_held_up(Instant::now()),
             set_aside: self.backfill.as_deref().map_or(0, Backfill::set_aside),
         }
-    }
-
-    fn position(&self) -> Position {
-        let usage = self.in_hand.usage();
-        // A message without its dead letter holds up the acknowledgements of those after it.
-        let waits_for_dead_letter = self.binding.settles_together() && usage.parked.messages > 0;
-        Position {
-            in_flight: usage.batches.messages,
-            waits: self.flow_control.is_held_up()
-                || self.dead_letters.is_breaker_open()
-                || waits_for_dead_letter
-                || self.turn.is_held_up(Instant::now())
-                || self.intake.catch_up().is_waiting()
-                || self.output.waits_for_destination(),
-            open_pulls: self.intake.open_pulls(),
-        }
-    }
-
-    /// Runs after each event: updates health and metrics, and starts what is due.
-    fn tick(&mut self) {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("runner.tick");
-        self.flow_control.note_alive();
-        self.measure_memory();
-        self.output.report();
-        self.follow_breaker();
-        if !self.flow_control.is_held_up() || self.output.is_routine_probe() {
-            self.output.check_write_speed();
-        }
-        self.dead_letters.log_suppressed();
-        self.start_due_requests();
-    }
-
-    fn measure_memory(&self) {
-        let Load { batches, parked } = self.in_hand.usage();
-        self.metrics
-            .in_hand_messages
-            .set(batches.messages + parked.messages);
-        self.metrics.in_hand_bytes.set(batches.bytes + parked.bytes);
-        self.metrics.parked_messages.set(parked.messages);
-        self.metrics.parked_bytes.set(parked.bytes);
-        let pull_cap = if self.intake.is_on_probation() {
-            1
-        } else {
-            self.intake.cap()
-        };
-        self.metrics.suspicion_pull_cap.set(pull_cap);
-    }
-
-    fn follow_breaker(&mut self) {
-        let now = Instant::now();
-        if self.dead_letters.notice_open_breaker() {
-            self.output.handover().postpone(now);
-        }
-        if !self.output.is_writing() && !self.output.is_held() && !self.flow_control.is_stopping() {
-            self.dead_letters.begin_trial_if_due(now);
-        }
-    }
-
-    /// Starts the probes of the sink and the requests to the server that are due.
-    fn start_due_requests(&mut self) {
-        let now = Instant::now();
-        self.output
-            .start_due_probe(self.dead_letters.is_breaker_open(), now);
-        self.ask_whether_others_pull(now);
-        self.monitor.request_if_due(now);
-        self.intake.catch_up_mut().request_if_due(&self.output, now);
-        if self.backfill.is_some() {
-            self.check_backfill();
-        }
-    }
-
-    fn check_backfill(&mut self) {
-        let (in_memory, open_pulls) = (self.messages_in_memory(), self.intake.open_pulls());
-        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.binding.get()) {
-            backfill.check_if_due(bound, in_memory, open_pulls);
-        }
-    }
-
-    // Handing messages over to other daemons
-
-    /// Why messages wait here that another daemon could write.
-    fn why_messages_wait(&self) -> Option<&'static str> {
-        if self.output.is_outage() {
-            Some("the sink is down")
-        } else if self.dead_letters.next_trial().is_some() {
-            Some("too many messages are rejected")
-        } else if self.output.nothing_succeeds() {
-            Some("no write succeeds")
-        } else {
-            None
-        }
-    }
-
-    fn ask_whether_others_pull(&mut self, now: Instant) {
-        if self.why_messages_wait().is_none() || !self.output.handover().is_due(now) {
-            return;
-        }
-        let has_stopped = self.output.is_held() || self.dead_letters.is_breaker_open();
-        if !has_stopped && !self.output.has_work_to_hand_over() {
-            self.output.handover().postpone(now);
-        } else if self.intake.has_open_pulls() {
-            // They would get the returned messages back, so they must end first.
-            self.intake.withdraw_pulls();
-        } else {
-            self.output.handover().begin();
-            self.monitor.request(Occasion::Handover);
-        }
-    }
-
-    fn hand_over_if_others_pull(&mut self, facts: Option<&ConsumerFacts>, now: Instant) {
-        self.output.handover().postpone(now);
-        let Some(why) = self.why_messages_wait() else {
-            return;
-        };
-        if facts.is_none_or(|facts| facts.waiting_pulls == 0) || self.intake.has_open_pulls() {
-            return;
-        }
-        let released = self.output.hand_over();
-        if released > 0 {
-            self.intake.catch_up_mut().note_given_back();
-            info!(
-                released,
-                why,
-                "jetsink cannot store its messages now and gives them back to the server, so that other daemons on the durable can store them"
-            );
-        }
-    }
-
-    // The graceful stop
-
-    /// Stores or gives back the messages in memory, for `shutdown_timeout` at the most.
-    ///
-    /// It sends no new pulls, but still receives the messages of open ones. It gives back only the
-    /// messages that it cannot write, and counts and logs what remains at the deadline.
-    ///
-    /// # Errors
-    /// Only [`RunError::Bug`].
-    pub async fn stop(&mut self, why: &str) -> Result<Ended, RunError> {
-        let now = Instant::now();
-        let shutdown_timeout = self.settings.shutdown_timeout;
-        let presence_timeout = PRESENCE_TIMEOUT.min(shutdown_timeout / 4);
-        let deadline = now + shutdown_timeout - presence_timeout;
-        self.output.begin_stop(now + shutdown_timeout / 3);
-        self.binding.make_final();
-        self.flow_control.begin_stop(why);
-        self.update_flow();
-        debug!(open_pulls = self.intake.open_pulls(), "{why}");
-        // A redelivery would come after newer messages.
-        if !self.settings.strict {
-            self.intake.close_pulls_when_idle();
-        }
-        self.output.skip_routine_probe();
-
-        let mut drained = self.drain(deadline, Rejections::MayStay).await?;
-        let mut unfinished = Unfinished::find(&self.in_hand, &self.binding, presence_timeout).await;
-        if drained && !unfinished.are_on_the_stream() {
-            // A rejected message can be the only copy, so jetsink waits for its dead letter.
-            drained = self.drain(deadline, Rejections::AreAwaited).await?;
-            unfinished = Unfinished::find(&self.in_hand, &self.binding, presence_timeout).await;
-        }
-        if !drained && unfinished.count() == 0 {
-            // Everything in memory is stored, so jetsink need not ask the stream. It uses that time
-            // to wait for the open pulls.
-            drained = self
-                .drain(deadline + presence_timeout, Rejections::MayStay)
-                .await?;
-            unfinished = Unfinished::find(&self.in_hand, &self.binding, Duration::ZERO).await;
-        }
-        unfinished.report(&self.metrics);
-        let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(now + shutdown_timeout);
-        // Otherwise the pin ends after `priority_timeout`.
-        let _timed_out = timeout_at(unpinned_by, self.intake.unpin()).await;
-        Ok(Ended {
-            drained,
-            unfinished: unfinished.count(),
-        })
-    }
-
-    /// Returns whether everything has left the memory before the deadline.
-    async fn drain(&mut self, deadline: Instant, rejections: Rejections) -> Result<bool, RunError> {
-        let drained = timeout_at(deadline, async {
-            loop {
-                // Through an open pull the returned messages would come back again and again, until
-                // good messages reach their crash limit.
-                if !self.intake.has_open_pulls() {
-                    self.intake.finish();
-                    self.intake.release_gathered(&mut self.output);
-                    self.intake.catch_up_mut().give_back(&mut self.output);
-                    self.give_back_what_cannot_be_written();
-                }
-                self.dispatch();
-                if self.has_drained(rejections) {
-                    return Ok(true);
-                }
-                // The binding can end meanwhile. The messages are written all the same.
-                if let Err(error @ RunError::Bug(_)) = self.step().await {
-                    return Err(error);
-                }
-            }
-        });
-        drained.await.unwrap_or(Ok(false))
-    }
-
-    fn give_back_what_cannot_be_written(&mut self) {
-        if self.binding.get().is_none() {
-            return;
-        }
-        if self.output.is_blocked() || self.dead_letters.is_breaker_open() {
-            self.intake.give_back_undecided();
-            self.output.give_back_all();
-        } else {
-            self.output.give_back_failed();
-        }
-    }
-
-    fn has_drained(&self, rejections: Rejections) -> bool {
-        let Load { batches, parked } = self.in_hand.usage();
-        let may_stay = match rejections {
-            Rejections::MayStay => self.dead_letters.stalled(),
-            Rejections::AreAwaited => 0,
-        };
-        // A rejected message that stays also keeps those after it from being acknowledged.
-        if may_stay > 0 && self.binding.settles_together() && !self.output.is_writing() {
-            return !self.intake.has_open_pulls()
-                && !self.output.has_batches()
-                && self.in_hand.not_stored().len() <= may_stay;
-        }
-        self.intake.is_idle()
-            && self.output.is_idle()
-            && batches.messages + parked.messages <= may_stay
     }
 }
 
@@ -707,169 +387,5 @@ impl std::fmt::Debug for Runner {
             .field("binding", &self.binding.get())
             .field("in_memory", &self.in_hand.usage())
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::delivery::Guarantee;
-    use crate::runner::dead_letters::TRIAL;
-    use crate::runner::settings::Order;
-    use crate::stages::{Gate, GateSettings};
-    use crate::telemetry::{NotReady, Pause};
-    use crate::testing::{Journal, ModelClock, Warehouse, builders};
-
-    const FREE: Budget = Budget {
-        messages: 100,
-        bytes: 1000,
-    };
-
-    /// A loop with permits for 100 messages. It can take one message at the start, and 64 after 6
-    /// `arrivals`.
-    fn runner(arrivals: usize) -> Runner {
-        let clock = ModelClock::start();
-        let ports = Ports {
-            gate: Arc::new(Gate::open(GateSettings::default()).unwrap()),
-            sink: Warehouse::new(Journal::open(), Guarantee::AtLeastOnce).open(),
-            clock: Arc::new(clock),
-            spans: None,
-        };
-        let settings = DeliverySettings {
-            order: Order::Subject,
-            ..DeliverySettings::default()
-        };
-        let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
-        let mut runner = Runner::new(ports, settings, telemetry, 1);
-        runner.flow_control.health().clear(NotReady::Starting);
-        runner.in_hand.set_bounds(
-            Load {
-                batches: FREE,
-                parked: Budget::default(),
-            },
-            false,
-            None,
-        );
-        runner.intake.pretend_pulls(FREE.messages, arrivals);
-        runner
-    }
-
-    fn reasons(runner: &Runner) -> Vec<NotReady> {
-        runner
-            .flow_control
-            .health()
-            .reasons()
-            .into_iter()
-            .map(|(reason, _)| reason)
-            .collect()
-    }
-
-    #[tokio::test]
-    async fn a_pull_takes_what_permits_and_suspicion_allow() {
-        assert_eq!(
-            runner(6).update_flow(),
-            Budget {
-                messages: 64,
-                ..FREE
-            }
-        );
-        let mut runner = runner(10);
-        assert_eq!(runner.update_flow(), FREE);
-        assert_eq!(reasons(&runner), []);
-    }
-
-    #[tokio::test]
-    async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
-        type Cause = fn(&mut Runner);
-        let cases: [(Cause, Pause, Option<NotReady>); 9] = [
-            (
-                |runner| runner.flow_control.begin_stop("why"),
-                Pause::Stopping,
-                Some(NotReady::Draining),
-            ),
-            (
-                |runner| runner.output.begin_routine_probe(Instant::now()),
-                Pause::ProbingSink,
-                None,
-            ),
-            (
-                |runner| runner.output.begin_hold("why"),
-                Pause::ProbingSink,
-                Some(NotReady::SinkDown),
-            ),
-            (
-                |runner| runner.settler.pretend_unconfirmed(),
-                Pause::AcksUnconfirmed,
-                Some(NotReady::AcksUnconfirmed),
-            ),
-            (
-                |runner| runner.dead_letters.pretend_parking_full(),
-                Pause::ParkingFull,
-                Some(NotReady::DeadLetterUnavailable),
-            ),
-            (
-                |runner| {
-                    runner
-                        .dead_letters
-                        .pretend_breaker_open(Some(Instant::now()))
-                },
-                Pause::TooManyRejections,
-                Some(NotReady::TooManyRejections),
-            ),
-            (
-                |runner| {
-                    runner.intake.end_after_open_pulls(SourceError::Changed {
-                        detail: "why".into(),
-                    })
-                },
-                Pause::BindingEnds,
-                None,
-            ),
-            (
-                |runner| {
-                    let suspect = builders::envelope(1).delivery_count(7).received();
-                    runner.output.push(suspect, Instant::now());
-                },
-                Pause::Suspect,
-                None,
-            ),
-            (
-                |runner| {
-                    let all = (1..=25).map(|sequence| builders::envelope(sequence).received());
-                    all.for_each(|received| runner.output.push(received, Instant::now()));
-                },
-                Pause::LaneFull,
-                None,
-            ),
-        ];
-        for (cause, pause, reason) in cases {
-            let mut runner = runner(10);
-            cause(&mut runner);
-            assert_eq!(
-                (runner.update_flow(), runner.flow_control.pause()),
-                (Budget::default(), Some(pause))
-            );
-            assert_eq!(reasons(&runner), Vec::from_iter(reason));
-        }
-    }
-
-    #[tokio::test]
-    async fn a_trial_pulls_a_few_messages_and_the_reason_stays() {
-        let mut runner = runner(10);
-        runner.dead_letters.pretend_breaker_open(None);
-        assert_eq!(runner.update_flow().messages, TRIAL);
-        assert_eq!(reasons(&runner), [NotReady::TooManyRejections]);
-    }
-
-    #[tokio::test]
-    async fn an_outage_is_named_until_a_write_succeeds() {
-        let mut runner = runner(10);
-        runner.output.begin_hold("why");
-        runner.output.pretend_probe_passed();
-        assert_eq!(
-            (runner.update_flow(), runner.flow_control.pause()),
-            (FREE, None)
-        );
-        assert_eq!(reasons(&runner), [NotReady::SinkDown]);
     }
 }

@@ -1,0 +1,73 @@
+//! Begins and ends the work with one binding of the durable.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::Runner;
+use crate::delivery::Sink;
+use crate::runner::binding::{Binding, Bound};
+use crate::runner::dead_letters::PublishQueue;
+use crate::runner::limits::{fit_crash_limit, fit_memory};
+
+impl Runner {
+    /// Continues with this binding of the durable. Lowers limits to what the durable allows.
+    pub fn bind(&mut self, binding: Binding) {
+        let Binding {
+            source,
+            publisher,
+            acker,
+            watch,
+            durable,
+        } = binding;
+        let now = Instant::now();
+        let crash_limit = fit_crash_limit(self.settings.crash_limit, durable.max_deliver);
+        let (batch_size, bounds) = fit_memory(&self.settings, durable.max_ack_pending);
+        self.in_hand
+            .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
+        let permits = bounds.batches.messages;
+        self.intake
+            .bind(source, &durable, permits, crash_limit, &mut self.output);
+        self.output.bind(batch_size, durable.ack_wait, now);
+        let keeps_order = self.intake.catch_up().keeps_order();
+        self.settler
+            .freeze()
+            .watch(keeps_order.then_some(durable.ack_wait), now);
+        self.dead_letters.note_new_binding();
+        self.monitor.bind(durable.max_ack_pending, now);
+        if let Some(backfill) = &mut self.backfill {
+            backfill.bind(&durable);
+        }
+        let bound = Bound {
+            publisher,
+            acker,
+            watch,
+            durable,
+        };
+        self.binding.set(bound, crash_limit);
+        if let Some(unstarted) = self.unstarted.take() {
+            let (publish_queue, sink) = *unstarted;
+            self.start_background_tasks(publish_queue, sink);
+            self.output.begin_routine_probe(now);
+        }
+        self.start_due_requests();
+    }
+
+    fn start_background_tasks(&mut self, publish_queue: PublishQueue, sink: Arc<dyn Sink>) {
+        self.background
+            .spawn(publish_queue.run(Arc::clone(&self.settler)));
+        self.background.spawn(self.monitor.forward_ack_floor(sink));
+        if self.settings.in_progress {
+            self.background
+                .spawn(Arc::clone(&self.settler).extend_leases());
+        }
+    }
+
+    pub(super) fn unbind(&mut self) {
+        self.binding.clear();
+        self.monitor.unbind();
+        self.settler.freeze().watch(None, Instant::now());
+        let rest = self.intake.unbind();
+        self.accept_deliveries(rest);
+    }
+}

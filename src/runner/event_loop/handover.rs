@@ -1,0 +1,58 @@
+//! Gives messages that cannot be stored here back to the server, if other daemons pull.
+
+use tokio::time::Instant;
+use tracing::info;
+
+use super::Runner;
+use crate::delivery::ConsumerFacts;
+use crate::runner::monitor::Occasion;
+
+impl Runner {
+    /// Why messages wait here that another daemon could write.
+    fn why_messages_wait(&self) -> Option<&'static str> {
+        if self.output.is_outage() {
+            Some("the sink is down")
+        } else if self.dead_letters.next_trial().is_some() {
+            Some("too many messages are rejected")
+        } else if self.output.nothing_succeeds() {
+            Some("no write succeeds")
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn ask_whether_others_pull(&mut self, now: Instant) {
+        if self.why_messages_wait().is_none() || !self.output.handover().is_due(now) {
+            return;
+        }
+        let has_stopped = self.output.is_held() || self.dead_letters.is_breaker_open();
+        if !has_stopped && !self.output.has_work_to_hand_over() {
+            self.output.handover().postpone(now);
+        } else if self.intake.has_open_pulls() {
+            // They would get the returned messages back, so they must end first.
+            self.intake.withdraw_pulls();
+        } else {
+            self.output.handover().begin();
+            self.monitor.request(Occasion::Handover);
+        }
+    }
+
+    pub(super) fn hand_over_if_others_pull(&mut self, facts: Option<&ConsumerFacts>, now: Instant) {
+        self.output.handover().postpone(now);
+        let Some(why) = self.why_messages_wait() else {
+            return;
+        };
+        if facts.is_none_or(|facts| facts.waiting_pulls == 0) || self.intake.has_open_pulls() {
+            return;
+        }
+        let released = self.output.hand_over();
+        if released > 0 {
+            self.intake.catch_up_mut().note_given_back();
+            info!(
+                released,
+                why,
+                "jetsink cannot store its messages now and gives them back to the server, so that other daemons on the durable can store them"
+            );
+        }
+    }
+}

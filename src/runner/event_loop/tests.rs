@@ -1,0 +1,162 @@
+//! What the loop pulls, and why it pauses.
+
+use super::*;
+use crate::delivery::Guarantee;
+use crate::runner::dead_letters::TRIAL;
+use crate::runner::settings::Order;
+use crate::stages::{Gate, GateSettings};
+use crate::telemetry::{NotReady, Pause};
+use crate::testing::{Journal, ModelClock, Warehouse, builders};
+
+const FREE: Budget = Budget {
+    messages: 100,
+    bytes: 1000,
+};
+
+/// A loop with permits for 100 messages. It can take one message at the start, and 64 after 6
+/// `arrivals`.
+fn runner(arrivals: usize) -> Runner {
+    let clock = ModelClock::start();
+    let ports = Ports {
+        gate: Arc::new(Gate::open(GateSettings::default()).unwrap()),
+        sink: Warehouse::new(Journal::open(), Guarantee::AtLeastOnce).open(),
+        clock: Arc::new(clock),
+        spans: None,
+    };
+    let settings = DeliverySettings {
+        order: Order::Subject,
+        ..DeliverySettings::default()
+    };
+    let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
+    let mut runner = Runner::new(ports, settings, telemetry, 1);
+    runner.flow_control.health().clear(NotReady::Starting);
+    runner.in_hand.set_bounds(
+        Load {
+            batches: FREE,
+            parked: Budget::default(),
+        },
+        false,
+        None,
+    );
+    runner.intake.pretend_pulls(FREE.messages, arrivals);
+    runner
+}
+
+fn reasons(runner: &Runner) -> Vec<NotReady> {
+    runner
+        .flow_control
+        .health()
+        .reasons()
+        .into_iter()
+        .map(|(reason, _)| reason)
+        .collect()
+}
+
+#[tokio::test]
+async fn a_pull_takes_what_permits_and_suspicion_allow() {
+    assert_eq!(
+        runner(6).update_flow(),
+        Budget {
+            messages: 64,
+            ..FREE
+        }
+    );
+    let mut runner = runner(10);
+    assert_eq!(runner.update_flow(), FREE);
+    assert_eq!(reasons(&runner), []);
+}
+
+#[tokio::test]
+async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
+    type Cause = fn(&mut Runner);
+    let cases: [(Cause, Pause, Option<NotReady>); 9] = [
+        (
+            |runner| runner.flow_control.begin_stop("why"),
+            Pause::Stopping,
+            Some(NotReady::Draining),
+        ),
+        (
+            |runner| runner.output.begin_routine_probe(Instant::now()),
+            Pause::ProbingSink,
+            None,
+        ),
+        (
+            |runner| runner.output.begin_hold("why"),
+            Pause::ProbingSink,
+            Some(NotReady::SinkDown),
+        ),
+        (
+            |runner| runner.settler.pretend_unconfirmed(),
+            Pause::AcksUnconfirmed,
+            Some(NotReady::AcksUnconfirmed),
+        ),
+        (
+            |runner| runner.dead_letters.pretend_parking_full(),
+            Pause::ParkingFull,
+            Some(NotReady::DeadLetterUnavailable),
+        ),
+        (
+            |runner| {
+                runner
+                    .dead_letters
+                    .pretend_breaker_open(Some(Instant::now()))
+            },
+            Pause::TooManyRejections,
+            Some(NotReady::TooManyRejections),
+        ),
+        (
+            |runner| {
+                runner.intake.end_after_open_pulls(SourceError::Changed {
+                    detail: "why".into(),
+                })
+            },
+            Pause::BindingEnds,
+            None,
+        ),
+        (
+            |runner| {
+                let suspect = builders::envelope(1).delivery_count(7).received();
+                runner.output.push(suspect, Instant::now());
+            },
+            Pause::Suspect,
+            None,
+        ),
+        (
+            |runner| {
+                let all = (1..=25).map(|sequence| builders::envelope(sequence).received());
+                all.for_each(|received| runner.output.push(received, Instant::now()));
+            },
+            Pause::LaneFull,
+            None,
+        ),
+    ];
+    for (cause, pause, reason) in cases {
+        let mut runner = runner(10);
+        cause(&mut runner);
+        assert_eq!(
+            (runner.update_flow(), runner.flow_control.pause()),
+            (Budget::default(), Some(pause))
+        );
+        assert_eq!(reasons(&runner), Vec::from_iter(reason));
+    }
+}
+
+#[tokio::test]
+async fn a_trial_pulls_a_few_messages_and_the_reason_stays() {
+    let mut runner = runner(10);
+    runner.dead_letters.pretend_breaker_open(None);
+    assert_eq!(runner.update_flow().messages, TRIAL);
+    assert_eq!(reasons(&runner), [NotReady::TooManyRejections]);
+}
+
+#[tokio::test]
+async fn an_outage_is_named_until_a_write_succeeds() {
+    let mut runner = runner(10);
+    runner.output.begin_hold("why");
+    runner.output.pretend_probe_passed();
+    assert_eq!(
+        (runner.update_flow(), runner.flow_control.pause()),
+        (FREE, None)
+    );
+    assert_eq!(reasons(&runner), [NotReady::SinkDown]);
+}

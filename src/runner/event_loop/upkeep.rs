@@ -1,0 +1,105 @@
+//! What runs between the events: health, metrics, probes, and the requests about the durable.
+
+use tokio::time::Instant;
+
+use super::Runner;
+use crate::delivery::SourceError;
+use crate::runner::in_hand::Load;
+use crate::runner::monitor::{Occasion, Response};
+use crate::runner::standstill::Position;
+
+impl Runner {
+    pub(super) fn accept_response(&mut self, response: Response) -> Result<(), SourceError> {
+        let now = Instant::now();
+        if response.occasion == Occasion::Handover {
+            self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
+        }
+        let Some(facts) = self.monitor.accept(response, now)? else {
+            return Ok(());
+        };
+        self.intake.note_durable(&facts, &mut self.output);
+        let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
+        let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
+        self.dead_letters
+            .make_room_for_trial(gets_nothing && could_get);
+        self.monitor.check_progress(facts, self.position(), now);
+        Ok(())
+    }
+
+    fn position(&self) -> Position {
+        let usage = self.in_hand.usage();
+        // A message without its dead letter holds up the acknowledgements of those after it.
+        let waits_for_dead_letter = self.binding.settles_together() && usage.parked.messages > 0;
+        Position {
+            in_flight: usage.batches.messages,
+            waits: self.flow_control.is_held_up()
+                || self.dead_letters.is_breaker_open()
+                || waits_for_dead_letter
+                || self.turn.is_held_up(Instant::now())
+                || self.intake.catch_up().is_waiting()
+                || self.output.waits_for_destination(),
+            open_pulls: self.intake.open_pulls(),
+        }
+    }
+
+    /// Runs after each event: updates health and metrics, and starts what is due.
+    pub(super) fn tick(&mut self) {
+        #[cfg(feature = "testing")]
+        crate::base::failpoint::hit("runner.tick");
+        self.flow_control.note_alive();
+        self.measure_memory();
+        self.output.report();
+        self.follow_breaker();
+        if !self.flow_control.is_held_up() || self.output.is_routine_probe() {
+            self.output.check_write_speed();
+        }
+        self.dead_letters.log_suppressed();
+        self.start_due_requests();
+    }
+
+    fn measure_memory(&self) {
+        let Load { batches, parked } = self.in_hand.usage();
+        self.metrics
+            .in_hand_messages
+            .set(batches.messages + parked.messages);
+        self.metrics.in_hand_bytes.set(batches.bytes + parked.bytes);
+        self.metrics.parked_messages.set(parked.messages);
+        self.metrics.parked_bytes.set(parked.bytes);
+        let pull_cap = if self.intake.is_on_probation() {
+            1
+        } else {
+            self.intake.cap()
+        };
+        self.metrics.suspicion_pull_cap.set(pull_cap);
+    }
+
+    fn follow_breaker(&mut self) {
+        let now = Instant::now();
+        if self.dead_letters.notice_open_breaker() {
+            self.output.handover().postpone(now);
+        }
+        if !self.output.is_writing() && !self.output.is_held() && !self.flow_control.is_stopping() {
+            self.dead_letters.begin_trial_if_due(now);
+        }
+    }
+
+    /// Starts the probes of the sink and the requests to the server that are due.
+    pub(super) fn start_due_requests(&mut self) {
+        let now = Instant::now();
+        self.output
+            .start_due_probe(self.dead_letters.is_breaker_open(), now);
+        self.ask_whether_others_pull(now);
+        self.monitor.request_if_due(now);
+        self.intake.catch_up_mut().request_if_due(&self.output, now);
+        if self.backfill.is_some() {
+            self.check_backfill();
+        }
+    }
+
+    fn check_backfill(&mut self) {
+        let (in_memory, open_pulls) = (self.messages_in_memory(), self.intake.open_pulls());
+        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.binding.get()) {
+            backfill.check_if_due(bound, in_memory, open_pulls);
+        }
+    }
+}
