@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::bench::Bench;
-use crate::harness::{SOON, ServerKind, eventually, on_both, small};
+use crate::harness::{SOON, ServerKind, eventually, on_both, small, stays};
 
 #[tokio::test]
 async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_named() {
@@ -143,13 +143,16 @@ async fn a_slow_delivery_does_not_hide_what_is_exhausted() {
         }
     })
     .await;
-    bench
-        .client
-        .core()
-        .request(first, "+WPI".into())
-        .await
-        .unwrap();
-    let checked = bench.check(&bench.settings("Q")).await;
+    // On a busy machine the check takes longer than the ack wait.
+    let keep_working = stays(SOON, "the server takes in-progress", async || {
+        let extended = bench.client.core().request(first, "+WPI".into()).await;
+        extended.map(drop).map_err(|error| error.to_string())
+    });
+    let settings = bench.settings("Q");
+    let checked = tokio::select! {
+        () = keep_working => panic!("the check has not ended"),
+        checked = bench.check(&settings) => checked,
+    };
     checked.says(
         "work_queue_exhausted",
         "warning",
