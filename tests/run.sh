@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
 # The test command: brings the tools, then runs all tests but those of tests/soak.sh. Exit 0 only if all of them passed and no process is left.
 #
-#   tests/run.sh            everything; about half an hour on two cores, once it is built
+#   tests/run.sh            everything; about 20 minutes on two cores, once it is built
+#   tests/run.sh quick      the tests that need no server and no download
+#   tests/run.sh SINK       brings only the servers that this sink needs, and runs its tests
 #   tests/run.sh NAME…      the stages of these names only: tools manifests tests
 set -uo pipefail
 
@@ -14,6 +16,7 @@ mounter=()
 [ "$(id -u)" != 0 ] && unshare -rm true 2>/dev/null && mounter=(unshare -rm)
 failed=()
 session=
+has_log=
 
 banner() { printf '\n=== %s (%s) ===\n' "$1" "$(date -u +%H:%M:%SZ)"; }
 
@@ -50,6 +53,7 @@ alone() {
 recorded() {
     local log=target/tests.log status printer
     mkdir -p target
+    has_log=yes
     exec 3> >(tee "$log")
     printer=$!
     "$@" >&3 2>&1
@@ -78,18 +82,49 @@ stage() {
     else failed+=("$name"); printf '=== %s FAILED after %d s ===\n' "$name" $((SECONDS - began)); fi
 }
 
+# Sets `servers` to the tools that a sink needs besides NATS, and `filters` to parts of the names of its tests.
+choose_sink() {
+    case $1 in
+        clickhouse) servers=(clickhouse) filters=(clickhouse) ;;
+        elasticsearch) servers=(opensearch) filters=(elasticsearch opensearch) ;;
+        exec) servers=() filters=(sinks::exec) ;;
+        file | files) servers=(strace) filters=(sinks::file) ;;
+        http) servers=(nginx) filters=(sinks::http networked::http blame::{back_pressure,endpoints,waiting}) ;;
+        kafka) servers=(kafka) filters=(kafka) ;;
+        mqtt) servers=(mosquitto) filters=(sinks::mqtt networked::mqtt) ;;
+        mysql) servers=(mariadb) filters=(mysql mariadb) ;;
+        nats) servers=() filters=(sinks::nats networked::nats) ;;
+        object_store) servers=(versitygw moto azurite duckdb faketime) filters=(object_store parquet) ;;
+        postgres) servers=(postgresql pgbouncer) filters=(postgres pooler) ;;
+        sqlite) servers=() filters=(sqlite) ;;
+        stdout) servers=() filters=(stdout standard_output) ;;
+        *) return 1 ;;
+    esac
+}
+
+test_sink() {
+    tests/tools.sh kafka-build nats-server nats-server-2.9 "${servers[@]}" &&
+        recorded alone cargo test --no-fail-fast --lib --test integration -- "${filters[@]}"
+}
+
+# Most tests wait for real servers: on two cores, twelve at once are done soonest.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-12}
 [ $# -gt 0 ] || set -- tools manifests tests
 for name in "$@"; do
     case $name in
         tools) stage tools tests/tools.sh ;;
         manifests) stage manifests tests/manifests.sh ;;
-        # Most tests wait for real servers: on two cores, twelve at once are done soonest.
-        tests) RUST_TEST_THREADS=${RUST_TEST_THREADS:-12} stage tests recorded alone cargo test --no-fail-fast ;;
-        *) printf 'no such stage: %s\n' "$name" >&2; exit 2 ;;
+        tests) stage tests recorded alone cargo test --no-fail-fast ;;
+        quick)
+            JETSINK_SIM_SEEDS=${JETSINK_SIM_SEEDS:-10} stage quick recorded alone cargo test --no-fail-fast \
+                --lib --test tidy --test reference --test simulation --test compile_fail --test fuzz -- --skip real_server:: ;;
+        *)
+            choose_sink "$name" || { printf 'no such stage or sink: %s\n' "$name" >&2; exit 2; }
+            stage "$name" test_sink ;;
     esac
 done
 
-if [[ " $* " == *" tests "* ]] && skips=$(grep -o 'SKIPPED .*' target/tests.log | sort -u); then
+if [ -n "$has_log" ] && skips=$(grep -o 'SKIPPED .*' target/tests.log | sort -u); then
     banner "skipped on this machine; with CI=true they fail"
     printf '%s\n' "${skips//SKIPPED /}"
 fi
