@@ -4,9 +4,10 @@ use clap::{ArgGroup, Args, ValueEnum};
 use serde_json::{Map, Value};
 
 use super::message::{MessageArguments, WithoutPayload};
-use super::signing::{self, KeyArguments, RuleArguments, SignError, SignWith};
+use super::signing::{KeyArguments, RuleArguments};
 use super::{Done, fail, output, refuse_input};
 use crate::message::envelope::SourceNames;
+use crate::operations::signing::{self, SignError, SignWith};
 use crate::stages::explain::{Finding, explain};
 
 #[derive(Debug, Args)]

@@ -1,25 +1,21 @@
-//! Signs a message by the rule for its subject, for `jetsink sign` and for test cases.
+//! The key and the rule of a signature, as flags or a test case name them.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use serde::{Deserialize, Deserializer};
 
-use super::message::Message;
 use super::{ConfigFile, fail, one_of};
-use crate::base::input::expand_home;
-use crate::base::reason::ReasonCode;
-use crate::base::secret::{SecretError, SecretSource};
+use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::message::envelope::{Envelope, Metadata, SourceNames};
+use crate::operations::signing::SignWith;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{
-    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings, KeyError,
-    KeySettings, SignatureRule, SignedField, SigningInput, SigningKey, signed_bytes as bytes_of,
+    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
+    KeySettings, SignatureRule, SignedField,
 };
-use crate::stages::explain::read_metadata;
 
 /// Where the key is read from. It is never on the command line itself.
 #[derive(Clone, Debug, Args)]
@@ -53,7 +49,7 @@ pub(super) struct RuleArguments {
     signed_fields: Vec<SignedField>,
 }
 
-/// The checks that contain the rule.
+/// The settings of the stages, with the signature rule.
 pub(super) struct Rules {
     pub(super) gate: GateSettings,
     /// The configuration that has the rule.
@@ -118,40 +114,6 @@ impl RuleArguments {
     }
 }
 
-/// The key that signs a message.
-#[derive(Clone, Debug)]
-pub(super) struct SignWith {
-    /// Where the private or shared key is read from.
-    pub(super) source: SecretSource,
-    /// The key id in the signature.
-    pub(super) key_id: String,
-}
-
-/// Why a message cannot be signed. These texts never show a key.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SignError {
-    #[error("where is the key? Give --key-file, --key-env or --key-credential")]
-    NoKey,
-    #[error("no rule for signatures applies to the subject, so there is nothing to sign for")]
-    NoRule,
-    #[error(
-        "the rule for the subject is an exemption (enabled = false), so there is nothing to sign for"
-    )]
-    Exempt,
-    #[error("the rule for the subject has no key with this id; it has {0}")]
-    UnknownKeyId(String),
-    #[error("the message has a header {0} already; a second one would be ambiguous")]
-    SignedAlready(String),
-    #[error("metadata of the message is malformed ({reason}): {detail}")]
-    Metadata { reason: ReasonCode, detail: String },
-    #[error("the key id has a character that no header value can have")]
-    KeyId,
-    #[error("cannot read the key")]
-    Unread(#[from] SecretError),
-    #[error("the key cannot be used")]
-    Unusable(#[from] KeyError),
-}
-
 /// `sign = { key_file = "…", key_id = "…" }` of a case.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -160,16 +122,6 @@ struct RawSignWith {
     key_env: Option<String>,
     key_credential: Option<String>,
     key_id: String,
-}
-
-impl SignWith {
-    /// Takes the path of the key file as relative to the folder of `file`.
-    pub(super) fn beside(mut self, file: &Path) -> Self {
-        if let SecretSource::File(path) = &mut self.source {
-            *path = file.with_file_name("").join(expand_home(path));
-        }
-        self
-    }
 }
 
 impl<'de> Deserialize<'de> for SignWith {
@@ -193,87 +145,4 @@ impl<'de> Deserialize<'de> for SignWith {
         })?;
         Ok(Self { source, key_id })
     }
-}
-
-/// Appends the three headers of a signature, as the rule for the subject asks.
-pub(super) fn sign_message(
-    message: &mut Message,
-    gate: &GateSettings,
-    with: &SignWith,
-) -> Result<(), SignError> {
-    let (settings, rule) = rule_for(gate, &message.subject)?;
-    // A rule from the command line has no keys.
-    if !rule.keys.is_empty() && !rule.keys.iter().any(|key| key.key_id == with.key_id) {
-        let ids: Vec<_> = rule.keys.iter().map(|key| key.key_id.as_str()).collect();
-        return Err(SignError::UnknownKeyId(ids.join(", ")));
-    }
-    if with.key_id.trim() != with.key_id || with.key_id.contains(char::is_control) {
-        return Err(SignError::KeyId);
-    }
-    let names = &settings.headers;
-    for name in [&names.algorithm, &names.key_id, &names.signature] {
-        if message.headers.all_ignoring_case(name).next().is_some() {
-            return Err(SignError::SignedAlready(name.clone()));
-        }
-    }
-    let key = SigningKey::parse(rule.algorithm, &with.source.read()?)?;
-    let envelope = message.envelope(SourceNames::shared("", ""));
-    let metadata = read_metadata(gate, &envelope).map_err(|rejection| SignError::Metadata {
-        reason: rejection.reason,
-        detail: rejection.detail,
-    })?;
-    let input = input(&envelope, &metadata);
-    for (name, value) in key
-        .sign(&with.key_id, &rule.signed_fields, &input)
-        .headers(names)
-    {
-        message.headers.append(name, value.to_owned());
-    }
-    Ok(())
-}
-
-/// The bytes that a signature of this message covers, for the key that the message names or the first one. `None` where no rule
-/// asks for a signature.
-pub(super) fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
-    let (settings, rule) = rule_for(gate, &envelope.subject).ok()?;
-    let named = envelope
-        .headers
-        .all_ignoring_case(&settings.headers.key_id)
-        .next();
-    let named = named
-        .and_then(|value| std::str::from_utf8(value).ok())
-        .map(str::trim);
-    let key_id = named.or_else(|| rule.keys.first().map(|key| key.key_id.as_str()))?;
-    let metadata = read_metadata(gate, envelope).ok()?;
-    Some(bytes_of(
-        rule.algorithm,
-        key_id,
-        &rule.signed_fields,
-        &input(envelope, &metadata),
-    ))
-}
-
-fn input<'a>(envelope: &'a Envelope, metadata: &'a Metadata) -> SigningInput<'a> {
-    SigningInput {
-        subject: &envelope.subject,
-        message_id: envelope.message_id(),
-        metadata,
-        payload: &envelope.payload,
-    }
-}
-
-/// The rule that applies to a subject.
-fn rule_for<'a>(
-    gate: &'a GateSettings,
-    subject: &str,
-) -> Result<(&'a AuthenticitySettings, &'a SignatureRule), SignError> {
-    let Authenticity::Required(settings) = &gate.authenticity else {
-        return Err(SignError::NoRule);
-    };
-    let rule = settings
-        .rules
-        .iter()
-        .find(|rule| rule.subject.matches(subject))
-        .ok_or(SignError::NoRule)?;
-    Ok((settings, rule.signature.as_ref().ok_or(SignError::Exempt)?))
 }

@@ -3,5 +3,10 @@
 //! An operation takes a plain request, and returns a report or an error enum. It knows no flag,
 //! exit code or standard stream: those belong to its callers.
 
+pub(crate) mod cases;
+pub(crate) mod columns;
+pub(crate) mod finding;
 pub(crate) mod message;
 pub(crate) mod preview;
+pub(crate) mod sample;
+pub(crate) mod signing;

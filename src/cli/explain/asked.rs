@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::Rule;
-use super::finding::FindingReport;
 use crate::config::Effective;
+use crate::operations::finding::FindingReport;
 use crate::stages::policy::Policy;
 
 /// What happens to a subject that no rule covers.

@@ -2,7 +2,6 @@
 
 mod asked;
 mod encryption;
-pub(super) mod finding;
 mod row;
 mod transform;
 
@@ -10,16 +9,16 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use self::finding::{FindingReport, Outcome};
 use super::message::{MessageArguments, WithoutPayload};
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, refuse_input};
 use crate::base::text::counted;
 use crate::config::{Effective, Loaded, Settings};
 use crate::dead_letter::Format as LetterFormat;
-use crate::delivery::Verdict;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::operations::finding::{FindingReport, Outcome};
+use crate::operations::preview::{self, Keys, Previewer, SinkCheck, Stages};
 use crate::sinks::TableRows;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
@@ -96,29 +95,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ..envelope.clone()
     });
     let transform = transform::apply(&settings.gate, &mut checked);
-    let is_skipped = transform
-        .as_ref()
-        .is_some_and(|block| block.finding.result == Outcome::Skipped);
     let encryption = encryption::apply(&settings.gate, &mut checked);
-    let mut rows = None;
-    let verdict = match &explanation.verdict {
-        Ok(verdict @ Verdict::Rejected(_)) => verdict.into(),
-        Ok(_) if is_skipped => FindingReport::skipped(),
-        Ok(verdict) => {
-            let sink = settings.sink.chosen();
-            match sink
-                .refuses(&checked)
-                .map_or_else(|| sink.rows(&checked), Err)
-            {
-                Ok(found) => {
-                    rows = found;
-                    verdict.into()
-                }
-                Err(refusal) => (&Verdict::Rejected(refusal.into())).into(),
-            }
-        }
-        Err(error) => FindingReport::cannot_judge(error),
-    };
+    let (verdict, rows) = verdict(&settings, &envelope);
     let then = if rows.as_ref().is_some_and(|found| found.rows.is_empty()) {
         "it is acknowledged without a row, since it has no items".to_owned()
     } else {
@@ -165,6 +143,25 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             }))
         }
     })
+}
+
+/// The result of all stages and of the sink's settings, and the rows that a table would get.
+fn verdict(settings: &Settings, envelope: &Envelope) -> (FindingReport, Option<TableRows>) {
+    let subject = &envelope.subject;
+    let opened = Previewer::for_subject(settings, subject, Stages::All, Keys::ExceptEncryption);
+    let outcome = match opened {
+        Ok(previewer) => {
+            previewer
+                .preview(envelope.clone(), SinkCheck::DeclaredTypes)
+                .outcome
+        }
+        Err(error) => return (FindingReport::cannot_judge(&error), None),
+    };
+    let verdict = FindingReport::from(&outcome);
+    let preview::Outcome::Stored(stored) = outcome else {
+        return (verdict, None);
+    };
+    (verdict, stored.rows)
 }
 
 fn text(

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::finding::FindingReport;
 use crate::cli::output::on_one_line;
 use crate::delivery::{Effect, Verdict};
 use crate::message::Record;
+use crate::operations::finding::FindingReport;
 use crate::stages::GateSettings;
 use crate::stages::explain::explain_transform;
 use crate::stages::transform::StepReport;
@@ -20,7 +20,7 @@ pub(super) struct Block {
     subject: Option<String>,
     steps: Vec<StepReport>,
     #[serde(flatten)]
-    pub(super) finding: FindingReport,
+    finding: FindingReport,
     /// `None` if the transform changes nothing.
     record: Option<Changed>,
 }

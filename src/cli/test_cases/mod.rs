@@ -1,9 +1,7 @@
 //! `jetsink test`: runs the checks of a configuration on messages and compares the results with the expected ones, in the
 //! operator's own CI for example.
 
-mod cases;
-mod evaluator;
-mod rows;
+mod file;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,12 +9,12 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use self::evaluator::{CaseResult, Evaluator};
-use super::explain::finding::FindingReport;
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse_input};
 use crate::base::error::chain;
 use crate::base::text::counted;
+use crate::operations::cases::{CaseResult, Evaluator};
+use crate::operations::finding::FindingReport;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -35,15 +33,17 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let settings = arguments.file.load()?.settings;
-    let cases = cases::read(&arguments.cases).map_err(refuse_input)?;
+    let cases = file::read(&arguments.cases).map_err(refuse_input)?;
     let evaluator = Evaluator::open(&settings, arguments.without_keys).map_err(|error| {
         let hint = "--without-keys reads no key and skips authenticity for cases with assume_signed = true";
         fail(EXIT_CONFIG, &format!("the checks cannot be opened: {}\n{hint}", chain(&error)))
     })?;
     let results: Vec<_> = cases.iter().map(|case| evaluator.evaluate(case)).collect();
-    let count =
-        |is_counted: fn(&CaseResult) -> bool| results.iter().filter(|own| is_counted(own)).count();
-    let (passed, assumed) = (count(|own| own.passed), count(|own| own.signature_assumed));
+    let count = |is_counted: fn(&CaseResult) -> bool| {
+        results.iter().filter(|result| is_counted(result)).count()
+    };
+    let passed = count(|result| result.passed);
+    let assumed = count(|result| result.signature_assumed);
     let failed = results.len() - passed;
     let written = match arguments.format {
         Format::Json => output::json_to_stdout(

@@ -10,13 +10,14 @@ use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use self::source::SourceError;
-use super::explain::finding::{FindingReport, Outcome};
 use super::message::{Message, MessageArguments};
 use super::output::{self, Format};
-use super::signing::{self, KeyArguments, RuleArguments, Rules, SignWith};
+use super::signing::{KeyArguments, RuleArguments, Rules};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, fail};
 use crate::base::error::chain;
 use crate::message::envelope::{Headers, SourceNames};
+use crate::operations::finding::{FindingReport, Outcome};
+use crate::operations::signing::{self, SignWith};
 use crate::stages::authenticity::Authenticity;
 use crate::stages::explain::{SignatureRuleFound, explain};
 

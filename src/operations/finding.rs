@@ -2,29 +2,30 @@
 
 use serde::Serialize;
 
+use super::preview;
 use crate::base::error::chain;
-use crate::cli::output::on_one_line;
+use crate::base::text::on_one_line;
 use crate::delivery::{Rejection, Verdict};
 use crate::stages::explain::Finding;
 
 /// What a check says.
 #[derive(Clone, Serialize)]
-pub(in crate::cli) struct FindingReport {
-    pub(in crate::cli) result: Outcome,
+pub(crate) struct FindingReport {
+    pub(crate) result: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) stage: Option<&'static str>,
+    pub(crate) stage: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) reason: Option<&'static str>,
+    pub(crate) reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) error_type: Option<&'static str>,
+    pub(crate) error_type: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::cli) detail: Option<String>,
+    pub(crate) detail: Option<String>,
 }
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cli) enum Outcome {
+pub(crate) enum Outcome {
     Passes,
     Warns,
     Fails,
@@ -34,7 +35,7 @@ pub(in crate::cli) enum Outcome {
 }
 
 impl Outcome {
-    pub(in crate::cli) const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Passes => "passes",
             Self::Warns => "passes with a warning",
@@ -50,15 +51,15 @@ impl FindingReport {
     fn new(result: Outcome, rejection: Option<&Rejection>) -> Self {
         Self {
             result,
-            stage: rejection.map(|own| own.stage.as_str()),
-            reason: rejection.map(|own| own.reason.as_str()),
-            error_type: rejection.map(|own| own.error_type.as_str()),
-            detail: rejection.map(|own| own.detail.clone()),
+            stage: rejection.map(|rejection| rejection.stage.as_str()),
+            reason: rejection.map(|rejection| rejection.reason.as_str()),
+            error_type: rejection.map(|rejection| rejection.error_type.as_str()),
+            detail: rejection.map(|rejection| rejection.detail.clone()),
         }
     }
 
     /// The message cannot be judged here, since a key or a schema is missing for instance.
-    pub(super) fn cannot_judge(error: &dyn std::error::Error) -> Self {
+    pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
         Self {
             detail: Some(chain(error)),
             ..Self::new(Outcome::CannotJudge, None)
@@ -66,17 +67,17 @@ impl FindingReport {
     }
 
     /// The `keep` of a transform is false.
-    pub(in crate::cli) fn skipped() -> Self {
+    pub(crate) fn skipped() -> Self {
         Self::new(Outcome::Skipped, None)
     }
 
     /// The outcome, and where it has one the reason.
-    pub(in crate::cli) fn on_one_line(&self) -> String {
+    pub(crate) fn on_one_line(&self) -> String {
         format!("{}{}", self.result.as_str(), self.because())
     }
 
     /// The reason with a colon before it; nothing where there is none.
-    pub(in crate::cli) fn because(&self) -> String {
+    pub(crate) fn because(&self) -> String {
         let detail = self.detail.as_deref().map(on_one_line).unwrap_or_default();
         match (self.stage, self.reason, self.error_type) {
             (Some(stage), Some(reason), Some(error_type)) => {
@@ -106,6 +107,21 @@ impl From<&Verdict> for FindingReport {
             Verdict::Permitted => Self::new(Outcome::Passes, None),
             Verdict::PermittedWithWarning(rejection) => Self::new(Outcome::Warns, Some(rejection)),
             Verdict::Rejected(rejection) => Self::new(Outcome::Fails, Some(rejection)),
+        }
+    }
+}
+
+impl From<&preview::Outcome> for FindingReport {
+    fn from(outcome: &preview::Outcome) -> Self {
+        match outcome {
+            preview::Outcome::Stored(stored) => match &stored.warning {
+                Some(warning) => Self::new(Outcome::Warns, Some(warning)),
+                None => Self::new(Outcome::Passes, None),
+            },
+            preview::Outcome::Skipped => Self::skipped(),
+            preview::Outcome::Rejected(rejection) | preview::Outcome::Refused(rejection) => {
+                Self::new(Outcome::Fails, Some(rejection))
+            }
         }
     }
 }

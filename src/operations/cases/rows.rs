@@ -2,51 +2,11 @@
 
 use serde_json::Value;
 
-use super::cases::{Case, ExpectedRow};
-use super::evaluator::Difference;
-use crate::base::reason::ReasonCode;
-use crate::config::Settings;
-use crate::delivery::{Effect, Judgement, Verdict};
-use crate::message::envelope::Envelope;
-use crate::message::record::Record;
+use super::difference::Difference;
+use super::{Case, ExpectedRow};
 use crate::sinks::{RowValue, TableRows};
-use crate::stages::explain::encrypt_for_nobody;
 
-/// Asks the sink, if the case expects something of it. A refusal becomes the verdict.
-pub(super) fn differences(
-    case: &Case,
-    settings: &Settings,
-    envelope: &Envelope,
-    judgement: &mut Judgement,
-) -> Vec<Difference> {
-    let asks_sink = case.rows.is_some()
-        || case.table.is_some()
-        || case.expect == ReasonCode::SinkRefused.as_str();
-    let reaches_sink =
-        !matches!(judgement.verdict, Verdict::Rejected(_)) && judgement.effect != Effect::Skipped;
-    if !(asks_sink && reaches_sink) {
-        return Vec::new();
-    }
-    let mut record = Record::new(envelope.clone());
-    record.set_metadata(judgement.metadata.clone());
-    if let Effect::Changed(content) = &judgement.effect {
-        record.transform(&mut content.clone());
-    }
-    encrypt_for_nobody(&settings.gate, &mut record);
-    let sink = settings.sink.chosen();
-    match sink
-        .refuses(&record)
-        .map_or_else(|| sink.rows(&record), Err)
-    {
-        Ok(found) => compare(case, &found.unwrap_or_default()),
-        Err(refusal) => {
-            judgement.verdict = Verdict::Rejected(refusal.into());
-            Vec::new()
-        }
-    }
-}
-
-fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
+pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
     let mut differences = Vec::new();
     if case.table.is_some() && case.table != found.table {
         differences.push(Difference {

@@ -9,43 +9,9 @@ use toml::Spanned;
 
 use crate::base::input::expand_home;
 use crate::base::reason::{ReasonCode, Stage};
-use crate::cli::message::{Document, HeaderLines, Message, MessageError, read_bytes, read_text};
-use crate::cli::signing::SignWith;
-
-/// One case: a message, and the expected result of the checks.
-#[derive(Debug)]
-pub(super) struct Case {
-    pub(super) name: String,
-    pub(super) message: Message,
-    /// The key that signs the message before the checks.
-    pub(super) sign: Option<SignWith>,
-    /// Whether the authenticity check may be skipped where no key is read.
-    pub(super) assume_signed: bool,
-    /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.
-    pub(super) expect: String,
-    /// The stage of the rejection, if the case names one.
-    pub(super) stage: Option<String>,
-    pub(super) metadata: BTreeMap<String, Value>,
-    /// The body that the sink must get.
-    pub(super) stored_payload: Option<String>,
-    /// The table that must get the message.
-    pub(super) table: Option<String>,
-    /// The rows that the table must get, each with the columns to compare.
-    pub(super) rows: Option<Vec<ExpectedRow>>,
-}
-
-/// The value of each column that a case names.
-pub(super) type ExpectedRow = BTreeMap<String, toml::Value>;
-
-/// The metadata fields that a test case can name.
-pub(super) const FIELDS: [&str; 6] = [
-    "message_id",
-    "priority",
-    "classification",
-    "labels",
-    "mission_metadata",
-    "security_labels",
-];
+use crate::cli::message::{Document, HeaderLines, MessageError, read_bytes, read_text};
+use crate::operations::cases::{Case, ExpectedRow, METADATA_FIELDS};
+use crate::operations::signing::SignWith;
 
 /// Why the cases cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -146,7 +112,8 @@ impl CaseFile<'_> {
         let raw = raw.into_inner();
         let wrong = |what: String| self.wrong(at, what);
         let expect_at = raw.expect.span().start;
-        let (expect, stage) = (raw.expect.into_inner(), raw.stage);
+        let expect = raw.expect.into_inner();
+        let stage = raw.stage;
         check_expected(&expect, stage.as_deref())
             .map_err(|what| self.wrong(expect_at, what.to_owned()))?;
         let of_stored = [
@@ -183,11 +150,11 @@ impl CaseFile<'_> {
         if let Some(unknown) = raw
             .metadata
             .keys()
-            .find(|field| !FIELDS.contains(&field.as_str()))
+            .find(|field| !METADATA_FIELDS.contains(&field.as_str()))
         {
             let what = format!(
                 "metadata has no field {unknown}; it has {}",
-                FIELDS.join(", ")
+                METADATA_FIELDS.join(", ")
             );
             return Err(wrong(what));
         }
@@ -213,7 +180,7 @@ fn check_expected(expect: &str, stage: Option<&str>) -> Result<(), &'static str>
         Stage::Policy,
         Stage::Transform,
     ];
-    if stage.is_some_and(|stage| !stages.iter().any(|own| own.as_str() == stage)) {
+    if stage.is_some_and(|stage| !stages.iter().any(|known| known.as_str() == stage)) {
         return Err("stage is none of authenticity, size, policy, transform");
     }
     match expect {
@@ -221,7 +188,7 @@ fn check_expected(expect: &str, stage: Option<&str>) -> Result<(), &'static str>
             Err("a stage is named, yet no rejection is expected")
         }
         "pass" | "warn" | "skip" => Ok(()),
-        code if ReasonCode::ALL.iter().any(|own| own.as_str() == code) => Ok(()),
+        code if ReasonCode::ALL.iter().any(|known| known.as_str() == code) => Ok(()),
         _ => Err(
             "expect is neither pass, warn, skip nor a reason code (docs/reference/reason-codes.md)",
         ),

@@ -1,0 +1,126 @@
+//! Compares the metadata and the stored body of a message with those that its case expects.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{Case, METADATA_FIELDS, rows};
+use crate::base::json::{self, Members};
+use crate::base::text::on_one_line;
+use crate::message::envelope::{Envelope, Metadata};
+use crate::operations::preview::{Outcome, Preview};
+
+const STORED_PAYLOAD: &str = "stored_payload";
+
+/// One field that differs.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Difference {
+    pub(crate) field: String,
+    pub(crate) expected: Value,
+    pub(crate) found: Value,
+}
+
+/// Everything that differs from what the case expects, except the outcome.
+pub(super) fn all(case: &Case, envelope: &Envelope, preview: &Preview) -> Vec<Difference> {
+    let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
+    differences.extend(of_payload(case, preview));
+    if let Outcome::Stored(stored) = &preview.outcome {
+        differences.extend(rows::compare(
+            case,
+            &stored.rows.clone().unwrap_or_default(),
+        ));
+    }
+    differences
+}
+
+/// Fields that the case does not name are not compared. A blank text expects no value. The case
+/// gives a document as a table or as JSON text.
+fn of_metadata(
+    expected: &BTreeMap<String, Value>,
+    envelope: &Envelope,
+    metadata: &Metadata,
+) -> Vec<Difference> {
+    let parsed = |text: &Option<String>| {
+        text.as_ref()
+            .and_then(|text| serde_json::from_str(text).ok())
+    };
+    let found = |field: &str| match field {
+        "message_id" => envelope.message_id().into(),
+        "priority" => metadata.priority.clone().into(),
+        "classification" => metadata.classification.clone().into(),
+        "labels" => metadata.labels.clone().into(),
+        "mission_metadata" => parsed(&metadata.mission_metadata).unwrap_or(Value::Null),
+        _ => parsed(&metadata.security_labels).unwrap_or(Value::Null),
+    };
+    let compared = expected.iter().map(|(field, expected)| {
+        let expected = match expected.as_str().map(str::trim) {
+            Some("") => Value::Null,
+            Some(text) if text.starts_with('{') => {
+                serde_json::from_str(text).unwrap_or_else(|_| text.into())
+            }
+            Some(text) => text.into(),
+            None => expected.clone(),
+        };
+        Difference {
+            field: field.clone(),
+            expected,
+            found: found(field),
+        }
+    });
+    compared
+        .filter(|compared| compared.expected != compared.found)
+        .collect()
+}
+
+/// How the body that the sink gets differs from `stored_payload`.
+fn of_payload(case: &Case, preview: &Preview) -> Option<Difference> {
+    let expected = case.stored_payload.as_ref()?;
+    let found = preview.plain_body.as_ref()?;
+    let is_equal = match (json::strict(expected.as_bytes()), json::strict(found)) {
+        (Some(expected), Some(found)) => normalized(expected) == normalized(found),
+        (None, _) | (_, None) => expected.as_bytes() == found,
+    };
+    (!is_equal).then(|| Difference {
+        field: STORED_PAYLOAD.to_owned(),
+        expected: expected.as_str().into(),
+        found: String::from_utf8_lossy(found).into(),
+    })
+}
+
+/// Strict JSON without white space and with sorted keys. Numbers keep their spelling, since a
+/// parser would round them.
+fn normalized(text: &str) -> String {
+    let members = Members::of(text).map(|member| match member.name() {
+        Some(name) => format!("{}:{}", json::quoted(&name), normalized(member.value)),
+        None => normalized(member.value),
+    });
+    let mut members: Vec<_> = members.collect();
+    if text.starts_with('{') {
+        members.sort();
+        format!("{{{}}}", members.join(","))
+    } else if text.starts_with('[') {
+        format!("[{}]", members.join(","))
+    } else {
+        json::string(text).map_or_else(|| text.to_owned(), |content| json::quoted(&content))
+    }
+}
+
+impl Difference {
+    /// In words.
+    pub(crate) fn text(&self) -> String {
+        if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =
+            (self.field.as_str(), &self.expected, &self.found)
+        {
+            return on_one_line(&format!(
+                "{STORED_PAYLOAD}: expected {expected}, found {found}"
+            ));
+        }
+        let is_metadata = METADATA_FIELDS.contains(&self.field.as_str());
+        let section = if is_metadata { "metadata." } else { "" };
+        on_one_line(&format!(
+            "{section}{}: expected {}, found {}",
+            self.field, self.expected, self.found
+        ))
+    }
+}

@@ -1,0 +1,200 @@
+//! Test cases: previews messages, and compares the results with the expected ones.
+
+mod difference;
+mod rows;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use self::difference::Difference;
+use super::finding::FindingReport;
+use super::message::Message;
+use super::preview::{Keys, Outcome, Preview, Previewer, SinkCheck, Stages};
+use super::signing::{self, SignError, SignWith};
+use crate::base::error::chain;
+use crate::base::reason::ReasonCode;
+use crate::config::Settings;
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::stages::GateError;
+use crate::stages::authenticity::Authenticity;
+use crate::stages::explain::for_subject;
+
+/// One case: a message, and the expected result of the checks.
+#[derive(Debug)]
+pub(crate) struct Case {
+    pub(crate) name: String,
+    pub(crate) message: Message,
+    /// The key that signs the message before the checks.
+    pub(crate) sign: Option<SignWith>,
+    /// Whether the authenticity check may be skipped where no key is read.
+    pub(crate) assume_signed: bool,
+    /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.
+    pub(crate) expect: String,
+    /// The stage of the rejection, if the case names one.
+    pub(crate) stage: Option<String>,
+    pub(crate) metadata: BTreeMap<String, Value>,
+    /// The body that the sink must get.
+    pub(crate) stored_payload: Option<String>,
+    /// The table that must get the message.
+    pub(crate) table: Option<String>,
+    /// The rows that the table must get, each with the columns to compare.
+    pub(crate) rows: Option<Vec<ExpectedRow>>,
+}
+
+/// The value of each column that a case names.
+pub(crate) type ExpectedRow = BTreeMap<String, toml::Value>;
+
+/// The metadata fields that a test case can name.
+pub(crate) const METADATA_FIELDS: [&str; 6] = [
+    "message_id",
+    "priority",
+    "classification",
+    "labels",
+    "mission_metadata",
+    "security_labels",
+];
+
+/// The result of one case.
+#[derive(Serialize)]
+pub(crate) struct CaseResult {
+    pub(crate) name: String,
+    /// Whether everything is as expected.
+    pub(crate) passed: bool,
+    /// Whether the signature was assumed to be valid.
+    pub(crate) signature_assumed: bool,
+    pub(crate) expected: String,
+    /// What the checks said; `None` where they could not run.
+    pub(crate) found: Option<FindingReport>,
+    /// Why they could not run.
+    pub(crate) error: Option<String>,
+    /// The metadata, stored payload, table or rows that differ from the expected ones.
+    pub(crate) differences: Vec<Difference>,
+}
+
+/// Why a case cannot be previewed.
+#[derive(Debug, thiserror::Error)]
+enum CaseError {
+    #[error("the case cannot be signed")]
+    Sign(#[from] SignError),
+    #[error(
+        "it needs a key; with --without-keys only cases with assume_signed = true can be judged"
+    )]
+    NeedsKey,
+    #[error(transparent)]
+    Gate(#[from] GateError),
+}
+
+/// The stages of a configuration, with or without keys.
+pub(crate) struct Evaluator<'a> {
+    settings: &'a Settings,
+    /// `None` where no key is read: each case then opens the rules for its subject.
+    previewer: Option<Previewer>,
+}
+
+impl<'a> Evaluator<'a> {
+    pub(crate) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
+        let open = || Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+        Ok(Self {
+            settings,
+            previewer: (!without_keys).then(open).transpose()?,
+        })
+    }
+
+    pub(crate) fn evaluate(&self, case: &Case) -> CaseResult {
+        let signature_assumed = self.previewer.is_none() && case.assume_signed;
+        let mut result = CaseResult {
+            name: case.name.clone(),
+            passed: false,
+            signature_assumed,
+            expected: match &case.stage {
+                Some(stage) => format!("{} at stage {stage}", case.expect),
+                None => case.expect.clone(),
+            },
+            found: None,
+            error: None,
+            differences: Vec::new(),
+        };
+        match self.preview(case, signature_assumed) {
+            Ok((envelope, preview)) => {
+                result.differences = difference::all(case, &envelope, &preview);
+                result.passed = case.expects(&preview.outcome) && result.differences.is_empty();
+                result.found = Some((&preview.outcome).into());
+            }
+            Err(error) => result.error = Some(chain(&error)),
+        }
+        result
+    }
+
+    fn preview(
+        &self,
+        case: &Case,
+        signature_assumed: bool,
+    ) -> Result<(Envelope, Preview), CaseError> {
+        let mut message = case.message.clone();
+        if let Some(sign) = case.sign.as_ref().filter(|_| !signature_assumed) {
+            signing::sign_message(&mut message, &self.settings.gate, sign)?;
+        }
+        let consumer = &self.settings.consumer;
+        let envelope = message.envelope(SourceNames::shared(&consumer.stream, &consumer.durable));
+        let preview = match &self.previewer {
+            Some(previewer) => previewer.preview(envelope.clone(), case.sink_check()),
+            None => self
+                .without_keys(&envelope.subject, signature_assumed)?
+                .preview(envelope.clone(), case.sink_check()),
+        };
+        Ok((envelope, preview))
+    }
+
+    /// The stages for one subject. Fails where they need a key.
+    fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Previewer, CaseError> {
+        let stages = if signature_assumed {
+            Stages::WithoutAuthenticity
+        } else if needs_keys(&for_subject(&self.settings.gate, subject).authenticity) {
+            return Err(CaseError::NeedsKey);
+        } else {
+            Stages::All
+        };
+        Ok(Previewer::for_subject(
+            self.settings,
+            subject,
+            stages,
+            Keys::SignaturesOnly,
+        )?)
+    }
+}
+
+impl Case {
+    /// The sink is asked only if the case expects something of it.
+    fn sink_check(&self) -> SinkCheck {
+        let expects_refusal = self.expect == ReasonCode::SinkRefused.as_str();
+        if self.rows.is_some() || self.table.is_some() || expects_refusal {
+            SinkCheck::DeclaredTypes
+        } else {
+            SinkCheck::Nothing
+        }
+    }
+
+    fn expects(&self, outcome: &Outcome) -> bool {
+        let (found, stage) = match outcome {
+            Outcome::Stored(stored) if stored.warning.is_some() => ("warn", None),
+            Outcome::Stored(_) => ("pass", None),
+            Outcome::Skipped => ("skip", None),
+            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                (rejection.reason.as_str(), Some(rejection.stage.as_str()))
+            }
+        };
+        self.expect == found && (self.stage.is_none() || self.stage.as_deref() == stage)
+    }
+}
+
+/// Whether a rule asks for a signature.
+fn needs_keys(authenticity: &Authenticity) -> bool {
+    match authenticity {
+        Authenticity::NotRequired => false,
+        Authenticity::Required(settings) => {
+            settings.rules.iter().any(|rule| rule.signature.is_some())
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Reads recent messages of a pipeline from its stream, without consuming them.
+
+use crate::base::subject::{partition_of, without_partition};
+use crate::config::Settings;
+use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, StreamReader};
+
+/// If the newest sequences have too few messages, an earlier range is this many times longer.
+const WIDENING_FACTOR: u64 = 8;
+
+/// Gives `take` about this many recent messages, with the subjects that the stages would see. Each
+/// filter subject of the durable gets the same share.
+pub(crate) async fn read(
+    connection: &Connection,
+    settings: &Settings,
+    messages: u64,
+    mut take: impl FnMut(StreamMessage) + Send,
+) -> Result<(), NatsError> {
+    let stream = &settings.consumer.stream;
+    let (_, state) = StreamPages::open(connection, stream).await?;
+    let reader = StreamReader::new(connection, stream);
+    let mut filters = settings.consumer.filter_subjects.clone();
+    if filters.is_empty() {
+        filters.push(">".into());
+    }
+    let is_partitioned = settings.partitioned.is_some();
+    if is_partitioned {
+        filters
+            .iter_mut()
+            .for_each(|filter| filter.insert_str(0, "*."));
+    }
+    let share = messages.div_ceil(filters.len().try_into().unwrap_or(u64::MAX));
+    for filter in filters {
+        let mut wanted = share;
+        let mut length = share;
+        let mut end = state.last.saturating_add(1);
+        while wanted > 0 && end > state.first {
+            let start = end.saturating_sub(length).max(state.first);
+            let mut next = start;
+            while wanted > 0 {
+                let mut message = match reader.next(next, &filter).await {
+                    Ok(message) if message.sequence < end => message,
+                    Ok(_) | Err(ApiError::MessageNotFound) => break,
+                    Err(error) => return Err(error.into()),
+                };
+                next = message.sequence + 1;
+                if is_partitioned {
+                    let partition = partition_of(&message.subject);
+                    message.subject = without_partition(message.subject, partition);
+                }
+                take(message);
+                wanted -= 1;
+            }
+            end = start;
+            length = length.saturating_mul(WIDENING_FACTOR);
+        }
+    }
+    Ok(())
+}
