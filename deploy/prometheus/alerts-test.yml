@@ -66,6 +66,32 @@ tests:
         alertname: JetsinkThrottled
         exp_alerts: [{ exp_labels: { instance: a, severity: ticket }, exp_annotations: { summary: "The destination throttles jetsink, and messages pile up.", remedy: "Raise the limit of the destination, or send batches. jetsink_request_rate_limit shows what it accepts." } }]
 
+  - name: a rule that does not fit and a pending restart raise a ticket
+    interval: 1m
+    input_series:
+      - { series: 'jetsink_warning{warning="rule_unmatched"}', values: '1x10' }
+      - { series: 'jetsink_warning{warning="everything_skipped"}', values: '1x10' }
+      - { series: 'jetsink_warning{warning="restart_needed"}', values: '1x10' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: JetsinkWarns
+        exp_alerts:
+          - { exp_labels: { warning: rule_unmatched, severity: ticket }, exp_annotations: { summary: "jetsink warns: rule_unmatched.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains rule_unmatched." } }
+          - { exp_labels: { warning: everything_skipped, severity: ticket }, exp_annotations: { summary: "jetsink warns: everything_skipped.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains everything_skipped." } }
+          - { exp_labels: { warning: restart_needed, severity: ticket }, exp_annotations: { summary: "jetsink warns: restart_needed.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains restart_needed." } }
+
+  - name: two pipelines that share a dead-letter stream raise one alert
+    interval: 1m
+    input_series:
+      - { series: 'jetsink_dead_letter_stream_messages{namespace="shop",pipeline="a"}', values: '3x1500' }
+      - { series: 'jetsink_dead_letter_stream_messages{namespace="shop",pipeline="b"}', values: '3x1500' }
+    alert_rule_test:
+      - eval_time: 23h
+        alertname: JetsinkDeadLettersWait
+      - eval_time: 25h
+        alertname: JetsinkDeadLettersWait
+        exp_alerts: [{ exp_labels: { namespace: shop, severity: ticket }, exp_annotations: { summary: "A dead-letter stream has not been empty for a day.", remedy: "Run jetsink dlq stats, then redrive or discard the dead letters." } }]
+
   - name: three pipelines of one daemon at different rates neither raise nor hide each other's alerts
     interval: 1m
     input_series:

@@ -81,6 +81,14 @@ groups:
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}A message has failed for ten minutes, and is neither stored nor a dead letter."
           remedy: "jetsink status names it. See docs/guides/troubleshooting.md, A message waits."
+      # Pipelines can share a dead-letter stream, so one alert stands for all of a namespace.
+      - alert: JetsinkDeadLettersWait
+        expr: max by (namespace) (jetsink_dead_letter_stream_messages) > 0
+        for: 1d
+        labels: { severity: ticket }
+        annotations:
+          summary: "A dead-letter stream has not been empty for a day."
+          remedy: "Run jetsink dlq stats, then redrive or discard the dead letters."
       - alert: JetsinkThrottled
         expr: rate(jetsink_throttled_total[10m]) > 0 and jetsink_consumer_pending_messages > 1000
         for: 30m

@@ -111,6 +111,9 @@ pub struct DeadLetters {
     /// When the daemon last read that number.
     #[serde(default)]
     pub read: Option<String>,
+    /// Dead letters that this pipeline has published since the start. `None`: an older daemon.
+    #[serde(default)]
+    pub published: Option<u64>,
 }
 
 /// The stream, as the daemon last saw it.
@@ -198,6 +201,7 @@ impl Status {
                     .is_some()
                     .then(|| whole(metrics.dead_letter_stream_messages.value())),
                 read: letters_read,
+                published: Some(metrics.dead_letters_published.value()),
             },
             stream: Stream {
                 read: time(metrics.stream_read.value()),

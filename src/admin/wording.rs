@@ -118,6 +118,11 @@ impl Status {
         or_dash(self.dead_letters.in_stream)
     }
 
+    /// How many dead letters this pipeline has published since the start.
+    pub(crate) fn published_dead_letters(&self) -> String {
+        or_dash(self.dead_letters.published)
+    }
+
     /// `3,204 messages, 168 KiB`
     pub(crate) fn stream_size(&self) -> String {
         if self.stream.read.is_none() {

@@ -118,7 +118,7 @@ pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
         status.stored_rate(),
         status.waiting(),
         status.rejected_count(),
-        status.dead_letter_count(),
+        status.published_dead_letters(),
         status.summary(),
     ]
     .map(|cell| on_one_line(&cell))
