@@ -62,6 +62,9 @@ const fn of_reason(reason: NotReady) -> (&'static str, Option<Part>) {
 const fn of_warning(warning: Warning) -> (&'static str, Option<Part>) {
     let (title, part) = match warning {
         Warning::ReloadFailed => return ("The changed file is not valid", None),
+        Warning::RestartNeeded => return ("The changed file needs a restart", None),
+        Warning::EverythingSkipped => ("A rule skips every message", Part::Checks),
+        Warning::RuleUnmatched => ("A rule or path matches nothing", Part::Checks),
         Warning::PublishesVanish => ("The stream discards publishes", Part::Stream),
         Warning::RemovedUnread => ("The stream removed unread messages", Part::Stream),
         Warning::DeletedInFlight => ("The stream removed messages in flight", Part::Stream),

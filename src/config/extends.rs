@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::document;
 use super::problem::Place;
 use super::written::{Findings, Written, place_of};
+use super::{document, dropped};
 use crate::base::input::{Input, SMALL_FILE, expand_home};
 use crate::base::secret::kind_of;
 use crate::base::value::Wrong;
@@ -20,6 +20,8 @@ pub(super) struct Layers {
     /// The [`identity`] of each file that it extends, the nearest first.
     pub(super) bases: Vec<PathBuf>,
     pub(super) chain: Chain,
+    /// For each extended file, its rules that a nearer file replaces.
+    replaced: Vec<(PathBuf, Map<String, Value>)>,
 }
 
 /// How the chain of files has ended.
@@ -39,8 +41,10 @@ impl Layers {
             findings: Findings::default(),
             bases: Vec::new(),
             chain: Chain::Complete,
+            replaced: Vec::new(),
         };
         let mut next = layers.add(text, path);
+        let own_sections: Vec<_> = layers.written.tree.keys().cloned().collect();
         let mut referrer = path.to_path_buf();
         while let Some((reference, place)) = next.take() {
             match layers.read_base(&reference, &referrer, path) {
@@ -54,6 +58,24 @@ impl Layers {
                 }
             }
         }
+        let Self {
+            written,
+            findings,
+            replaced,
+            ..
+        } = &mut layers;
+        for (base, sections) in replaced {
+            findings
+                .warnings
+                .extend(dropped::warnings(&written.tree, sections, base));
+        }
+        for section in written
+            .tree
+            .keys()
+            .filter(|name| !own_sections.contains(name))
+        {
+            findings.rule_context.add_inherited(section.clone());
+        }
         layers
     }
 
@@ -66,6 +88,8 @@ impl Layers {
         }
         let place = place_of(&layer.places, path, KEY);
         let reference = layer.tree.remove(KEY);
+        let replaced = dropped::replaced_sections(&self.written.tree, &layer.tree);
+        self.replaced.push((path.to_owned(), replaced));
         self.written.inherit(layer, KEY);
         Some((reference?, place))
     }

@@ -128,10 +128,16 @@ impl Inspection<'_> {
         if let Some(warning) = spelling::normalize(value, kind) {
             self.warn(path, &warning);
         }
-        if let (Kind::Text(form), Value::String(text)) = (kind, &*value)
-            && let Some(warning) = suspicious::warning(path, text, self.form_of(path, *form))
-        {
-            self.warn(path, warning);
+        if let (Kind::Text(form), Value::String(text)) = (kind, &*value) {
+            let form = self.form_of(path, *form);
+            if let Some(warning) = suspicious::warning(path, text, form) {
+                self.warn(path, warning);
+            }
+            if path.split('.').take(2).eq(["sink", self.sink]) {
+                self.findings
+                    .rule_context
+                    .add_sink_text(&printable(path), text, form);
+            }
         }
         match (kind, value) {
             // An empty table counts as not written. In YAML, a section without keys is null.

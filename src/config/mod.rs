@@ -16,6 +16,7 @@
 
 mod defaults;
 mod document;
+mod dropped;
 mod effective;
 mod environment;
 mod extends;

@@ -75,6 +75,7 @@ impl Settings {
             dead_letter: self.dead_letter.clone(),
             gate: self.gate.clone(),
             sink: Box::new(sink.clone()),
+            rule_context: self.rule_context.clone(),
             admin: self.admin.clone(),
             logging: self.logging.clone(),
             defaulted: self.defaulted,

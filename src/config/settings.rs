@@ -13,7 +13,7 @@ use crate::stages::encryption::EncryptionTable;
 use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
 use crate::stages::policy::PolicyTable;
 use crate::stages::transform::TransformTable;
-use crate::stages::{GateSettings, SizeLimits};
+use crate::stages::{GateSettings, RuleContext, SizeLimits};
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
 /// The checked configuration. Only [`super::load`] makes it.
@@ -35,6 +35,8 @@ pub struct Settings {
     pub gate: GateSettings,
     /// `[sink]`.
     pub sink: Box<SinkTable>,
+    /// What jetsink needs to notice rules and paths that do not fit the messages.
+    pub rule_context: RuleContext,
     /// `[admin]`.
     pub admin: AdminSettings,
     /// `[logging]`.

@@ -120,6 +120,7 @@ pub(super) fn validate(
             encryption,
         },
         sink,
+        rule_context: std::mem::take(&mut run.findings.rule_context),
         admin,
         logging,
         defaulted: defaulted(places),

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::keys::{self, Table};
 use super::problem::{Place, Problem};
 use crate::base::value::Wrong;
+use crate::stages::RuleContext;
 
 /// Places by path: of keys, of tables, and of list members (`nats.servers[0]`).
 pub(super) type Places = BTreeMap<String, Place>;
@@ -32,6 +33,8 @@ pub(super) struct Findings {
     pub(super) bad: BTreeSet<String>,
     /// Texts about values that are allowed, but could be a mistake.
     pub(super) warnings: Vec<String>,
+    /// Collected on the way, since only then the origin and the form of each value are known.
+    pub(super) rule_context: RuleContext,
 }
 
 impl Written {

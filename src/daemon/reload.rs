@@ -2,15 +2,19 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::{JoinError, spawn_blocking};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::base::error::chain;
 use crate::config::{self, ConfigError, Effective, Environment, Loaded};
 use crate::pipeline::{Pipeline, is_reloadable};
 use crate::stages::GateError;
-use crate::telemetry::{Health, Metrics, Reload};
+use crate::telemetry::{Health, Metrics, Reload, Warning};
+
+/// A warning about a reload lasts until another reload ends it.
+pub(super) const UNTIL_ENDED: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The configuration with which a pipeline was started.
 #[derive(Debug)]
@@ -76,6 +80,7 @@ pub(super) async fn reload(
             let summary = summary(&pipeline.key_ids(), &need_restart);
             info!("{summary}");
             health.changed(summary);
+            note_restart(&need_restart, health);
             (Reload::Succeeded, Ok(()))
         }
         Err(error) => {
@@ -105,6 +110,19 @@ fn apply(
     let mut changed = first.changed(&loaded.effective);
     changed.retain(|key| !is_reloadable(key));
     Ok(changed)
+}
+
+fn note_restart(keys: &[String], health: &Health) {
+    let warning = Warning::RestartNeeded;
+    if keys.is_empty() {
+        return health.end_warning(warning);
+    }
+    let detail = format!(
+        "jetsink uses the old values of these keys until a restart: {}",
+        keys.join(", ")
+    );
+    warn!(code = warning.as_str(), "{detail}");
+    health.warn(warning, detail, UNTIL_ENDED);
 }
 
 fn summary(key_ids: &[String], need_restart: &[String]) -> String {

@@ -112,14 +112,16 @@ pub fn render(
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
-    render_with(letter, None, settings, budget)
+    render_with(letter, None, false, settings, budget)
 }
 
 /// As [`render`]. If a rule of encryption covers the message, `sealed` is its encrypted body, which
 /// is empty if it has none. The letter then has nothing else that comes from the body.
+/// `is_masked`: a transform hides values in the body.
 pub(crate) fn render_with(
     letter: &Letter<'_>,
     sealed: Option<&Bytes>,
+    is_masked: bool,
     settings: &RecordSettings,
     budget: SizeBudget,
 ) -> Result<Vec<Part>, TooLarge> {
@@ -134,12 +136,12 @@ pub(crate) fn render_with(
         _ => None,
     };
     let settings = changed.as_ref().unwrap_or(settings);
-    let record = Record::of(letter, sealed, settings);
+    let record = Record::of(letter, sealed, settings).masked(is_masked);
     // The JSON objects of the metadata can be large. They are left out before the message itself is.
     let lean = record.clone().without_objects();
     let mut records = vec![record.clone(), lean.clone()];
     if budget.source_keeps_body || settings.allow_body_loss {
-        let without_body = record.without_body();
+        let without_body = record.without_body().masked(is_masked);
         let without_headers = without_body.clone().without_headers();
         records.extend([
             without_body,

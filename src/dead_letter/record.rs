@@ -203,6 +203,14 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// Without the body, its hash would confirm a guess of the values that a transform hides.
+    pub(super) fn masked(mut self, is_masked: bool) -> Self {
+        if is_masked && self.payload_base64.is_none() {
+            self.payload.sha256 = None;
+        }
+        self
+    }
+
     /// The record without the body.
     pub(super) fn without_body(mut self) -> Self {
         if self.payload_base64.take().is_some() {

@@ -830,3 +830,38 @@ fn the_page_explains_every_reason_code_in_its_order() {
         }
     }
 }
+
+#[test]
+fn a_letter_without_a_masked_body_has_no_hash_of_it() {
+    let envelope = envelope(vec![b'x'; 100_000], &[]);
+    let hash = sha256_hex(&envelope.payload);
+    let letter = Letter {
+        envelope: &envelope,
+        rejection: &rejection("too large"),
+        failed_at: Timestamp(0),
+        sink: None,
+    };
+    let small = SizeBudget {
+        max_payload: 65_536,
+        ..KEEPS
+    };
+    for (include_payload, budget, is_masked, has_hash) in [
+        (true, KEEPS, true, true),
+        (true, small, true, false),
+        (false, KEEPS, true, false),
+        (false, KEEPS, false, true),
+    ] {
+        for format in [Format::Json, Format::Original] {
+            let settings = RecordSettings {
+                format,
+                include_payload,
+                ..RecordSettings::default()
+            };
+            let parts = render_with(&letter, None, is_masked, &settings, budget).unwrap();
+            let in_header =
+                header(&parts[0], "Jetsink-Payload-Sha256").is_some_and(|found| found == hash);
+            let in_body = String::from_utf8_lossy(&parts[0].body).contains(&hash);
+            assert_eq!(in_header || in_body, has_hash, "{settings:?} {budget:?}");
+        }
+    }
+}

@@ -182,6 +182,12 @@ pub trait Gate: Send + Sync {
         Ok(None)
     }
 
+    /// Whether a transform hides values in the body of this message. A dead letter without the body
+    /// then has no hash of it, which would confirm a guess of those values.
+    fn hides_in_body(&self, _envelope: &Envelope) -> bool {
+        false
+    }
+
     /// Whether a stage is so slow (a public-key signature) that batches belong on the blocking pool.
     fn is_heavy(&self) -> bool {
         false

@@ -10,3 +10,4 @@ pub(crate) mod message;
 pub(crate) mod preview;
 pub(crate) mod sample;
 pub(crate) mod signing;
+pub(crate) mod trial;

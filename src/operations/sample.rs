@@ -1,28 +1,37 @@
 //! Reads recent messages of a pipeline from its stream, without consuming them.
 
 use crate::base::subject::{partition_of, without_partition};
-use crate::config::Settings;
 use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, StreamReader};
 
 /// If the newest sequences have too few messages, an earlier range is this many times longer.
 const WIDENING_FACTOR: u64 = 8;
 
-/// Gives `take` about this many recent messages, with the subjects that the stages would see. Each
-/// filter subject of the durable gets the same share.
+/// The messages to read.
+pub(crate) struct Selection<'a> {
+    pub(crate) stream: &'a str,
+    /// Without the token of a partition. Each filter gets the same share; none means all subjects.
+    pub(crate) filters: Vec<String>,
+    pub(crate) is_partitioned: bool,
+    pub(crate) messages: u64,
+}
+
+/// Gives `take` recent messages, with the subjects that the stages would see.
 pub(crate) async fn read(
     connection: &Connection,
-    settings: &Settings,
-    messages: u64,
+    selection: Selection<'_>,
     mut take: impl FnMut(StreamMessage) + Send,
 ) -> Result<(), NatsError> {
-    let stream = &settings.consumer.stream;
+    let Selection {
+        stream,
+        mut filters,
+        is_partitioned,
+        messages,
+    } = selection;
     let (_, state) = StreamPages::open(connection, stream).await?;
     let reader = StreamReader::new(connection, stream);
-    let mut filters = settings.consumer.filter_subjects.clone();
     if filters.is_empty() {
         filters.push(">".into());
     }
-    let is_partitioned = settings.partitioned.is_some();
     if is_partitioned {
         filters
             .iter_mut()

@@ -12,6 +12,7 @@ mod interest_watch;
 mod observer;
 mod open_sink;
 mod preflight;
+mod rule_watch;
 mod state;
 mod stream_watch;
 mod task;
@@ -29,6 +30,7 @@ use self::binder::CLOSE_TIMEOUT;
 pub(crate) use self::creation::create_durable;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
+pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
 use self::task::Task;
 use crate::config::Settings;
@@ -109,7 +111,9 @@ impl Pipeline {
         if let Some(context) = &settings.context {
             apply_context(context, &mut settings.connection)?;
         }
-        let gate = Arc::new(Gate::open(settings.gate.clone())?);
+        let gate =
+            Arc::new(Gate::open(settings.gate.clone())?.with_context(&settings.rule_context));
+        rule_watch::log_flaws(&settings);
         log_checks(&gate);
         log_encryption(&settings.gate.encryption);
         let filter_subjects = settings.consumer.published_filters();
@@ -243,7 +247,8 @@ impl Pipeline {
         let encryption = settings.gate.encryption.clone();
         check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
         let had_rules = self.gate.encrypts();
-        self.gate.replace(settings.gate)?;
+        self.gate.replace(settings.gate.clone())?;
+        rule_watch::log_flaws(&settings);
         if had_rules && !self.gate.encrypts() {
             tracing::warn!("no rule of encryption is left: bodies are now stored in plain text");
         }

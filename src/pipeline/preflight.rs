@@ -195,6 +195,11 @@ pub(super) async fn check_bound(
     destination: Option<DestinationCheck>,
     comparison: &Comparison,
 ) -> Result<(), NatsError> {
+    gate.note_reach(super::reach(
+        settings,
+        bound.stream.as_deref(),
+        Some(&*bound.info),
+    ));
     let mut plan = plan(settings);
     let letters = plan.dead_letters.take();
     // A reload can have changed the rules, so the gate is asked below.

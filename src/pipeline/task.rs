@@ -19,6 +19,7 @@ use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
 use super::comparison::Comparison;
 use super::open_sink::{OpenSinkError, open_sink};
+use super::rule_watch::RuleWatch;
 use super::state::{PipelineError, State};
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
@@ -82,9 +83,11 @@ impl Task {
             backfill.clone(),
         ));
         let backfill = backfill.as_ref();
-        // Dropping the set ends its task.
-        let mut key_expiry = tokio::task::JoinSet::new();
-        key_expiry.spawn(expire_data_keys(Arc::clone(&gate)));
+        // Dropping the set ends its tasks.
+        let mut timers = tokio::task::JoinSet::new();
+        timers.spawn(expire_data_keys(Arc::clone(&gate)));
+        let rule_watch = Arc::new(RuleWatch::new(Arc::clone(&gate), health.clone()));
+        timers.spawn(Arc::clone(&rule_watch).follow());
         let mut running = Box::pin(async {
             let sink = match open_sink(&settings, &health, &stop).await {
                 Ok(sink) => sink,
@@ -128,6 +131,7 @@ impl Task {
             };
             let result = binding_loop.run().await;
             comparison.report_notices(sink.take_notices());
+            rule_watch.finish(backfill);
             match backfill.filter(|backfill| backfill.is_settled()) {
                 // No later start finishes the work of this sink, so it gets more time.
                 Some(backfill) => {

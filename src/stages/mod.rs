@@ -12,19 +12,22 @@ pub mod policy;
 mod settings;
 mod size;
 pub mod transform;
+pub(crate) mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 pub use settings::{GateSettings, SizeLimits, UnmatchedSubjectAction};
+pub use watch::RuleContext;
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::encryption::{Encryption, EncryptionError};
 use self::metadata::{MetadataReader, Reading};
 use self::policy::{Permitted, PolicyCheck, PolicyError};
 use self::transform::{Transform, TransformError};
+use self::watch::{Horizon, Mismatch, Reach, SinkWatch, SubjectWatch};
 use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
 use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::{Content, JsonBody, Record};
@@ -36,6 +39,10 @@ pub struct Gate {
     present: RwLock<Arc<Present>>,
     /// Whether a skip can delete the only copy of a message. Changes under the lock of `present`.
     source_may_delete: AtomicBool,
+    context: RuleContext,
+    sink_watch: SinkWatch,
+    /// As it was at the last bind.
+    reach: Mutex<Reach>,
 }
 
 /// The checks as one configuration describes them.
@@ -47,6 +54,7 @@ struct Present {
     policy: PolicyCheck,
     transform: Transform,
     encryption: Encryption,
+    subject_watch: SubjectWatch,
 }
 
 /// Why the checks cannot be opened.
@@ -75,7 +83,42 @@ impl Gate {
         Ok(Self {
             present: RwLock::new(Arc::new(Present::open(settings)?)),
             source_may_delete: AtomicBool::new(false),
+            context: RuleContext::default(),
+            sink_watch: SinkWatch::default(),
+            reach: Mutex::default(),
         })
+    }
+
+    /// Makes the gate watch the paths of the sink too.
+    pub(crate) fn with_context(self, context: &RuleContext) -> Self {
+        Self {
+            sink_watch: SinkWatch::new(context),
+            context: context.clone(),
+            ..self
+        }
+    }
+
+    /// Notes which subjects the bound stream and durable can deliver.
+    pub(crate) fn note_reach(&self, reach: Reach) {
+        *self.reach.lock() = reach;
+    }
+
+    /// How often each rule and path has matched. A reload starts the counts of the rules again.
+    pub(crate) fn readings(&self) -> Vec<watch::Reading> {
+        let present = self.present();
+        let of_rules = present
+            .subject_watch
+            .readings()
+            .chain(present.transform.readings());
+        of_rules.chain(self.sink_watch.readings()).collect()
+    }
+
+    /// The rules and paths that cannot match, have never matched, or have stopped matching.
+    pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<Mismatch> {
+        let present = self.present();
+        let rules = present.subject_watch.rules();
+        let flaws = watch::flaws_of_subjects(rules, &self.reach.lock(), &self.context);
+        watch::mismatches(&self.readings(), &flaws, horizon)
     }
 
     /// The security checks that are off. The daemon logs them at start.
@@ -135,6 +178,7 @@ impl Gate {
 impl Present {
     fn open(settings: GateSettings) -> Result<Self, GateError> {
         Ok(Self {
+            subject_watch: SubjectWatch::new(&settings),
             authenticity: AuthenticityCheck::open(settings.authenticity, &settings.metadata)?,
             metadata: MetadataReader::new(settings.metadata),
             policy: PolicyCheck::open(settings.policy)?,
@@ -168,9 +212,11 @@ impl Present {
         }
     }
 
-    fn check_record(&self, record: &Record) -> Judgement {
+    fn check_record(&self, record: &Record, sink_watch: &SinkWatch) -> Judgement {
+        self.subject_watch.observe(record);
         self.check(record, &record.json_body(), |permitted, metadata| {
             let transformed = self.transform.apply(permitted, record, metadata)?;
+            sink_watch.observe(record, metadata, &transformed);
             self.encryption.apply(record, transformed)
         })
     }
@@ -191,18 +237,22 @@ impl delivery::Gate for Gate {
     fn judge(&self, envelope: &Envelope) -> Judgement {
         let present = self.present();
         if !(present.transform.is_off() && present.encryption.is_off()) {
-            return present.check_record(&Record::new(envelope.clone()));
+            return present.check_record(&Record::new(envelope.clone()), &self.sink_watch);
         }
         let body = JsonBody::new(&envelope.payload);
         present.check(envelope, &body, |_, _| Ok(Effect::Unchanged))
     }
 
     fn check_record(&self, record: &Record) -> Judgement {
-        self.present().check_record(record)
+        self.present().check_record(record, &self.sink_watch)
     }
 
     fn encrypt(&self, envelope: &Envelope) -> Result<Option<Content>, Box<Rejection>> {
         self.present().encryption.encrypt(envelope)
+    }
+
+    fn hides_in_body(&self, envelope: &Envelope) -> bool {
+        self.present().transform.hides_in_body(envelope)
     }
 
     fn is_heavy(&self) -> bool {

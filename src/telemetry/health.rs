@@ -265,6 +265,7 @@ impl Health {
         self.not_ready(NotReady::Stopped, detail);
         self.lock().retain(|reason, _| *reason == NotReady::Stopped);
         self.end_warning(Warning::ReloadFailed);
+        self.end_warning(Warning::RestartNeeded);
     }
 
     /// Forgets the state of a pipeline that has ended, for a partition that goes on. The history

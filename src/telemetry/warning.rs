@@ -26,6 +26,10 @@ closed_set! {
         SinkSkipsMessages = "sink_skips_messages",
         /// The contents of the destination need the attention of a person.
         SinkNeedsAttention = "sink_needs_attention",
+        /// A `keep` skips every message that it sees.
+        EverythingSkipped = "everything_skipped",
+        /// A rule or a field path has never matched, or has stopped matching.
+        RuleUnmatched = "rule_unmatched",
         /// A limit of the stream or of its account is nearly reached.
         LimitFill = "limit_fill",
         /// A limit of the dead-letter stream is nearly reached.
@@ -46,6 +50,8 @@ closed_set! {
         StreamUnseen = "stream_unseen",
         /// The file of a running pipeline of a folder is wrong. The pipeline would not start again.
         ReloadFailed = "reload_failed",
+        /// The reloaded file has changes that only a restart applies.
+        RestartNeeded = "restart_needed",
     }
 }
 
@@ -77,6 +83,13 @@ impl Warning {
                 "If the destination no longer has these messages, use a durable of another name."
             }
             Self::SinkNeedsAttention => "Follow the remedy in the warning's text.",
+            Self::EverythingSkipped => {
+                "Run jetsink check --connect. If the condition is wrong, correct it and read the stream with a new durable."
+            }
+            Self::RuleUnmatched => {
+                "Run jetsink check --connect, which names similar fields. Then correct the subject or the path."
+            }
+            Self::RestartNeeded => "Restart jetsink, or undo the change and send SIGHUP.",
             Self::LimitFill => "Raise the limit, or find out why the messages stay.",
             Self::DeadLettersFill => {
                 "Discard the dead letters that nobody needs, or raise the limit."
@@ -114,6 +127,9 @@ impl Warning {
             | Self::SinkNeedsAttention
             | Self::DurableReset
             | Self::StreamUnseen
+            | Self::EverythingSkipped
+            | Self::RuleUnmatched
+            | Self::RestartNeeded
             | Self::ReloadFailed => NEWS,
             Self::MessagesLost
             | Self::LimitFill

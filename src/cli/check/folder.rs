@@ -7,7 +7,8 @@ use std::process::ExitCode;
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Map, Value};
 
-use super::{AtServer, Faults, at_server, cannot_start, exit_code, in_json, in_lines, totals};
+use super::summary::{Summary, exit_code, in_lines};
+use super::{AtServer, Faults, at_server, cannot_start, warnings};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
@@ -56,7 +57,7 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
         settings.sink.chosen().destination(),
         in_mebibytes(memory(settings)),
     )];
-    let warnings = settings.warnings.iter();
+    let warnings = warnings(settings, connect).into_iter();
     lines.extend(warnings.map(|warning| format!("warning: {warning}")));
     lines.extend(super::hints(settings).lines().map(str::to_owned));
     let keys = faults.keys.iter().filter(|_| !connect);
@@ -115,7 +116,7 @@ fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, format: Format
             result.findings.insert(0, overlap);
         }
     }
-    Ok(print(&results, format))
+    Ok(print(folder, &results, format))
 }
 
 /// The check of one pipeline sees only the durables that exist, not those that others will create.
@@ -144,15 +145,28 @@ fn overlaps_of_new_durables<'a>(
     joining.iter().filter_map(first_overlap).collect()
 }
 
-fn print(results: &BTreeMap<&String, AtServer>, format: Format) -> ExitCode {
+fn print(folder: &Folder, results: &BTreeMap<&String, AtServer>, format: Format) -> ExitCode {
     let all = results.values().flat_map(|result| result.findings.clone());
     let all: Vec<_> = all.collect();
     let mut text = String::new();
     let mut pipelines = Map::new();
+    let mut whole = Summary {
+        findings: &all,
+        of_configuration: folder.warnings.len(),
+    };
     for (name, result) in results {
         let lines = in_lines(&result.findings);
         text.extend(lines.map(|line| format!("{name}: {line}")));
-        let mut of_pipeline = in_json(&result.findings);
+        let file = folder
+            .pipelines
+            .get(*name)
+            .and_then(|file| file.as_ref().ok());
+        let summary = Summary {
+            findings: &result.findings,
+            of_configuration: file.map_or(0, |file| warnings(&file.loaded.settings, true).len()),
+        };
+        whole.of_configuration += summary.of_configuration;
+        let mut of_pipeline = summary.json();
         if let Some(error) = &result.error {
             output::to_stderr(&format!("{name}: {}\n", chain(error)));
             of_pipeline.insert("error".into(), chain(error).into());
@@ -165,9 +179,9 @@ fn print(results: &BTreeMap<&String, AtServer>, format: Format) -> ExitCode {
         count => format!("; {} could not be checked", counted(count, "pipeline")),
     };
     let written = match format {
-        Format::Text => output::to_stdout(&format!("{text}{}{unchecked}\n", totals(&all))),
+        Format::Text => output::to_stdout(&format!("{text}{}{unchecked}\n", whole.totals())),
         Format::Json => {
-            let mut whole = in_json(&all);
+            let mut whole = whole.json();
             whole.remove("findings");
             whole.insert("pipelines".into(), pipelines.into());
             output::json_to_stdout(&whole)

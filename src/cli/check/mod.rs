@@ -6,14 +6,15 @@
 
 mod folder;
 mod partitions;
+mod summary;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Map, Value, json};
 
+use self::summary::{Summary, exit_code, in_lines};
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::base::error::chain;
@@ -25,7 +26,8 @@ use crate::jetstream::preflight::{
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
-use crate::pipeline::{check_destination, plan};
+use crate::operations::trial;
+use crate::pipeline::{check_destination, filters_in_effect, plan, reach, review_rules};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
 use crate::stages::encryption::EncryptionSettings;
@@ -33,11 +35,9 @@ use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
 use crate::stages::transform::TransformSettings;
 use crate::stages::{Gate, GateSettings};
 
-/// There are warnings, and no refusals.
-const EXIT_WARNINGS: u8 = 2;
 /// Deadline of one request. The server does not answer a request that it denies, and the whole check should end soon.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-const CLOSE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("config", super::or_folder))]
@@ -62,7 +62,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         keys,
     } = Faults::of(&loaded.settings.gate);
     let mut text = String::new();
-    for warning in &loaded.settings.warnings {
+    for warning in warnings(&loaded.settings, arguments.connect) {
         text.push_str(&format!("warning: {warning}\n"));
     }
     if !policy.is_empty() || !arguments.connect {
@@ -86,6 +86,18 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         return connected(&loaded.settings, keys, arguments.format);
     }
     Ok(output::to_stdout(&text))
+}
+
+/// The warnings that need no server. With `--connect`, mistakes in the rules are findings instead.
+fn warnings(settings: &Settings, connect: bool) -> Vec<String> {
+    let mut warnings = settings.warnings.clone();
+    warnings.extend(settings.gate.transform.hash_key_warning());
+    if !connect {
+        let findings = review_rules(settings, &reach(settings, None, None)).into_iter();
+        let mistakes = findings.filter(|finding| finding.level == Level::Warning);
+        warnings.extend(mistakes.map(|finding| output::on_one_line(&finding.text())));
+    }
+    warnings
 }
 
 /// Lines about settings that the file may lack.
@@ -258,7 +270,11 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
 fn connected(settings: &Settings, keys: Vec<String>, format: Format) -> Done {
     let result = super::block_on(partitions::at_server_for_all(settings, keys))?;
     let Some((code, error)) = result.failure().zip(result.error.as_ref()) else {
-        return Ok(print(&result.findings, format));
+        let summary = Summary {
+            findings: &result.findings,
+            of_configuration: warnings(settings, true).len(),
+        };
+        return Ok(print(&summary, format));
     };
     for finding in &result.findings {
         output::to_stderr(&format!("{finding}\n"));
@@ -315,8 +331,17 @@ async fn look(
         let outside = reader.outside_partitions(&plan.stream, count).await;
         findings.extend(describe_partitions(&plan, &facts, &outside));
     }
-    connection.close(CLOSE).await;
     let stream = facts.stream.found();
+    if plan.partition.is_none_or(|partition| partition == 0) {
+        let durable = facts.durable.found();
+        findings.extend(review_rules(&settings, &reach(&settings, stream, durable)));
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
+        if stream.is_some() {
+            let filters = filters_in_effect(&settings, durable);
+            findings.extend(Box::pin(trial::run(&connection, &settings, filters)).await);
+        }
+    }
+    connection.close(CLOSE_TIMEOUT).await;
     Ok(AtServer {
         findings,
         error: None,
@@ -333,56 +358,17 @@ async fn capturing(connection: &Connection, subject: &str) -> Option<String> {
     }
 }
 
-fn print(findings: &[Finding], format: Format) -> ExitCode {
+fn print(summary: &Summary<'_>, format: Format) -> ExitCode {
+    let findings = summary.findings;
     let written = match format {
         Format::Text => {
             let lines: String = in_lines(findings).collect();
-            output::to_stdout(&format!("{lines}{}\n", totals(findings)))
+            output::to_stdout(&format!("{lines}{}\n", summary.totals()))
         }
-        Format::Json => output::json_to_stdout(&in_json(findings)),
+        Format::Json => output::json_to_stdout(&summary.json()),
     };
     if written != ExitCode::SUCCESS {
         return written;
     }
     ExitCode::from(exit_code(findings))
-}
-
-fn in_lines(findings: &[Finding]) -> impl Iterator<Item = String> {
-    let findings = findings.iter();
-    findings.map(|finding| output::on_one_line(&finding.to_string()) + "\n")
-}
-
-fn totals(findings: &[Finding]) -> String {
-    let refusals = counted(count(findings, Level::Refusal), "refusal");
-    let warnings = counted(count(findings, Level::Warning), "warning");
-    format!("{refusals}, {warnings}")
-}
-
-fn in_json(findings: &[Finding]) -> Map<String, Value> {
-    let list = findings.iter().map(|finding| {
-        json!({
-            "code": finding.code.as_str(),
-            "level": finding.level.as_str(),
-            "seen": finding.seen,
-            "remedy": finding.remedy,
-        })
-    });
-    Map::from_iter([
-        ("findings".into(), list.collect()),
-        ("refusals".into(), count(findings, Level::Refusal).into()),
-        ("warnings".into(), count(findings, Level::Warning).into()),
-    ])
-}
-
-fn count(findings: &[Finding], level: Level) -> usize {
-    let findings = findings.iter();
-    findings.filter(|finding| finding.level == level).count()
-}
-
-fn exit_code(findings: &[Finding]) -> u8 {
-    match findings.iter().map(|finding| finding.level).max() {
-        None | Some(Level::Info) => 0,
-        Some(Level::Warning) => EXIT_WARNINGS,
-        Some(Level::Refusal) => EXIT_CONFIG,
-    }
 }

@@ -21,15 +21,12 @@ use crate::admin::{Pipeline as PipelineStatus, Pipelines};
 use crate::base::error::chain;
 use crate::config::{ConfigError, Effective, Loaded, Settings};
 use crate::daemon::exit::Exit;
-use crate::daemon::reload::{ReloadError, reload};
+use crate::daemon::reload::{ReloadError, UNTIL_ENDED, reload};
 use crate::daemon::supervisor::{forward_stop, report_start};
 use crate::nats::OwnPulls;
 use crate::pipeline::Pipeline;
 use crate::runner::Turns;
 use crate::telemetry::{Health, Metrics, Spans, Warning};
-
-/// The warning of a failed reload lasts until a reload succeeds.
-const UNTIL_ENDED: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// What a pipeline gets beyond its longest stop, before the daemon exits without it.
 pub(super) const STOP_MARGIN: Duration = Duration::from_secs(2);

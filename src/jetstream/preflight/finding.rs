@@ -139,6 +139,18 @@ closed_set! {
         FilterOutsideStream = "filter_outside_stream",
         /// A filter that no stored message matches, on a durable that has delivered nothing.
         FilterUnmatched = "filter_unmatched",
+        /// The subject of a rule is outside the stream's subjects or the durable's filters.
+        RuleUnreachable = "rule_unreachable",
+        /// The Protobuf schema has no field for a path.
+        PathNotInSchema = "path_not_in_schema",
+        /// An expression compares values that can never be equal.
+        ComparisonImpossible = "comparison_impossible",
+        /// What the rules and paths do with a sample of the stream.
+        Sample = "sample",
+        /// A rule or path does not fit the sample.
+        SampleMismatch = "sample_mismatch",
+        /// The rules and paths were not tried, since no message could be read.
+        SampleMissing = "sample_missing",
         /// The durable is paused.
         DurablePaused = "durable_paused",
         /// The durable stands after the last message of its stream, so new messages are skipped.

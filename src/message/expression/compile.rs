@@ -13,6 +13,7 @@ use cel::parser::{ParseErrors, Parser};
 use super::error::{ExpressionError, Mistake, Position};
 use super::functions::{self, CHARGE, ITERATE, MATCHES, Pattern};
 use super::item::ItemPath;
+use super::outline::{Comparison, Literal, Operand, Outline};
 use super::program::{METER, Program, Variable, variable_name};
 use crate::message::record::{FieldPath, child_path};
 
@@ -59,12 +60,15 @@ pub(super) fn compile(text: &str, names: Names) -> Result<Program, ExpressionErr
         steps: 0,
         depth: 0,
         is_heavy: false,
+        outline: Outline::default(),
+        is_in_branch: false,
     };
     compiler.rewrite(&mut tree)?;
     Ok(Program {
         tree,
         variables: compiler.variables,
         is_heavy: compiler.is_heavy,
+        outline: compiler.outline,
     })
 }
 
@@ -114,6 +118,9 @@ struct Compiler<'a> {
     /// The nodes around the present one. The parser does not count those of `&&` and of macros.
     depth: u16,
     is_heavy: bool,
+    outline: Outline,
+    /// Within the second or third operand of `?:`.
+    is_in_branch: bool,
 }
 
 impl Compiler<'_> {
@@ -138,6 +145,7 @@ impl Compiler<'_> {
     fn rewrite_node(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
         self.steps += 1;
         if let Some(variable) = self.as_variable(node)? {
+            self.note_read(&variable);
             node.expr = self.declare(variable);
             return Ok(());
         }
@@ -254,10 +262,65 @@ impl Compiler<'_> {
             Some(target) => self.rewrite(target)?,
             None => {}
         }
+        self.note_comparisons(call);
+        let was_in_branch = self.is_in_branch;
         for argument in &mut call.args {
             self.rewrite(argument)?;
+            self.is_in_branch |= call.func_name == operators::CONDITIONAL;
         }
+        self.is_in_branch = was_in_branch;
         Ok(())
+    }
+
+    fn note_read(&mut self, variable: &Variable) {
+        // `has()` hides a misspelt path also in a branch.
+        let (operand, is_in_branch) = match variable {
+            Variable::Value(path) => (Operand::Message(path.clone()), self.is_in_branch),
+            Variable::Presence(path) => (Operand::Message(path.clone()), false),
+            Variable::ItemValue(path) => (Operand::Item(path.clone()), self.is_in_branch),
+            Variable::ItemPresence(path) => (Operand::Item(path.clone()), false),
+            Variable::Pattern(_) => return,
+        };
+        self.outline.add(operand, is_in_branch);
+    }
+
+    /// Notes each literal with which the call compares a field path.
+    fn note_comparisons(&mut self, call: &CallExpr) {
+        let [left, right] = call.args.as_slice() else {
+            return;
+        };
+        let operator = call.func_name.as_str();
+        let pairs: Vec<_> = match (operator, &right.expr) {
+            (operators::IN, Expr::List(list)) => list
+                .elements
+                .iter()
+                .map(|element| (left, element))
+                .collect(),
+            (
+                operators::EQUALS
+                | operators::NOT_EQUALS
+                | operators::LESS
+                | operators::LESS_EQUALS
+                | operators::GREATER
+                | operators::GREATER_EQUALS,
+                _,
+            ) => vec![(left, right), (right, left)],
+            _ => return,
+        };
+        let is_equality =
+            [operators::IN, operators::EQUALS, operators::NOT_EQUALS].contains(&operator);
+        for (value, other) in pairs {
+            let path = self
+                .path_text(value)
+                .and_then(|(_, text)| FieldPath::parse(&text).ok());
+            if let Some((path, literal)) = path.zip(literal(other)) {
+                self.outline.comparisons.push(Comparison {
+                    path,
+                    literal,
+                    is_equality,
+                });
+            }
+        }
     }
 
     /// `cel` would compile the pattern at each call.
@@ -358,4 +421,17 @@ fn string_literal(node: &IdedExpr) -> Option<&str> {
         return None;
     };
     Some(text.inner())
+}
+
+fn literal(node: &IdedExpr) -> Option<Literal> {
+    let Expr::Literal(value) = &node.expr else {
+        return None;
+    };
+    match value {
+        LiteralValue::String(text) => Some(Literal::Text(text.inner().to_owned())),
+        LiteralValue::Int(number) => Some(Literal::Number(Some(*number.inner()))),
+        LiteralValue::UInt(_) | LiteralValue::Double(_) => Some(Literal::Number(None)),
+        LiteralValue::Boolean(_) => Some(Literal::Boolean),
+        LiteralValue::Bytes(_) | LiteralValue::Null => None,
+    }
 }

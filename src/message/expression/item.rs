@@ -54,11 +54,6 @@ impl ItemPath {
         self.target == Target::Index
     }
 
-    /// What follows `item`, such as `.sku`; `None` for the index.
-    pub(crate) fn steps_text(&self) -> Option<&str> {
-        self.text.strip_prefix(ITEM).filter(|_| !self.is_index())
-    }
-
     /// The JSON at this path, if the item has it.
     pub(crate) fn find<'a>(&self, item: Item<'a>) -> Option<Cow<'a, str>> {
         match &self.target {

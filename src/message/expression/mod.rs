@@ -24,6 +24,7 @@ mod error;
 mod functions;
 mod item;
 mod meter;
+mod outline;
 mod program;
 mod row;
 mod values;
@@ -40,6 +41,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use self::error::{ExpressionError, Failure};
 pub(crate) use self::item::{Item, ItemPath};
+pub(crate) use self::outline::{Comparison, Literal, Operand, Outline};
 pub(crate) use self::row::{Evaluation, RowExpression};
 
 use self::compile::Names;
@@ -70,6 +72,21 @@ impl Expression {
             text: text.to_owned(),
             form,
         })
+    }
+
+    /// The field path, if the expression is nothing else.
+    pub(crate) const fn as_path(&self) -> Option<&FieldPath> {
+        match &self.form {
+            Form::Path(path) => Some(path),
+            Form::Program(_) => None,
+        }
+    }
+
+    pub(crate) fn outline(&self) -> Outline {
+        match &self.form {
+            Form::Path(path) => Outline::of_paths([path]),
+            Form::Program(program) => program.outline.clone(),
+        }
     }
 
     /// Whether the result depends on the body of the message.

@@ -9,6 +9,7 @@ use super::error::Failure;
 use super::functions::{Pattern, root_context};
 use super::item::{Item, ItemPath};
 use super::meter::{MAX_STEPS, Meter, steps_of};
+use super::outline::Outline;
 use super::{find, values};
 use crate::message::record::{FieldPath, JsonBody, Record};
 
@@ -28,6 +29,7 @@ pub(super) struct Program {
     pub(super) tree: IdedExpr,
     pub(super) variables: Vec<Variable>,
     pub(super) is_heavy: bool,
+    pub(super) outline: Outline,
 }
 
 #[derive(PartialEq)]

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::compile::{Names, compile};
 use super::item::{Item, ItemPath};
+use super::outline::{Operand, Outline};
 use super::program::{Program, Scope};
 use super::{ExpressionError, Failure, find, values};
 use crate::message::record::{FieldPath, JsonBody, Record};
@@ -66,6 +67,18 @@ impl RowExpression {
         match &self.form {
             Form::Item(path) => Some(path),
             Form::Path(_) | Form::Program(_) => None,
+        }
+    }
+
+    pub(crate) fn outline(&self) -> Outline {
+        match &self.form {
+            Form::Path(path) => Outline::of_paths([path]),
+            Form::Item(path) => {
+                let mut outline = Outline::default();
+                outline.add(Operand::Item(path.clone()), false);
+                outline
+            }
+            Form::Program(program) => program.outline.clone(),
         }
     }
 

@@ -12,6 +12,7 @@ use super::Record;
 use super::body::JsonBody;
 use super::line::RecordEncoder;
 use super::payload::{PayloadMode, RecordContent};
+use super::value_type::ValueType;
 use crate::base::json;
 use crate::message::envelope::{Body, Envelope};
 
@@ -225,6 +226,39 @@ impl FieldPath {
     ))]
     pub(crate) const fn identifies_subject(&self) -> bool {
         matches!(self.fact, Fact::Subject | Fact::KvKey)
+    }
+
+    /// The steps into the JSON of the body, if this is a value within it.
+    pub(crate) fn payload_steps(&self) -> Option<&[Step]> {
+        let Fact::Within(Document::Payload, steps) = &self.fact else {
+            return None;
+        };
+        Some(steps)
+    }
+
+    /// Whether some messages have no value here.
+    pub(crate) const fn can_be_missing(&self) -> bool {
+        !matches!(
+            self.fact,
+            Fact::Subject
+                | Fact::Stream
+                | Fact::StreamSequence
+                | Fact::Timestamp
+                | Fact::IdempotencyKey
+                | Fact::Headers
+                | Fact::Body
+        )
+    }
+
+    /// The type that every message has here, if it has the value.
+    pub(crate) fn value_type(&self) -> ValueType {
+        match (&self.fact, self.text_type()) {
+            (Fact::Within(..), _) => ValueType::Unknown,
+            (Fact::Headers, _) => ValueType::Container,
+            (_, TextType::String) => ValueType::Text,
+            (_, TextType::Json) => ValueType::Number,
+            (_, TextType::Time) => ValueType::Time,
+        }
     }
 
     pub(crate) fn text_type(&self) -> TextType {

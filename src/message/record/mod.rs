@@ -11,7 +11,7 @@ mod line;
 pub(crate) mod payload;
 mod template;
 pub(crate) mod time_text;
-mod unmatched;
+mod value_type;
 
 use std::fmt;
 use std::ops::Deref;
@@ -26,7 +26,7 @@ pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
-pub(crate) use unmatched::{UnmatchedPaths, WatchedPath};
+pub(crate) use value_type::ValueType;
 
 use self::body::ParseCache;
 use crate::message::envelope::{Envelope, SharedMetadata};

@@ -249,8 +249,15 @@ impl Template {
 
     /// Whether the text depends on the body of the message.
     pub(crate) fn reads_body(&self) -> bool {
-        let mut parts = self.parts.iter();
-        parts.any(|part| matches!(part, Part::Value(path) if path.reads_body()))
+        self.paths().any(FieldPath::reads_body)
+    }
+
+    /// The paths in its braces.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Value(path) => Some(path),
+            Part::Text(_) | Part::Time(_) => None,
+        })
     }
 
     /// The text for a message whose values are all `x`.

@@ -57,6 +57,11 @@ impl LetterEncryption {
         Ok(Some(content.payload.unwrap_or_default()))
     }
 
+    /// See [`Gate::hides_in_body`].
+    pub(super) fn is_masked(&self, message: &Envelope) -> bool {
+        self.gate.hides_in_body(message)
+    }
+
     /// Forgets the envelope of a letter that is stored.
     pub(super) fn confirm(&self, identity: Identity) {
         self.unconfirmed.lock().remove(identity);

@@ -169,15 +169,24 @@ impl NatsPublisher {
             Some(encryption) => encryption.seal(envelope)?,
             None => None,
         };
-        let parts = render_with(&letter, sealed.as_ref(), &self.settings.record, budget).map_err(
-            |error| {
-                // Somebody can raise the limit of the stream, so jetsink reads the limit again before the next attempt.
-                if stream.max_message_bytes.is_some() {
-                    self.looked_on.store(0, Ordering::Release);
-                }
-                DeadLetterError::TooLarge(limits_to_raise(error, &stream, server_limit))
-            },
-        )?;
+        let is_masked = self
+            .encryption
+            .as_ref()
+            .is_some_and(|rules| rules.is_masked(envelope));
+        let parts = render_with(
+            &letter,
+            sealed.as_ref(),
+            is_masked,
+            &self.settings.record,
+            budget,
+        )
+        .map_err(|error| {
+            // Somebody can raise the limit of the stream, so jetsink reads the limit again before the next attempt.
+            if stream.max_message_bytes.is_some() {
+                self.looked_on.store(0, Ordering::Release);
+            }
+            DeadLetterError::TooLarge(limits_to_raise(error, &stream, server_limit))
+        })?;
         let subject = self.subject.of(rejection);
         let mut receipt = Err(DeadLetterError::Unconfirmed);
         for (number, part) in parts.iter().enumerate() {

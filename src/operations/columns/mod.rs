@@ -7,7 +7,7 @@ mod tests;
 
 use self::proposal::Sample;
 use super::preview::{Keys, Previewer, SinkCheck, Stages};
-use super::sample;
+use super::sample::{self, Selection};
 use crate::base::text::counted;
 use crate::config::{Loaded, Settings};
 use crate::message::envelope::SourceNames;
@@ -76,7 +76,13 @@ impl Proposer {
         let stream = &settings.consumer.stream;
         let source = SourceNames::shared(stream, &settings.consumer.durable);
         let mut sample = Sample::default();
-        sample::read(connection, settings, messages, |message| {
+        let selection = Selection {
+            stream,
+            filters: settings.consumer.filter_subjects.clone(),
+            is_partitioned: settings.partitioned.is_some(),
+            messages,
+        };
+        sample::read(connection, selection, |message| {
             let stored_at = message.stored_at;
             let body = match &self.transform {
                 Some(transform) => {

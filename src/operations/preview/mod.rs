@@ -16,6 +16,7 @@ use crate::stages::authenticity::Authenticity;
 use crate::stages::encryption::EncryptionSettings;
 use crate::stages::explain::for_subject;
 use crate::stages::policy::Policy;
+use crate::stages::watch::Reading;
 use crate::stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
@@ -127,7 +128,7 @@ impl Previewer {
             gate.transform.forget_hash_key();
         }
         Ok(Self {
-            gate: Gate::open(gate)?,
+            gate: Gate::open(gate)?.with_context(&settings.rule_context),
             encryption: Gate::open(GateSettings {
                 encryption,
                 ..GateSettings::default()
@@ -176,6 +177,11 @@ impl Previewer {
             metadata,
             plain_body: Some(plain_body),
         }
+    }
+
+    /// How often each path has matched in the previews so far.
+    pub(crate) fn readings(&self) -> Vec<Reading> {
+        self.gate.readings()
     }
 
     fn ask_sink(&self, record: &Record, check: SinkCheck) -> Result<Option<TableRows>, Refusal> {

@@ -232,6 +232,11 @@ impl EncryptionSettings {
         self.rules.is_empty()
     }
 
+    /// The subject of each rule.
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+        self.rules.iter().map(|rule| &rule.subject)
+    }
+
     /// For commands that only predict what a sink gets: no key is read, and the envelopes are for
     /// random keys that nobody has.
     pub(crate) const fn use_dummy_keys(&mut self) {

@@ -6,6 +6,8 @@
 mod decode;
 mod edit;
 mod hash;
+mod outline;
+mod probes;
 mod rule;
 mod settings;
 mod target;
@@ -16,7 +18,9 @@ mod tests;
 
 use std::borrow::Cow;
 
+pub(crate) use self::decode::NotInSchema;
 pub use self::hash::HashKeyError;
+pub(crate) use self::outline::BodySchema;
 pub use self::settings::TransformSettings;
 pub(crate) use self::settings::TransformTable;
 pub(crate) use self::trace::{StepReport, TransformReport};
@@ -25,8 +29,9 @@ use self::hash::HashKey;
 use self::rule::{Rule, Shared};
 use self::trace::Trace;
 use super::policy::Permitted;
+use super::watch::Reading;
 use crate::delivery::{Effect, Rejection};
-use crate::message::envelope::SharedMetadata;
+use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::Record;
 
 /// Why the rules of the transform cannot be used.
@@ -120,9 +125,18 @@ impl Transform {
         })
     }
 
-    fn rule_for(&self, record: &Record) -> Option<&Rule> {
+    /// Whether a rule hides values in the body of this message.
+    pub(super) fn hides_in_body(&self, envelope: &Envelope) -> bool {
+        self.rule_for(envelope).is_some_and(Rule::redacts_body)
+    }
+
+    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.rules.iter().flat_map(|rule| rule.probes.readings())
+    }
+
+    fn rule_for(&self, envelope: &Envelope) -> Option<&Rule> {
         let mut rules = self.rules.iter();
-        rules.find(|rule| rule.subject().matches(&record.subject))
+        rules.find(|rule| rule.subject().matches(&envelope.subject))
     }
 }
 

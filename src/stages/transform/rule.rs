@@ -11,7 +11,8 @@ use super::TransformError;
 use super::decode::{DecodeError, Decoder};
 use super::edit::{self, EditError, Edited, Step};
 use super::hash::HashKey;
-use super::settings::{Method, RuleSettings};
+use super::probes::RuleProbes;
+use super::settings::{Assignment, Method, RuleSettings};
 use super::target::Target;
 use super::trace::Trace;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
@@ -20,7 +21,8 @@ use crate::base::text::counted;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::{Envelope, Headers};
 use crate::message::expression::{Expression, Failure};
-use crate::message::record::{Content, Record, UnmatchedPaths, WatchedPath};
+use crate::message::record::{Content, PathStep, Record, follow};
+use crate::stages::watch::{PathProbes, Weight};
 
 const MASK: &str = "***";
 const MASK_AS_JSON: &str = "\"***\"";
@@ -41,8 +43,7 @@ pub(super) struct Rule {
     settings: RuleSettings,
     decoder: Option<Decoder>,
     unknown_fields_warning: Once,
-    /// Watches the values of `set`, and then the redactions.
-    pub(super) unmatched: UnmatchedPaths,
+    pub(super) probes: RuleProbes,
 }
 
 impl Rule {
@@ -53,16 +54,8 @@ impl Rule {
             cause: error.into(),
         })?;
         let key = format!("transform.rules[{index}]");
-        let values = settings.set.iter().map(|assignment| WatchedPath {
-            path: assignment.value.to_string(),
-            consequence: format!("{key}.set.{} is null in every record", assignment.key),
-        });
-        let redactions = settings.redactions.iter().map(|redaction| WatchedPath {
-            path: redaction.path.clone(),
-            consequence: format!("{key}.{} hides nothing", redaction.method.key()),
-        });
         Ok(Self {
-            unmatched: UnmatchedPaths::new(values.chain(redactions)),
+            probes: RuleProbes::new(&key, &settings),
             key,
             settings,
             decoder,
@@ -72,6 +65,10 @@ impl Rule {
 
     pub(super) const fn subject(&self) -> &SubjectPattern {
         &self.settings.subject
+    }
+
+    pub(super) fn redacts_body(&self) -> bool {
+        self.settings.redacts_body()
     }
 
     pub(super) fn is_heavy(&self) -> bool {
@@ -88,6 +85,7 @@ impl Rule {
             rule: self,
             shared,
             trace,
+            weight: self.probes.sampler.weight(record.stream_sequence),
             has_added_nesting: false,
         };
         let mut draft = Draft {
@@ -108,11 +106,6 @@ impl Rule {
             .map(into_bytes)
             .or_else(|| draft.has_new_body.then(|| record.payload.clone()));
         let headers = run.redact_headers(&record.headers, payload.is_some());
-        if !record.payload.is_empty() || !self.settings.redacts_body() {
-            for warning in self.unmatched.count(record) {
-                warn!("{warning}");
-            }
-        }
         if payload.is_none() && headers.is_none() {
             return Ok(Effect::Unchanged);
         }
@@ -147,6 +140,8 @@ struct Run<'a> {
     rule: &'a Rule,
     shared: &'a Shared,
     trace: &'a mut Trace,
+    /// `None` if the probes do not examine this message.
+    weight: Option<Weight>,
     /// Edits keep JSON strict, unless `set` nests it too deeply.
     has_added_nesting: bool,
 }
@@ -192,11 +187,22 @@ impl Run<'_> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
         };
+        self.examine(&self.rule.probes.keep_paths, record);
         let is_kept = match condition.holds(record) {
             // A table may have the row that this message deletes.
             Err(Failure::NotJson) if record.is_delete() => true,
             result => result.map_err(|failure| self.failed("keep", &failure, record))?,
         };
+        // A delete that passes would hide a condition that is false for every value.
+        if let Some(probe) = self
+            .rule
+            .probes
+            .keep
+            .as_ref()
+            .filter(|_| !record.is_delete())
+        {
+            probe.note(usize::from(is_kept), self.weight);
+        }
         self.trace.note("keep", condition, is_kept);
         Ok(is_kept)
     }
@@ -206,6 +212,7 @@ impl Run<'_> {
             return Ok(());
         };
         let record = &*draft.record;
+        self.examine(&self.rule.probes.payload_paths, record);
         let json = expression.json(record);
         if json == Err(Failure::NotJson) && record.is_delete() {
             self.trace
@@ -231,13 +238,19 @@ impl Run<'_> {
         if !self.rule.settings.set.is_empty() && record.is_delete() {
             return Ok(None);
         }
+        self.examine(&self.rule.probes.set_paths, record);
         let mut edited: Option<String> = None;
-        for (index, assignment) in self.rule.settings.set.iter().enumerate() {
+        for assignment in &self.rule.settings.set {
             let step = format_args!("set.{}", assignment.key);
             let value = assignment.value.json(record);
             let value = value.map_err(|failure| self.failed(step, &failure, record))?;
-            if value.is_some() {
-                self.rule.unmatched.note_match(index);
+            if value.is_none() && self.is_renamed_already(assignment, record) {
+                self.trace.note(
+                    "set",
+                    format_args!("{} = {}", assignment.key, assignment.value),
+                    "nothing: the body has the new name already",
+                );
+                continue;
             }
             let json = self.body(step, record, edited.as_deref())?;
             let text = value.as_deref().unwrap_or("null");
@@ -253,6 +266,28 @@ impl Run<'_> {
         Ok(edited)
     }
 
+    /// Whether the rule renames a field to this one, and the producer sends the new name itself.
+    fn is_renamed_already(&self, assignment: &Assignment, record: &Record) -> bool {
+        if !self.rule.settings.renames(assignment) {
+            return false;
+        }
+        let steps: Vec<_> = assignment
+            .names
+            .iter()
+            .cloned()
+            .map(PathStep::Field)
+            .collect();
+        record
+            .json()
+            .is_some_and(|json| follow(json, &steps).is_some())
+    }
+
+    fn examine(&self, paths: &PathProbes, record: &Record) {
+        if let Some(weight) = self.weight {
+            paths.examine(record, None, weight);
+        }
+    }
+
     fn redact_body(
         &mut self,
         record: &Record,
@@ -264,7 +299,8 @@ impl Run<'_> {
             };
             // An empty body, such as a delete in a key-value bucket, has nothing to hide.
             if record.payload.is_empty() {
-                self.note_matches(index, 0);
+                self.trace
+                    .note(redaction.method.key(), &redaction.path, Matches(0));
                 continue;
             }
             let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
@@ -322,12 +358,10 @@ impl Run<'_> {
     /// Notes how many values the redaction with this index has named.
     fn note_matches(&mut self, index: usize, matches: usize) {
         let Rule {
-            settings,
-            unmatched,
-            ..
+            settings, probes, ..
         } = self.rule;
-        if matches > 0 {
-            unmatched.note_match(settings.set.len() + index);
+        if let Some(probe) = probes.redactions.get(index) {
+            probe.note(matches, self.weight);
         }
         if let Some(redaction) = settings.redactions.get(index) {
             self.trace

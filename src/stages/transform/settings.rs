@@ -13,6 +13,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, Wrong};
 use crate::message::expression::Expression;
+use crate::message::record::FieldPath;
 use crate::stages::authenticity::AuthenticityHeaders;
 use crate::stages::settings::refuse_unreachable;
 
@@ -69,7 +70,7 @@ struct RuleTable {
     #[schemars(extend("default" = {}))]
     set: BTreeMap<String, Expression>,
     /// Paths of values and headers to replace by their HMAC-SHA256. `[*]` is every item of an
-    /// array.
+    /// array, `..name` that key at any depth, and `.~name` that key in any case.
     hash: Vec<String>,
     /// Paths of values and headers to replace by `***`.
     mask: Vec<String>,
@@ -182,6 +183,7 @@ impl TransformTable {
             hash_key: self.hash_key.source(),
             allow_skip_loss: self.allow_skip_loss,
         };
+        settings.warn_of_dropped_masks(checks);
         if settings.hashes() && settings.hash_key.is_none() {
             checks.refuse_together(
                 &["hash_key_file", "hash_key_env", "hash_key_credential"],
@@ -300,6 +302,43 @@ impl RuleSettings {
         redactions.any(|redaction| matches!(redaction.target, Target::Body(_)))
     }
 
+    /// Whether `keep` is written as `false`.
+    pub(super) fn skips_all(&self) -> bool {
+        self.keep
+            .as_ref()
+            .is_some_and(|keep| keep.to_string().trim() == "false")
+    }
+
+    /// Whether the assignment copies a field of the body that `remove` then removes.
+    pub(super) fn renames(&self, assignment: &Assignment) -> bool {
+        let Some(steps) = assignment
+            .value
+            .as_path()
+            .and_then(FieldPath::payload_steps)
+        else {
+            return false;
+        };
+        let source = Target::Body(steps.iter().cloned().map(Step::from).collect());
+        let mut redactions = self.redactions.iter();
+        redactions.any(|redaction| redaction.method == Method::Remove && redaction.target == source)
+    }
+
+    /// The paths that `wider` hides, and that this rule stores.
+    fn drops<'a>(&self, wider: &'a Self) -> Vec<&'a str> {
+        let is_dropped = |theirs: &&Redaction| {
+            // After another `payload`, the same value has another path.
+            let is_comparable =
+                self.payload == wider.payload || matches!(theirs.target, Target::Header(_));
+            is_comparable
+                && !self
+                    .redactions
+                    .iter()
+                    .any(|own| own.target.covers(&theirs.target))
+        };
+        let dropped = wider.redactions.iter().filter(is_dropped);
+        dropped.map(|redaction| redaction.path.as_str()).collect()
+    }
+
     fn uses_body(&self) -> bool {
         self.decode.is_some()
             || self.payload.is_some()
@@ -312,6 +351,42 @@ impl RuleSettings {
 impl TransformSettings {
     pub(crate) const fn is_off(&self) -> bool {
         self.rules.is_empty()
+    }
+
+    /// The subject of each rule.
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+        self.rules.iter().map(|rule| &rule.subject)
+    }
+
+    /// Only the first rule that matches applies, which is easy to forget for a narrow one.
+    fn warn_of_dropped_masks(&self, checks: &mut Checks<'_>) {
+        let rules = self.rules.iter().enumerate();
+        for (index, rule) in rules.clone().filter(|(_, rule)| !rule.skips_all()) {
+            for (later, wider) in rules.clone().skip(index + 1) {
+                let dropped = rule.drops(wider);
+                if wider.subject.overlaps(&rule.subject) && !dropped.is_empty() {
+                    checks.warn(format!(
+                        "transform.rules[{index}] (subject {}) applies instead of transform.rules[{later}] (subject {}), and does \
+                         not hide {}; repeat these paths in the first rule",
+                        rule.subject, wider.subject, dropped.join(", ")
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Warns of white space around the key of `hash`. It reads the key. jetsink cannot drop that
+    /// white space, since the hashes that are stored already depend on it.
+    pub(crate) fn hash_key_warning(&self) -> Option<String> {
+        let source = self.needed_key()?;
+        let key = source.read().ok()?;
+        (key.expose().trim() != key.expose()).then(|| {
+            format!(
+                "the hash key in {} begins or ends with white space or a line break, which counts as a part of the key: the \
+                 same key without it gives other hashes. Remove it, unless stored hashes were made with it",
+                source.place()
+            )
+        })
     }
 
     pub(crate) fn can_skip(&self) -> bool {

@@ -1,6 +1,6 @@
 //! What a rule changes: the paths of `hash`, `mask` and `remove`, and the fields of `set`.
 
-use super::edit::Step;
+use super::edit::{Search, Step};
 use crate::base::value::Wrong;
 use crate::message::record::{PathStep, parse_step};
 
@@ -19,6 +19,12 @@ pub(super) enum Target {
 impl Target {
     pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
         if let Some(steps) = steps_after("payload", text) {
+            if steps.iter().rev().skip(1).any(Step::is_at_any_depth) {
+                return Err(Wrong::new(
+                    "goes on after a key at any depth",
+                    "end the path with that key, like payload..email",
+                ));
+            }
             return Ok(Self::Body(steps));
         }
         let steps = steps_after("headers", text).unwrap_or_default();
@@ -49,15 +55,41 @@ impl Target {
 
     /// Whether both can name the same value, or one a value within the other's.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let can_meet = |pair: (&Step, &Step)| match pair {
-            (Step::EveryItem, Step::Item(_)) | (Step::Item(_), Step::EveryItem) => true,
-            (one, other) => one == other,
-        };
+        let can_meet = |one: &Step, other: &Step| one.includes(other) || other.includes(one);
         match (self, other) {
-            (Self::Body(one), Self::Body(other)) => one.iter().zip(other).all(can_meet),
+            (Self::Body(one), Self::Body(other)) => {
+                one.iter()
+                    .zip(other)
+                    .all(|(one, other)| can_meet(one, other))
+                    || leads_to(one, other, can_meet)
+                    || leads_to(other, one, can_meet)
+            }
             (Self::Header(_), _) | (_, Self::Header(_)) => self == other,
         }
     }
+
+    /// Whether this names every value of the other, or a value around it.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let covers = |one: &Step, other: &Step| {
+            one.includes(other) && (one.is_at_any_depth() || !other.is_at_any_depth())
+        };
+        match (self, other) {
+            (Self::Body(one), Self::Body(other)) => leads_to(one, other, covers),
+            (Self::Header(_), _) | (_, Self::Header(_)) => self == other,
+        }
+    }
+}
+
+/// Whether `outer` names the value at `inner` or one around it, where `fits` compares two steps.
+fn leads_to(outer: &[Step], inner: &[Step], fits: impl Fn(&Step, &Step) -> bool) -> bool {
+    let mut inner = inner.iter();
+    outer.iter().all(|step| {
+        if step.is_at_any_depth() {
+            inner.any(|other| fits(step, other))
+        } else {
+            inner.next().is_some_and(|other| fits(step, other))
+        }
+    })
 }
 
 /// The names that lead to the field of a key of `set`: `region`, or `payload.customer.region`.
@@ -67,7 +99,7 @@ pub(super) fn field_names(key: &str) -> Result<Vec<String>, Wrong> {
     }
     let name = |step| match step {
         Step::Field(name) => Some(name),
-        Step::Item(_) | Step::EveryItem => None,
+        Step::Item(_) | Step::EveryItem | Step::Search(_) => None,
     };
     steps_after("payload", key)
         .and_then(|steps| steps.into_iter().map(name).collect())
@@ -84,15 +116,39 @@ fn steps_after(root: &str, text: &str) -> Option<Vec<Step>> {
     let mut rest = text.strip_prefix(root)?;
     let mut steps = Vec::new();
     while !rest.is_empty() {
-        let (step, after) = match rest.strip_prefix("[*]") {
-            Some(after) => (Step::EveryItem, after),
-            None => match parse_step(rest).ok()?? {
-                (PathStep::Field(name), after) => (Step::Field(name), after),
-                (PathStep::Item(index), after) => (Step::Item(index), after),
-            },
+        let (step, after) = if let Some(after) = rest.strip_prefix("[*]") {
+            (Step::EveryItem, after)
+        } else if rest.starts_with("..") || rest.starts_with(".~") {
+            search(rest)?
+        } else {
+            let (step, after) = parse_step(rest).ok()??;
+            (step.into(), after)
         };
         steps.push(step);
         rest = after;
     }
     (!steps.is_empty()).then_some(steps)
+}
+
+/// The step `..name`, `.~name` or `..~name` with which the text begins, and the rest. The name can
+/// also stand in brackets.
+fn search(text: &str) -> Option<(Step, &str)> {
+    let deep = text.strip_prefix("..");
+    let rest = deep.or_else(|| text.strip_prefix('.'))?;
+    let folded = rest.strip_prefix('~');
+    let rest = folded.unwrap_or(rest);
+    let dot = if rest.starts_with('[') { "" } else { "." };
+    let plain = format!("{dot}{rest}");
+    let (PathStep::Field(name), after) = parse_step(&plain).ok()?? else {
+        return None;
+    };
+    let search = Search {
+        name,
+        at_any_depth: deep.is_some(),
+        in_any_case: folded.is_some(),
+    };
+    Some((
+        Step::Search(search),
+        rest.get(rest.len().checked_sub(after.len())?..)?,
+    ))
 }

@@ -241,27 +241,92 @@ fn a_reload_brings_no_skip_that_would_delete_the_only_copy() {
 }
 
 #[test]
-fn a_path_that_never_matches_is_reported_once_with_the_nearest_field() {
-    let rule = "transform.rules = [{ set = { a = 'payload.nme', b = '1' }, mask = ['payload.name', 'payload.cards[*].numbr'] }]";
-    let transform = Transform::open(load(rule).unwrap().settings.gate.transform, 1000).unwrap();
-    let rule = &transform.rules[0];
-    let record = |sequence| {
-        let message = envelope(sequence).payload(r#"{"name":1,"cards":[{"number":1}]}"#);
-        Record::new(message.build())
-    };
-    for sequence in 1..1000 {
-        let record = Cow::Owned(record(sequence));
-        rule.apply(record, &transform.shared, &mut Trace::off())
-            .unwrap();
+fn a_search_finds_a_key_at_any_depth_or_in_any_case() {
+    let json = r#"{"Email":1,"a":[{"email":{"email":2}},3], "email":4,"b":{"E-Mail":5,"EMAIL":6}}"#;
+    for (steps, expected) in [
+        (
+            "mask = ['payload..email']",
+            r#"{"Email":1,"a":[{"email":"***"},3], "email":"***","b":{"E-Mail":5,"EMAIL":6}}"#,
+        ),
+        (
+            "mask = ['payload.~email', 'payload.~B.~[\"e-mail\"]']",
+            r#"{"Email":"***","a":[{"email":{"email":2}},3], "email":"***","b":{"E-Mail":"***","EMAIL":6}}"#,
+        ),
+        (
+            "remove = ['payload..~email']",
+            r#"{"a":[{},3],"b":{"E-Mail":5}}"#,
+        ),
+        (
+            "remove = ['payload.a..email']",
+            r#"{"Email":1,"a":[{},3], "email":4,"b":{"E-Mail":5,"EMAIL":6}}"#,
+        ),
+    ] {
+        assert_eq!(outcome(&gate(steps), body(json)), expected, "{steps}");
     }
-    assert_eq!(
-        rule.unmatched.count(&record(1000)),
-        [
-            "transform.rules[0].set.a is null in every record: payload.nme matched none of the first 1000 messages; did you mean payload.name?",
-            "transform.rules[0].mask hides nothing: payload.cards[*].numbr matched none of the first 1000 messages; did you mean payload.cards[*].number?",
-        ]
+    let remove = gate("remove = ['payload.~a']");
+    assert_eq!(outcome(&remove, body(r#"{ "a":1 , "A":2 }"#)), "{  }");
+    assert!(
+        outcome(
+            &gate("mask = ['payload.a..b']"),
+            body(r#"{"a":"{\"b\":1}"}"#)
+        )
+        .starts_with("path_mismatch")
     );
-    assert!(rule.unmatched.is_done());
+    for (paths, expected) in [
+        ("'payload..a.b'", "goes on after a key at any depth"),
+        ("'payload..a', 'payload.b.a'", "overlaps payload..a"),
+        ("'payload.A', 'payload.~a'", "overlaps payload.A"),
+    ] {
+        let error = load(&format!("transform.rules = [{{ mask = [{paths}] }}]")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_rename_keeps_the_new_name_once_the_producer_sends_it() {
+    let rename = gate("set = { amount = 'payload.total' }\nremove = ['payload.total']");
+    assert_eq!(outcome(&rename, body(r#"{"total":1}"#)), r#"{"amount":1}"#);
+    assert_eq!(outcome(&rename, body(r#"{"amount":2}"#)), r#"{"amount":2}"#);
+    assert_eq!(outcome(&rename, body("{}")), r#"{"amount":null}"#);
+    let copy = gate("set = { amount = 'payload.total' }");
+    assert_eq!(
+        outcome(&copy, body(r#"{"amount":2}"#)),
+        r#"{"amount":null}"#
+    );
+}
+
+#[test]
+fn a_narrow_rule_that_drops_the_masks_of_a_wider_one_gets_a_warning() {
+    let warnings = |narrow: &str| {
+        let wide = "{ mask = ['payload.user.email', 'headers.Token'] }";
+        let rules = format!("transform.rules = [{{ subject = 'a.b', {narrow} }}, {wide}]");
+        let warnings = load(&rules).unwrap().settings.warnings.into_iter();
+        warnings
+            .filter(|text| text.contains("does not hide"))
+            .collect::<String>()
+    };
+    assert!(warnings("keep = 'true'").contains("hide payload.user.email, headers.Token;"));
+    assert!(warnings("payload = 'payload.a'").contains("hide headers.Token;"));
+    for narrow in [
+        "keep = 'false'",
+        "remove = ['payload.user', 'headers.token']",
+        "mask = ['payload..~EMAIL', 'headers.Token']",
+    ] {
+        assert_eq!(warnings(narrow), "", "{narrow}");
+    }
+}
+
+#[test]
+fn white_space_around_the_hash_key_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("key");
+    let rules =
+        format!("transform = {{ hash_key_file = {path:?}, rules = [{{ hash = ['payload.a'] }}] }}");
+    let transform = load(&rules).unwrap().settings.gate.transform;
+    for (end, is_warned) in [("\n", false), (" \n", true)] {
+        std::fs::write(&path, "k".repeat(32) + end).unwrap();
+        assert_eq!(transform.hash_key_warning().is_some(), is_warned, "{end:?}");
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod odd_numbers;
 mod origin;
 mod permissions;
 mod retention;
+mod rules;
 mod schedules;
 mod siblings;
 mod sinks;

@@ -126,7 +126,7 @@ async fn the_log_names_a_misspelt_path_and_has_sql_that_can_be_pasted() {
     server.sql(&format!("CREATE TABLE {sql}")).await;
     rig.drained(SOON).await;
     daemon
-        .logs("payload.totl matched none of the first 1000 messages; did you mean payload.total?")
+        .logs("columns.total finds no value: payload.totl matched none of 1000 messages")
         .await;
     daemon.stop().await;
 }

@@ -31,7 +31,6 @@ mod settings;
 mod sink;
 mod sql;
 mod storable;
-mod unmatched;
 mod version;
 
 pub use mapping::RowMapping;

@@ -22,8 +22,7 @@ use std::fmt;
 
 pub(crate) use self::error::DecodeError;
 use self::error::Failure;
-use self::protobuf::MessageType;
-pub(crate) use self::protobuf::{SchemaError, UnknownFields};
+pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};
 pub(crate) use self::settings::{DecodeSettings, Encoding, ProtobufSettings};
 use crate::base::text::counted;
 
@@ -91,6 +90,14 @@ impl Decoder {
             steps,
             limit: settings.limit,
         })
+    }
+
+    /// The Protobuf type of the bodies, if they have one.
+    pub(crate) fn into_message_type(mut self) -> Option<MessageType> {
+        let Step::Protobuf(message) = self.steps.pop()? else {
+            return None;
+        };
+        Some(message)
     }
 
     pub(crate) fn decode(&self, body: &[u8]) -> Result<Decoded, DecodeError> {

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::base::json::{self, Member, Members};
+use crate::message::record::PathStep;
 
 /// One step of a path into a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,35 @@ pub(super) enum Step {
     Item(usize),
     /// `[*]`
     EveryItem,
+    Search(Search),
+}
+
+/// A step that can name several fields: `..name`, `.~name` or `..~name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Search {
+    pub(super) name: String,
+    /// Only the last step of a path can have this.
+    pub(super) at_any_depth: bool,
+    pub(super) in_any_case: bool,
+}
+
+impl Search {
+    fn finds(&self, name: &str) -> bool {
+        if !self.in_any_case {
+            return name == self.name;
+        }
+        let folded = self.name.chars().flat_map(char::to_lowercase);
+        folded.eq(name.chars().flat_map(char::to_lowercase))
+    }
+}
+
+impl From<PathStep> for Step {
+    fn from(step: PathStep) -> Self {
+        match step {
+            PathStep::Field(name) => Self::Field(name),
+            PathStep::Item(index) => Self::Item(index),
+        }
+    }
 }
 
 /// Why a document cannot be edited.
@@ -70,6 +100,10 @@ pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
             if !last.leads_into(parent)? {
                 return Ok(());
             }
+            if matches!(last, Step::Search(_)) {
+                matches += remove_found(parent, start, last, &mut splicer)?;
+                return Ok(());
+            }
             let Some((span, members)) = removed_span(parent, last) else {
                 return Ok(());
             };
@@ -110,12 +144,47 @@ fn visit(
     for (index, member) in Members::of(json).enumerate() {
         if step.names(index, &member) {
             visit(member.value, start + member.value_start(), rest, found)?;
-            if *step != Step::EveryItem {
+            if matches!(step, Step::Field(_) | Step::Item(_)) {
                 break;
             }
+        } else if step.descends_into(&member) {
+            visit(member.value, start + member.value_start(), path, found)?;
         }
     }
     Ok(())
+}
+
+/// Removes the members that a search finds in the container at `start`. Returns their number.
+fn remove_found(
+    container: &str,
+    start: usize,
+    search: &Step,
+    splicer: &mut Splicer<'_>,
+) -> Result<usize, EditError> {
+    let mut removed = 0;
+    let mut has_kept_one = false;
+    let mut previous_end = 0;
+    let mut members = Members::of(container).enumerate().peekable();
+    while let Some((index, member)) = members.next() {
+        if search.names(index, &member) {
+            // One comma goes with the member: that before it, once an earlier member stays.
+            let span = match members.peek() {
+                _ if has_kept_one => previous_end..member.span.end,
+                Some((_, next)) => member.span.start..next.span.start,
+                None => member.span.clone(),
+            };
+            splicer.splice(start + span.start..start + span.end, "")?;
+            removed += 1;
+        } else {
+            has_kept_one = true;
+            if search.descends_into(&member) {
+                removed +=
+                    remove_found(member.value, start + member.value_start(), search, splicer)?;
+            }
+        }
+        previous_end = member.span.end;
+    }
+    Ok(removed)
 }
 
 /// The text of the members that the step names, with one comma if others stay; and their number.
@@ -189,13 +258,43 @@ fn mismatch(json: &str, needed: &'static str) -> EditError {
 }
 
 impl Step {
+    pub(super) const fn is_at_any_depth(&self) -> bool {
+        matches!(
+            self,
+            Self::Search(Search {
+                at_any_depth: true,
+                ..
+            })
+        )
+    }
+
+    /// Whether this names every member of a container that the other step names.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::EveryItem, Self::Item(_)) => true,
+            (Self::Search(search), Self::Field(name)) => search.finds(name),
+            (Self::Search(search), Self::Search(other)) => {
+                search.finds(&other.name) && (search.in_any_case || !other.in_any_case)
+            }
+            (one, other) => one == other,
+        }
+    }
+
+    /// Whether the search goes on within a member that it does not name.
+    fn descends_into(&self, member: &Member<'_>) -> bool {
+        self.is_at_any_depth() && member.value.starts_with(['{', '['])
+    }
+
     /// Whether the value has members of the kind that this step names.
     ///
     /// # Errors
     /// The value is of another kind and can hide data, as JSON within a string does.
     fn leads_into(&self, json: &str) -> Result<bool, EditError> {
         let (bracket, needed) = match self {
-            Self::Field(_) => ('{', "an object"),
+            Self::Search(search) if search.at_any_depth && json.starts_with('[') => {
+                return Ok(true);
+            }
+            Self::Field(_) | Self::Search(_) => ('{', "an object"),
             Self::Item(_) | Self::EveryItem => ('[', "an array"),
         };
         match json {
@@ -211,6 +310,7 @@ impl Step {
             Self::Field(name) => member.name().as_deref() == Some(name),
             Self::Item(wanted) => index == *wanted,
             Self::EveryItem => true,
+            Self::Search(search) => member.name().is_some_and(|name| search.finds(&name)),
         }
     }
 }

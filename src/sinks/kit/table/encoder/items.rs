@@ -15,7 +15,7 @@ const MAX_ITEMS: usize = 10_000;
 const MAX_MIB: usize = 16;
 
 /// The JSON that `rows` gives for a message.
-pub(in crate::sinks::kit::table) fn array_of<'a>(
+fn array_of<'a>(
     rows: &RowExpression,
     record: &'a Record,
     body: &JsonBody<'a>,

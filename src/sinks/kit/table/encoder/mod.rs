@@ -1,6 +1,6 @@
 //! Takes the values for its rows out of a message.
 
-pub(super) mod items;
+mod items;
 
 use super::epochs::Epochs;
 use super::layout::{Column, Layout, Source, write_time};
@@ -343,6 +343,6 @@ fn needs_object(layout: &Layout) -> bool {
 }
 
 /// Whether the message should have values.
-pub(super) fn has_values(envelope: &Envelope) -> bool {
+fn has_values(envelope: &Envelope) -> bool {
     envelope.body == Body::Present && !envelope.is_delete()
 }

@@ -95,7 +95,6 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
     fn begin(&self, messages: &[&Record]) -> Self::Request {
         let TableSink { tables, layout, .. } = self.sink;
         let table = self.sink.route(messages.first()?).ok()?;
-        self.sink.unmatched.observe(messages);
         let history = self.histories.get(table)?;
         let mut rows = Rows::new(layout);
         rows.is_strict = self.is_strict;

@@ -21,7 +21,6 @@ use super::routing::Router;
 use super::rows::Rows;
 use super::settings::TableSettings;
 use super::sql::literal;
-use super::unmatched::UnmatchedPaths;
 use super::version::Version;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
@@ -102,7 +101,6 @@ pub(in crate::sinks) struct TableSink<D> {
     source: Arc<SourceNames>,
     stream: Mutex<Arc<Stream>>,
     stream_history: Mutex<Option<Arc<dyn StreamHistory>>>,
-    unmatched: UnmatchedPaths,
     notices: SinkNotices,
 }
 
@@ -156,7 +154,6 @@ impl<D: Database> TableSink<D> {
                 .map(target)
                 .collect(),
             router,
-            unmatched: UnmatchedPaths::new(&layout),
             layout,
             payload_mode: settings.payload_mode,
             source: Arc::clone(source),

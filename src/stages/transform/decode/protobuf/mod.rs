@@ -6,6 +6,7 @@
 
 mod converter;
 mod index;
+mod paths;
 mod scalar;
 mod schema;
 mod sources;
@@ -17,17 +18,25 @@ use std::fmt;
 use prost_reflect::MessageDescriptor;
 
 use self::converter::Converter;
+pub(crate) use self::paths::NotInSchema;
 pub(crate) use self::schema::SchemaError;
 use super::error::Failure;
 use super::{Decoded, ProtobufSettings};
 use crate::base::text::counted;
+use crate::message::record::{PathStep, ValueType};
 
 /// The type of the bodies of a rule.
-pub(super) struct MessageType(MessageDescriptor);
+#[derive(Clone)]
+pub(crate) struct MessageType(MessageDescriptor);
 
 impl MessageType {
     pub(super) fn load(settings: &ProtobufSettings) -> Result<Self, SchemaError> {
         schema::load(settings).map(Self)
+    }
+
+    /// The type of the value at a path into the JSON.
+    pub(crate) fn type_at(&self, steps: &[PathStep]) -> Result<ValueType, NotInSchema> {
+        paths::type_at(&self.0, steps)
     }
 
     pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {

@@ -1,0 +1,167 @@
+//! Warns where a section replaces that of an extended file, and so drops what protected the data.
+//!
+//! The values are not checked yet, and those of the replaced section never are. So this module
+//! reads them loosely.
+
+use std::path::Path;
+
+use serde_json::{Map, Value};
+
+use super::problem::printable;
+use crate::base::subject::SubjectPattern;
+
+const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
+
+/// The sections of `base` that `own` replaces, and that can protect data.
+pub(super) fn replaced_sections(
+    own: &Map<String, Value>,
+    base: &Map<String, Value>,
+) -> Map<String, Value> {
+    let names = ["transform", "encryption"].into_iter();
+    let replaced = names.filter(|name| own.contains_key(*name));
+    replaced
+        .filter_map(|name| Some((name.to_owned(), base.get(name)?.clone())))
+        .collect()
+}
+
+/// The warnings about the `replaced` sections of the file `base`. `own` has the values in effect.
+pub(super) fn warnings(
+    own: &Map<String, Value>,
+    replaced: &Map<String, Value>,
+    base: &Path,
+) -> Vec<String> {
+    let filters = own
+        .get("consumer")
+        .and_then(|consumer| consumer.get("filter_subjects"));
+    let filters: Vec<_> = texts(filters)
+        .filter_map(|text| SubjectPattern::parse(text).ok())
+        .collect();
+    let is_reached = |rule: &&Value| {
+        filters.is_empty() || filters.iter().any(|filter| filter.overlaps(&subject(rule)))
+    };
+    let covers = |own: &Value, theirs: &Value| {
+        let own = subject(own);
+        own.covers(&subject(theirs))
+            || (!filters.is_empty() && filters.iter().all(|filter| own.covers(filter)))
+    };
+
+    let mut paths = Vec::new();
+    for theirs in rules(replaced, "transform").filter(is_reached) {
+        let successor = rules(own, "transform").find(|own| covers(own, theirs));
+        for path in hidden(theirs) {
+            let is_repeated = successor.is_some_and(|own| hidden(own).any(|same| same == path));
+            if !is_repeated && !paths.contains(&printable(path)) {
+                paths.push(printable(path));
+            }
+        }
+    }
+    let mut subjects = Vec::new();
+    for theirs in rules(replaced, "encryption").filter(is_reached) {
+        // A rule that exempts these subjects says so on purpose.
+        let is_decided = rules(own, "encryption").any(|own| covers(own, theirs));
+        if !is_decided && theirs.get("enabled") != Some(&Value::Bool(false)) {
+            subjects.push(printable(subject(theirs).as_str()));
+        }
+    }
+
+    let losses = [
+        ("transform", "hidden", paths),
+        ("encryption", "encrypted", subjects),
+    ];
+    let losses = losses.into_iter().filter(|(_, _, lost)| !lost.is_empty());
+    let warning = |(section, verb, lost): (&str, &str, Vec<String>)| {
+        format!(
+            "{section}: this section replaces the whole [{section}] of {}, so these are no longer \
+             {verb}: {}; repeat the rules of that file here",
+            base.display(),
+            lost.join(", ")
+        )
+    };
+    losses.map(warning).collect()
+}
+
+fn rules<'a>(
+    tree: &'a Map<String, Value>,
+    section: &str,
+) -> impl Iterator<Item = &'a Value> + use<'a> {
+    members(tree.get(section).and_then(|section| section.get("rules")))
+}
+
+fn subject(rule: &Value) -> SubjectPattern {
+    let written = rule.get("subject").and_then(Value::as_str);
+    let parsed = written.and_then(|text| SubjectPattern::parse(text).ok());
+    parsed.unwrap_or_else(SubjectPattern::everything)
+}
+
+fn hidden(rule: &Value) -> impl Iterator<Item = &str> {
+    HIDING_STEPS
+        .into_iter()
+        .flat_map(|step| texts(rule.get(step)))
+}
+
+fn texts(list: Option<&Value>) -> impl Iterator<Item = &str> {
+    members(list).filter_map(Value::as_str)
+}
+
+/// A single value can stand for a list.
+fn members(list: Option<&Value>) -> std::slice::Iter<'_, Value> {
+    match list {
+        Some(Value::Array(members)) => members.iter(),
+        Some(single) => std::slice::from_ref(single).iter(),
+        None => [].iter(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BASE: &str = r#"
+        transform.rules = [{ subject = "orders.>", mask = ["payload.card"], remove = "payload.pin" }]
+        encryption.rules = [{ subject = "news.>", enabled = false }, { subject = "patients.>" }]
+    "#;
+
+    fn lost(own: &str) -> Vec<String> {
+        let own = toml::from_str(own).unwrap();
+        let replaced = replaced_sections(&own, &toml::from_str(BASE).unwrap());
+        let warnings = warnings(&own, &replaced, Path::new("common.toml"));
+        let loss = |text: &String| {
+            text.split_once("no longer ")
+                .unwrap()
+                .1
+                .split(';')
+                .next()
+                .unwrap()
+                .to_owned()
+        };
+        warnings.iter().map(loss).collect()
+    }
+
+    #[test]
+    fn a_section_that_drops_masks_or_encryption_is_named() {
+        assert_eq!(
+            lost("transform.allow_skip_loss = true"),
+            ["hidden: payload.card, payload.pin"]
+        );
+        assert_eq!(
+            lost("transform.rules = [{ hash = ['payload.card'] }]"),
+            ["hidden: payload.pin"]
+        );
+        assert_eq!(
+            lost("encryption.rules = [{ subject = 'news.>', enabled = false }]"),
+            ["encrypted: patients.>"]
+        );
+    }
+
+    #[test]
+    fn what_is_repeated_exempted_or_filtered_out_is_not_lost() {
+        for own in [
+            "",
+            "transform.rules = [{ keep = 'true', mask = ['payload.card', 'payload.pin'] }]",
+            "encryption.rules = [{ subject = 'patients.>', enabled = false }]",
+            "transform.allow_skip_loss = true\nconsumer.filter_subjects = ['logs.>']",
+        ] {
+            assert_eq!(lost(own), [""; 0], "{own}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! What an expression reads and compares, so that it can be checked without being run.
+
+use std::fmt;
+
+use super::item::ItemPath;
+use crate::message::record::FieldPath;
+
+/// The paths and the comparisons of an expression or a template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Outline {
+    /// Each path once.
+    pub(crate) reads: Vec<Read>,
+    pub(crate) comparisons: Vec<Comparison>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Read {
+    pub(crate) operand: Operand,
+    /// Only a branch of `?:` needs the value, so the path can be right although no message has it.
+    pub(crate) is_in_branch: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Operand {
+    Message(FieldPath),
+    Item(ItemPath),
+}
+
+/// The value at a path is compared with a literal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Comparison {
+    pub(crate) path: FieldPath,
+    pub(crate) literal: Literal,
+    /// `==`, `!=` or `in`, and not an operator such as `<`.
+    pub(crate) is_equality: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Literal {
+    Text(String),
+    /// With its value, if that is an `int`.
+    Number(Option<i64>),
+    Boolean,
+}
+
+impl Outline {
+    /// The outline of bare paths.
+    pub(crate) fn of_paths<'a>(paths: impl IntoIterator<Item = &'a FieldPath>) -> Self {
+        let mut outline = Self::default();
+        for path in paths {
+            outline.add(Operand::Message(path.clone()), false);
+        }
+        outline
+    }
+
+    pub(super) fn add(&mut self, operand: Operand, is_in_branch: bool) {
+        match self.reads.iter_mut().find(|read| read.operand == operand) {
+            Some(read) => read.is_in_branch &= is_in_branch,
+            None => self.reads.push(Read {
+                operand,
+                is_in_branch,
+            }),
+        }
+    }
+
+    /// The paths into the message.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        self.reads.iter().filter_map(|read| match &read.operand {
+            Operand::Message(path) => Some(path),
+            Operand::Item(_) => None,
+        })
+    }
+}
+
+impl Operand {
+    /// Whether a message or an item can lack the value.
+    pub(crate) fn can_be_missing(&self) -> bool {
+        match self {
+            Self::Message(path) => path.can_be_missing(),
+            Self::Item(path) => !path.is_index(),
+        }
+    }
+}
+
+impl fmt::Display for Operand {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Message(path) => path.fmt(formatter),
+            Self::Item(path) => formatter.write_str(&path.text),
+        }
+    }
+}

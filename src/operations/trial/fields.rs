@@ -1,0 +1,133 @@
+//! The fields that sampled messages have, to suggest one for a path that matches nothing.
+
+use std::collections::BTreeSet;
+
+use crate::base::json::{self, Members};
+use crate::message::envelope::Headers;
+use crate::message::record::{JsonBody, child_path};
+
+const MAX_FIELDS: usize = 2000;
+const MAX_PATH_BYTES: usize = 200;
+const EVERY_ITEM: &str = "[*]";
+
+/// The paths of headers and of fields. Keys can be data, so only those are ever shown that resemble
+/// a name in the configuration.
+#[derive(Debug, Default)]
+pub(super) struct Fields(BTreeSet<String>);
+
+impl Fields {
+    pub(super) fn add_headers(&mut self, headers: &Headers) {
+        for (name, _) in headers.iter() {
+            self.insert(child_path("headers", name));
+        }
+    }
+
+    pub(super) fn add_body(&mut self, body: &[u8]) {
+        let body = JsonBody::new(body).skipping_byte_order_mark();
+        let mut containers = Vec::from_iter(body.text().map(|json| ("payload".to_owned(), json)));
+        while let Some((parent, json)) = containers.pop() {
+            if json.starts_with('[') {
+                // The first item stands for all.
+                let first = Members::of(json).next();
+                containers.extend(first.map(|item| (format!("{parent}{EVERY_ITEM}"), item.value)));
+            }
+            for (name, value) in json::fields(json).unwrap_or_default() {
+                let path = child_path(&parent, &name);
+                // A key that needs quotes, such as an e-mail address, is likely data.
+                if self.insert(path.clone())
+                    && value.starts_with(['{', '['])
+                    && !path.ends_with(']')
+                {
+                    containers.push((path, value));
+                }
+            }
+        }
+    }
+
+    /// Returns whether the path is in the set now.
+    fn insert(&mut self, path: String) -> bool {
+        if self.0.len() >= MAX_FIELDS || path.len() > MAX_PATH_BYTES {
+            return self.0.contains(&path);
+        }
+        self.0.insert(path);
+        true
+    }
+
+    /// The field that is most like this path, with `*` for each name that the path does not suggest.
+    pub(super) fn nearest(&self, wanted: &str) -> Option<String> {
+        // Not every setting takes `[*]`.
+        let fields = self.0.iter().filter(|field| {
+            *field != wanted && (!field.contains(EVERY_ITEM) || wanted.contains(EVERY_ITEM))
+        });
+        let (_, field) = fields
+            .filter_map(|field| Some((distance(wanted, field)?, field)))
+            .min()?;
+        let wanted = names(wanted);
+        let is_suggested = |name: &String| wanted.iter().any(|other| is_similar(other, name));
+        let parts = field.split('.').map(|part| {
+            let is_shown = names(part)
+                .iter()
+                .all(|name| name.is_empty() || is_suggested(name));
+            if is_shown { part } else { "*" }
+        });
+        Some(parts.collect::<Vec<_>>().join("."))
+    }
+
+    /// The fields that differ from this path only in the case of letters.
+    pub(super) fn in_other_case<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a String> {
+        let fields = self.0.iter();
+        fields.filter(move |field| *field != path && field.eq_ignore_ascii_case(path))
+    }
+}
+
+/// How far a field is from the configured path; `None` if it is not similar.
+fn distance(wanted: &str, field: &str) -> Option<usize> {
+    let wanted = names(wanted);
+    let field = names(field);
+    let (wanted_name, wanted_parents) = wanted.split_last()?;
+    let (name, parents) = field.split_last()?;
+    let typos = strsim::damerau_levenshtein(wanted_name, name);
+    let moved = strsim::damerau_levenshtein(&wanted_parents.join("."), &parents.join("."));
+    (is_similar(wanted_name, name) && wanted.first() == field.first()).then_some(typos + moved)
+}
+
+fn is_similar(wanted: &str, name: &str) -> bool {
+    strsim::damerau_levenshtein(wanted, name) * 3 <= wanted.len().max(3)
+}
+
+/// The names in a path, without the differences between `userId`, `user_id` and `User-Id`.
+fn names(path: &str) -> Vec<String> {
+    let letters = |name: &str| {
+        name.replace(|sign: char| !sign.is_alphanumeric(), "")
+            .to_lowercase()
+    };
+    path.split(['.', '[']).map(letters).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suggestion_shows_no_key_that_the_path_does_not_resemble() {
+        let mut fields = Fields::default();
+        fields.add_body(
+            br#"{"total":1,"cards":[{"number":1}],"patients":{"CANARY":{"diagnosis":1}}}"#,
+        );
+        let mut headers = Headers::new();
+        headers.append("Trace-Id", "t");
+        fields.add_headers(&headers);
+        for (wanted, nearest) in [
+            ("payload.totl", Some("payload.total")),
+            ("payload.cards[*].numbr", Some("payload.cards[*].number")),
+            (
+                "payload.patients.diagnosis",
+                Some("payload.patients.*.diagnosis"),
+            ),
+            ("headers[\"trace-id\"]", Some("headers[\"Trace-Id\"]")),
+            ("payload.zzz", None),
+        ] {
+            assert_eq!(fields.nearest(wanted).as_deref(), nearest, "{wanted}");
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Tries the rules and columns of a configuration on recent messages, without consuming them.
+//!
+//! A sample proves no mistake, so every finding is for information. The findings have counts and
+//! paths, and no value of a message.
+
+mod fields;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use self::fields::Fields;
+use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use super::sample::{self, Selection};
+use crate::base::error::chain;
+use crate::base::text::counted;
+use crate::config::Settings;
+use crate::jetstream::preflight::{Code, Finding};
+use crate::message::envelope::{Envelope, SourceNames};
+use crate::nats::Connection;
+use crate::stages::GateError;
+use crate::stages::watch::{Reading, Role, SubjectRule, subject_rules};
+
+/// Fewer than the stages examine one by one, so that the counts are exact.
+const SAMPLE_MESSAGES: u64 = 500;
+/// With a slow link or large messages, the sample has what was read within this time.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Samples the messages that match `filters`. Gives nothing if there is no rule or path to try.
+pub(crate) async fn run(
+    connection: &Connection,
+    settings: &Settings,
+    filters: Vec<String>,
+) -> Vec<Finding> {
+    // The caller reports keys and schemas that cannot be read.
+    let Some(mut trial) = Trial::open(settings).ok().filter(Trial::has_work) else {
+        return Vec::new();
+    };
+    let consumer = &settings.consumer;
+    let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+    let selection = Selection {
+        stream: &consumer.stream,
+        filters,
+        is_partitioned: consumer.partitions.count.is_some(),
+        messages: SAMPLE_MESSAGES,
+    };
+    let reading = sample::read(connection, selection, |message| {
+        let envelope = message.into_envelope(&source, 1);
+        if !envelope.looks_like_a_marker() {
+            trial.add(envelope);
+        }
+    });
+    let why_none = match timeout(SAMPLE_TIMEOUT, reading).await {
+        Ok(Ok(())) => "the stream has no message for this durable".to_owned(),
+        Ok(Err(error)) => chain(&error),
+        Err(_) => format!("no message was read within {SAMPLE_TIMEOUT:?}"),
+    };
+    if trial.all.messages() == 0 {
+        let seen = format!("the rules and paths were not tried on any message: {why_none}");
+        return vec![Finding::info(Code::SampleMissing, seen)];
+    }
+    trial.findings()
+}
+
+/// The counts so far.
+struct Trial {
+    previewer: Previewer,
+    all: Outcomes,
+    rules: Vec<(SubjectRule, Outcomes)>,
+    /// For each reason code, the number of its messages and the detail of the first.
+    rejections: BTreeMap<&'static str, (u64, String)>,
+    rows: u64,
+    /// The number of NULLs in each column, in the order of the table.
+    nulls: Vec<(String, u64)>,
+    /// The fields before and after the transform.
+    fields: Fields,
+    /// Only those after it.
+    stored_fields: Fields,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Outcomes {
+    kept: u64,
+    skipped: u64,
+    rejected: u64,
+}
+
+impl Trial {
+    fn open(settings: &Settings) -> Result<Self, GateError> {
+        let rules = subject_rules(&settings.gate).into_iter();
+        Ok(Self {
+            previewer: Previewer::open(settings, Stages::All, Keys::SignaturesOnly)?,
+            all: Outcomes::default(),
+            rules: rules.map(|rule| (rule, Outcomes::default())).collect(),
+            rejections: BTreeMap::new(),
+            rows: 0,
+            nulls: Vec::new(),
+            fields: Fields::default(),
+            stored_fields: Fields::default(),
+        })
+    }
+
+    fn has_work(&self) -> bool {
+        !self.rules.is_empty() || !self.previewer.readings().is_empty()
+    }
+
+    fn add(&mut self, envelope: Envelope) {
+        self.fields.add_headers(&envelope.headers);
+        self.fields.add_body(&envelope.payload);
+        let subject = envelope.subject.clone();
+        let preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
+        if let Some(body) = &preview.plain_body {
+            self.fields.add_body(body);
+            self.stored_fields.add_body(body);
+        }
+        self.all.add(&preview.outcome);
+        let mut decided_section = None;
+        for (rule, outcomes) in &mut self.rules {
+            if decided_section != Some(rule.section) && rule.subject.matches(&subject) {
+                outcomes.add(&preview.outcome);
+                decided_section = rule.is_exclusive().then_some(rule.section);
+            }
+        }
+        match preview.outcome {
+            Outcome::Stored(stored) => {
+                for row in stored.rows.unwrap_or_default().rows {
+                    self.rows += 1;
+                    if self.nulls.is_empty() {
+                        self.nulls = row.iter().map(|cell| (cell.column.clone(), 0)).collect();
+                    }
+                    for (cell, (_, nulls)) in row.iter().zip(&mut self.nulls) {
+                        *nulls += u64::from(cell.value.is_none());
+                    }
+                }
+            }
+            Outcome::Skipped => {}
+            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                let entry = self.rejections.entry(rejection.reason.as_str());
+                entry.or_insert((0, rejection.detail)).0 += 1;
+            }
+        }
+    }
+
+    /// The counts, and then what deserves a look.
+    fn findings(&self) -> Vec<Finding> {
+        let sampled = counted(self.all.messages(), "sampled message");
+        let mut counts = vec![format!("{sampled}: {}", self.all)];
+        let mut doubts = Vec::new();
+        for (reason, (count, detail)) in &self.rejections {
+            let text =
+                format!("{count} of {sampled} would be rejected as {reason}, such as: {detail}");
+            if *count == self.all.messages() {
+                doubts.push(text);
+            } else {
+                counts.push(text);
+            }
+        }
+        for (rule, outcomes) in &self.rules {
+            let rule = format!("{}: subject {}", rule.key(), rule.subject);
+            match outcomes.messages() {
+                0 => doubts.push(format!("{rule} matched none of {sampled}")),
+                matched => counts.push(format!("{rule} matched {matched}: {outcomes}")),
+            }
+        }
+        let mut readings = self.previewer.readings();
+        readings.retain(|reading| reading.role != Role::Subject && reading.counts.examined > 0);
+        for reading in &readings {
+            if reading.counts.matched == 0 {
+                doubts.push(self.without_match(reading));
+            } else {
+                counts.extend(with_matches(reading));
+            }
+            doubts.extend(self.left_in_other_case(reading, &readings));
+        }
+        if self.rows > 0 {
+            let nulls = self
+                .nulls
+                .iter()
+                .map(|(column, nulls)| format!("{column} {nulls}"));
+            let nulls = nulls.collect::<Vec<_>>().join(", ");
+            counts.push(format!("NULLs in {}: {nulls}", counted(self.rows, "row")));
+        }
+        let counts = counts
+            .into_iter()
+            .map(|text| Finding::info(Code::Sample, text));
+        let doubts = doubts
+            .into_iter()
+            .map(|text| Finding::info(Code::SampleMismatch, text));
+        counts.chain(doubts).collect()
+    }
+
+    fn without_match(&self, reading: &Reading) -> String {
+        let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
+        let nearest = self.fields.nearest(&reading.target);
+        match nearest.filter(|_| reading.role != Role::Keep) {
+            Some(field) => format!("{text}; a similar field is {field}"),
+            None => text,
+        }
+    }
+
+    /// Says so if a stored field differs from a hidden one only in the case of letters.
+    fn left_in_other_case(&self, reading: &Reading, all: &[Reading]) -> Option<String> {
+        if reading.role != Role::Hide || reading.counts.matched == 0 {
+            return None;
+        }
+        let is_hidden = |field: &String| {
+            all.iter()
+                .any(|other| other.role == Role::Hide && other.target == *field)
+        };
+        let mut fields = self.stored_fields.in_other_case(&reading.target);
+        let field = fields.find(|field| !is_hidden(field))?;
+        Some(format!(
+            "{}: {} leaves {field} as it is; a ~ before a name matches it in any case",
+            reading.key, reading.target
+        ))
+    }
+}
+
+fn with_matches(reading: &Reading) -> Option<String> {
+    let Reading {
+        key,
+        target,
+        counts,
+        ..
+    } = reading;
+    let messages = format!(
+        "{} of {}",
+        counts.matched,
+        counted(counts.examined, "message")
+    );
+    match reading.role {
+        // The line of the rule has these counts.
+        Role::Subject | Role::Keep => None,
+        Role::Read | Role::ReadInBranch => Some(format!("{key}: {target} is in {messages}")),
+        Role::Hide => {
+            let values = counted(counts.values, "value");
+            Some(format!("{key}: {target} hides {values} in {messages}"))
+        }
+    }
+}
+
+impl Outcomes {
+    const fn add(&mut self, outcome: &Outcome) {
+        match outcome {
+            Outcome::Stored(_) => self.kept += 1,
+            Outcome::Skipped => self.skipped += 1,
+            Outcome::Rejected(_) | Outcome::Refused(_) => self.rejected += 1,
+        }
+    }
+
+    const fn messages(&self) -> u64 {
+        self.kept + self.skipped + self.rejected
+    }
+}
+
+impl fmt::Display for Outcomes {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            kept,
+            skipped,
+            rejected,
+        } = self;
+        write!(
+            formatter,
+            "{kept} kept, {skipped} skipped, {rejected} rejected"
+        )
+    }
+}

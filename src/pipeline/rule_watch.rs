@@ -1,0 +1,165 @@
+//! Turns rules and paths that do not fit the messages into findings, lasting warnings, and lines in
+//! the summary of a backfill.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::backfill::Backfill;
+use crate::base::subject::without_partition;
+use crate::config::Settings;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::stages::Gate;
+use crate::stages::watch::{
+    Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
+    subject_rules,
+};
+use crate::telemetry::{Health, Warning};
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A warning that is not renewed ends after this time, as when its pipeline has stopped.
+const WARNING_LIFETIME: Duration = Duration::from_secs(60);
+/// The text of a warning names at most this many rules and paths. The log has all of them.
+const MAX_NAMED: usize = 10;
+
+/// The filters of the durable, without the token of its partition.
+pub(crate) fn filters_in_effect(
+    settings: &Settings,
+    durable: Option<&ConsumerInfo>,
+) -> Vec<String> {
+    let written = settings.consumer.published_filters();
+    let Some(durable) = durable.filter(|_| written.is_empty()) else {
+        return written;
+    };
+    let filters = durable.config.filters().into_iter();
+    filters
+        .map(|filter| without_partition(filter, settings.consumer.partition))
+        .collect()
+}
+
+/// The subjects that can reach the stages, as far as stream and durable are known.
+pub(crate) fn reach(
+    settings: &Settings,
+    stream: Option<&StreamInfo>,
+    durable: Option<&ConsumerInfo>,
+) -> Reach {
+    Reach::new(
+        stream.map(|stream| &stream.config),
+        &filters_in_effect(settings, durable),
+        settings.consumer.partitions.count.is_some(),
+    )
+}
+
+/// The mistakes in the rules that configuration, schemas and `reach` prove. It reads files.
+pub(crate) fn review_rules(settings: &Settings, reach: &Reach) -> Vec<Finding> {
+    let rules = subject_rules(&settings.gate);
+    let mut flaws = flaws_of_subjects(&rules, reach, &settings.rule_context);
+    flaws.extend(flaws_of_paths(
+        &settings.gate.transform,
+        &settings.rule_context,
+        reach,
+    ));
+    flaws.into_iter().map(finding).collect()
+}
+
+/// Logs what is wrong with the rules at a start or a reload. [`RuleWatch`] reports their subjects.
+pub(super) fn log_flaws(settings: &Settings) {
+    let transform = &settings.gate.transform;
+    let flaws = flaws_of_paths(
+        transform,
+        &settings.rule_context,
+        &reach(settings, None, None),
+    );
+    for finding in flaws.into_iter().map(finding) {
+        warn!(code = finding.code.as_str(), "{}", finding.text());
+    }
+    if let Some(warning) = transform.hash_key_warning() {
+        warn!("{warning}");
+    }
+}
+
+fn finding(flaw: Flaw) -> Finding {
+    let code = match flaw.kind {
+        FlawKind::ForOtherPipelines => {
+            let seen = format!(
+                "{}; it comes from a shared file, and may be for other pipelines",
+                flaw.seen
+            );
+            return Finding::info(Code::RuleUnreachable, seen);
+        }
+        FlawKind::Unreachable => Code::RuleUnreachable,
+        FlawKind::NotInSchema => Code::PathNotInSchema,
+        FlawKind::ImpossibleComparison => Code::ComparisonImpossible,
+    };
+    Finding::warning(code, flaw.seen, flaw.remedy)
+}
+
+/// Reports the mismatches that the stages of one pipeline have counted.
+#[derive(Debug)]
+pub(super) struct RuleWatch {
+    gate: Arc<Gate>,
+    health: Health,
+    /// The mismatches that stand, and are in the log already.
+    logged: Mutex<BTreeSet<String>>,
+}
+
+impl RuleWatch {
+    pub(super) fn new(gate: Arc<Gate>, health: Health) -> Self {
+        Self {
+            gate,
+            health,
+            logged: Mutex::default(),
+        }
+    }
+
+    /// Keeps the warnings current until it is dropped.
+    pub(super) async fn follow(self: Arc<Self>) {
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            self.report(&self.gate.mismatches(Horizon::Open));
+        }
+    }
+
+    /// Reports what stands when the pipeline ends. For a backfill, any number of messages is enough.
+    pub(super) fn finish(&self, backfill: Option<&Backfill>) {
+        let Some(backfill) = backfill else {
+            return self.report(&self.gate.mismatches(Horizon::Open));
+        };
+        let mismatches = self.gate.mismatches(Horizon::Final);
+        self.report(&mismatches);
+        for mismatch in &mismatches {
+            backfill.note_warning(&mismatch.text);
+        }
+    }
+
+    fn report(&self, mismatches: &[Mismatch]) {
+        let ids = mismatches.iter().map(|mismatch| mismatch.id.clone());
+        let logged = std::mem::replace(&mut *self.logged.lock(), ids.collect());
+        for warning in [Warning::EverythingSkipped, Warning::RuleUnmatched] {
+            let is_about_keep = warning == Warning::EverythingSkipped;
+            let mut texts = Vec::new();
+            for Mismatch { role, id, text } in mismatches {
+                if (*role == Role::Keep) != is_about_keep {
+                    continue;
+                }
+                if !logged.contains(id) {
+                    warn!(code = warning.as_str(), "{text}. {}", warning.remedy());
+                    self.health.changed(text.clone());
+                }
+                texts.push(text.replace('\n', " "));
+            }
+            if texts.is_empty() {
+                self.health.end_warning(warning);
+            } else {
+                texts.truncate(MAX_NAMED);
+                self.health
+                    .warn(warning, texts.join("; "), WARNING_LIFETIME);
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Follows a field path through a schema, the way the converter lays a message out as JSON.
+
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use super::well_known::WellKnown;
+use crate::message::record::{PathStep, ValueType};
+
+/// No message of the type has a value at the path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NotInSchema {
+    /// A field with a similar name, at the step that fails.
+    pub(crate) nearest: Option<String>,
+}
+
+enum Node {
+    Single(Kind),
+    List(Kind),
+    Map(Kind),
+}
+
+pub(super) fn type_at(
+    root: &MessageDescriptor,
+    steps: &[PathStep],
+) -> Result<ValueType, NotInSchema> {
+    let mut node = Node::Single(Kind::Message(root.clone()));
+    for step in steps {
+        node = match (node, step) {
+            (Node::Single(Kind::Message(message)), _) if WellKnown::of(&message).is_some() => {
+                return Ok(ValueType::Unknown);
+            }
+            (Node::Single(Kind::Message(message)), PathStep::Field(name)) => {
+                match message.get_field_by_name(name) {
+                    Some(field) => Node::of(&field),
+                    None if message.get_extension_by_json_name(name).is_some() => {
+                        return Ok(ValueType::Unknown);
+                    }
+                    None => return Err(nearest_field(&message, name)),
+                }
+            }
+            (Node::List(kind), PathStep::Item(_)) | (Node::Map(kind), PathStep::Field(_)) => {
+                Node::Single(kind)
+            }
+            (Node::Single(_) | Node::List(_) | Node::Map(_), _) => {
+                return Err(NotInSchema { nearest: None });
+            }
+        };
+    }
+    Ok(match node {
+        Node::Single(kind) => type_of(&kind),
+        Node::List(_) | Node::Map(_) => ValueType::Container,
+    })
+}
+
+impl Node {
+    fn of(field: &FieldDescriptor) -> Self {
+        let kind = field.kind();
+        match kind.as_message().filter(|_| field.is_map()) {
+            Some(entry) => Self::Map(entry.map_entry_value_field().kind()),
+            None if field.is_list() => Self::List(kind),
+            None => Self::Single(kind),
+        }
+    }
+}
+
+fn type_of(kind: &Kind) -> ValueType {
+    match kind {
+        Kind::Message(message) if WellKnown::of(message).is_some() => ValueType::Unknown,
+        Kind::Message(_) => ValueType::Container,
+        Kind::Enum(values) => {
+            let values = values.values();
+            ValueType::Enum(
+                values
+                    .map(|value| (value.name().to_owned(), value.number()))
+                    .collect(),
+            )
+        }
+        Kind::Bool => ValueType::Boolean,
+        Kind::String | Kind::Bytes => ValueType::Text,
+        Kind::Double
+        | Kind::Float
+        | Kind::Int32
+        | Kind::Int64
+        | Kind::Uint32
+        | Kind::Uint64
+        | Kind::Sint32
+        | Kind::Sint64
+        | Kind::Fixed32
+        | Kind::Fixed64
+        | Kind::Sfixed32
+        | Kind::Sfixed64 => ValueType::Number,
+    }
+}
+
+fn nearest_field(message: &MessageDescriptor, name: &str) -> NotInSchema {
+    let distances = message.fields().map(|field| {
+        let distance = strsim::damerau_levenshtein(name, field.name());
+        (distance, field.name().to_owned())
+    });
+    let nearest = distances
+        .min()
+        .filter(|(distance, _)| distance * 3 <= name.len().max(3));
+    NotInSchema {
+        nearest: nearest.map(|(_, name)| name),
+    }
+}

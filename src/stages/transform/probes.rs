@@ -1,0 +1,57 @@
+//! The probes of one rule: one for its `keep`, and one for each of its paths.
+
+use super::settings::RuleSettings;
+use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
+
+#[derive(Debug)]
+pub(super) struct RuleProbes {
+    pub(super) sampler: Sampler,
+    pub(super) keep_paths: PathProbes,
+    pub(super) keep: Option<Probe>,
+    pub(super) payload_paths: PathProbes,
+    pub(super) set_paths: PathProbes,
+    /// In the order of the rule's redactions.
+    pub(super) redactions: Vec<Probe>,
+}
+
+impl RuleProbes {
+    /// `key` is that of the rule, such as `transform.rules[0]`.
+    pub(super) fn new(key: &str, rule: &RuleSettings) -> Self {
+        let mut keep_paths = PathProbes::default();
+        let keep = rule.keep.as_ref().map(|keep| {
+            let key = format!("{key}.keep");
+            keep_paths.add(&key, &keep.outline());
+            Probe::new(Role::Keep, key, keep.to_string())
+        });
+        let mut payload_paths = PathProbes::default();
+        if let Some(payload) = &rule.payload {
+            payload_paths.add(&format!("{key}.payload"), &payload.outline());
+        }
+        let mut set_paths = PathProbes::default();
+        for assignment in &rule.set {
+            let key = format!("{key}.set.{}", assignment.key);
+            set_paths.add(&key, &assignment.value.outline());
+        }
+        let redactions = rule.redactions.iter().map(|redaction| {
+            let key = format!("{key}.{}", redaction.method.key());
+            Probe::new(Role::Hide, key, redaction.path.clone())
+        });
+        Self {
+            sampler: Sampler::default(),
+            keep_paths,
+            // Skipping all messages of a subject is what this rule is for.
+            keep: keep.filter(|_| !rule.skips_all()),
+            payload_paths,
+            set_paths,
+            redactions: redactions.collect(),
+        }
+    }
+
+    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
+        (self.keep_paths.readings())
+            .chain(self.keep.iter().map(Probe::reading))
+            .chain(self.payload_paths.readings())
+            .chain(self.set_paths.readings())
+            .chain(self.redactions.iter().map(Probe::reading))
+    }
+}

@@ -1,0 +1,50 @@
+//! What the watch of the rules needs to know of the configuration outside the stages.
+
+use crate::base::value::Form;
+use crate::message::expression::{Outline, RowExpression};
+use crate::message::record::Template;
+
+/// The field paths that the sink reads, and the sections that come from a shared file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuleContext {
+    /// For each key of the sink that takes values from messages, what it reads.
+    pub(super) sink_values: Vec<(String, Outline)>,
+    /// The array whose items `item` names.
+    pub(super) rows: Option<RowExpression>,
+    inherited_sections: Vec<String>,
+}
+
+impl RuleContext {
+    /// Notes a text in the settings of the chosen sink, if it is an expression or a template.
+    pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
+        let outline = if matches!(form, Form::Template | Form::Url) {
+            Template::parse(text)
+                .map(|template| Outline::of_paths(template.paths()))
+                .ok()
+        } else if matches!(
+            form,
+            Form::FieldPath | Form::Expression | Form::RowExpression
+        ) {
+            let expression = RowExpression::parse(text).ok();
+            if key.split('.').skip(2).eq(["rows"]) {
+                self.rows.clone_from(&expression);
+            }
+            expression.map(|expression| expression.outline())
+        } else {
+            None
+        };
+        if let Some(outline) = outline.filter(|outline| !outline.reads.is_empty()) {
+            self.sink_values.push((key.to_owned(), outline));
+        }
+    }
+
+    /// Notes a section that the file takes from another one by `extends`.
+    pub(crate) fn add_inherited(&mut self, section: String) {
+        self.inherited_sections.push(section);
+    }
+
+    pub(super) fn is_inherited(&self, section: &str) -> bool {
+        self.inherited_sections.iter().any(|name| name == section)
+    }
+}

@@ -1,0 +1,51 @@
+//! Notices rules and paths that do not fit the messages, such as a misspelt subject or a field that
+//! a producer has renamed.
+//!
+//! `subjects` and `flaws` compare the configuration with the stream and with schemas, which proves
+//! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
+//! of this module has a key or a value of a message.
+
+mod context;
+mod flaws;
+mod paths;
+mod probe;
+mod subjects;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::context::RuleContext;
+pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
+pub(super) use self::paths::{PathProbes, SinkWatch};
+pub(crate) use self::probe::{Horizon, Reading, Role};
+pub(super) use self::probe::{Probe, Sampler, Weight};
+pub(super) use self::subjects::SubjectWatch;
+pub(crate) use self::subjects::{Reach, SubjectRule, flaws_of_subjects, subject_rules};
+
+/// A rule or path that the operator should look at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mismatch {
+    pub(crate) role: Role,
+    /// Stays the same while the figures in the text change.
+    pub(crate) id: String,
+    pub(crate) text: String,
+}
+
+/// The mismatches that the counts show, and the rules that the stream's subjects rule out.
+pub(super) fn mismatches(readings: &[Reading], flaws: &[Flaw], horizon: Horizon) -> Vec<Mismatch> {
+    let mismatch = |reading: &Reading| {
+        // A stream can still have messages of subjects that it no longer captures.
+        let flaw = flaws.iter().find(|flaw| flaw.key == reading.key);
+        let text = match flaw.filter(|_| reading.counts.matched == 0) {
+            Some(flaw) if flaw.kind == FlawKind::ForOtherPipelines => return None,
+            Some(flaw) => flaw.seen.clone(),
+            None => reading.lapse(horizon)?,
+        };
+        Some(Mismatch {
+            role: reading.role,
+            id: format!("{} {}", reading.key, reading.target),
+            text,
+        })
+    };
+    readings.iter().filter_map(mismatch).collect()
+}

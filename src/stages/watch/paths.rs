@@ -1,0 +1,120 @@
+//! Watches the field paths that expressions, columns and templates read.
+
+use std::borrow::Cow;
+
+use super::context::RuleContext;
+use super::probe::{Probe, Reading, Role, Sampler, Weight};
+use crate::base::json::{self, Members};
+use crate::delivery::Effect;
+use crate::message::envelope::{Body, SharedMetadata};
+use crate::message::expression::{Item, Operand, Outline, RowExpression};
+use crate::message::record::{JsonBody, Record};
+
+/// Paths that all see a message at the same step.
+#[derive(Debug, Default)]
+pub(crate) struct PathProbes(Vec<(Operand, Probe)>);
+
+impl PathProbes {
+    /// Watches the paths of the setting with this key.
+    pub(crate) fn add(&mut self, key: &str, outline: &Outline) {
+        let reads = outline.reads.iter();
+        for read in reads.filter(|read| read.operand.can_be_missing()) {
+            let role = if read.is_in_branch {
+                Role::ReadInBranch
+            } else {
+                Role::Read
+            };
+            let probe = Probe::new(role, key.to_owned(), read.operand.to_string());
+            self.0.push((read.operand.clone(), probe));
+        }
+    }
+
+    /// Tries each path on the message. `rows` gives the items.
+    pub(crate) fn examine(&self, record: &Record, rows: Option<&RowExpression>, weight: Weight) {
+        // Deletes and lost messages are expected to have no values.
+        if record.is_delete() || record.body == Body::Lost {
+            return;
+        }
+        let body = record.json_body().skipping_byte_order_mark();
+        let array = rows.and_then(|rows| array_of(rows, record, &body));
+        for (operand, probe) in &self.0 {
+            let values = match (operand, &array) {
+                (Operand::Message(path), _) => usize::from(path.find(record, &body).is_some()),
+                (Operand::Item(path), Some(array)) => {
+                    let items = Members::of(array).map(|member| member.value).enumerate();
+                    let found = items.filter_map(|(index, json)| path.find(Item { index, json }));
+                    found.count()
+                }
+                (Operand::Item(_), None) => continue,
+            };
+            probe.note(values, Some(weight));
+        }
+    }
+
+    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.0.iter().map(|(_, probe)| probe.reading())
+    }
+}
+
+/// The array that `rows` gives, if it has items.
+fn array_of<'a>(
+    rows: &RowExpression,
+    record: &'a Record,
+    body: &JsonBody<'a>,
+) -> Option<Cow<'a, str>> {
+    let is_whole_body = rows
+        .as_path()
+        .is_some_and(|path| path.reads_body() && !path.is_within_payload());
+    let array = if is_whole_body {
+        Cow::from(body.text()?)
+    } else {
+        rows.prepare(record, body).json(None).ok()??
+    };
+    let is_array = array.starts_with('[') && json::strict(array.as_bytes()).is_some();
+    let has_items = is_array && Members::of(&array).next().is_some();
+    has_items.then_some(array)
+}
+
+/// Watches the paths in the settings of the sink. No reload changes them.
+#[derive(Debug, Default)]
+pub(crate) struct SinkWatch {
+    sampler: Sampler,
+    paths: PathProbes,
+    rows: Option<RowExpression>,
+}
+
+impl SinkWatch {
+    pub(crate) fn new(context: &RuleContext) -> Self {
+        let mut paths = PathProbes::default();
+        for (key, outline) in &context.sink_values {
+            paths.add(key, outline);
+        }
+        Self {
+            sampler: Sampler::default(),
+            paths,
+            rows: context.rows.clone(),
+        }
+    }
+
+    /// Takes a message that has passed the checks, and what the transform does with it.
+    pub(crate) fn observe(&self, record: &Record, metadata: &SharedMetadata, effect: &Effect) {
+        if self.paths.0.is_empty() || matches!(effect, Effect::Skipped) {
+            return;
+        }
+        let Some(weight) = self.sampler.weight(record.stream_sequence) else {
+            return;
+        };
+        let mut record = Cow::Borrowed(record);
+        if record.metadata != *metadata {
+            record.to_mut().set_metadata(metadata.clone());
+        }
+        if let Effect::Changed(content) = effect {
+            record.to_mut().transform(&mut content.clone());
+        }
+        self.paths.examine(&record, self.rows.as_ref(), weight);
+    }
+
+    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.paths.readings()
+    }
+}

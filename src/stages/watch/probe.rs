@@ -1,0 +1,211 @@
+//! Counts how often one rule or path matches, and decides when it has missed too often.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::base::text::counted;
+
+/// So many messages are all examined at first. A warning needs as many misses in a row.
+const MIN_MESSAGES: u64 = 1000;
+/// Afterwards one of so many messages is examined.
+const SAMPLING_INTERVAL: u64 = 32;
+/// A path has stopped matching if its earlier rate would have given this many matches. By chance
+/// that happens less than once in 10⁸ gaps.
+const MIN_EXPECTED_MATCHES: u64 = 20;
+
+/// How many messages an examined one stands for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Weight(u64);
+
+/// Chooses the messages to examine. After the first ones it writes no shared memory.
+#[derive(Debug, Default)]
+pub(crate) struct Sampler {
+    examined: AtomicU64,
+}
+
+impl Sampler {
+    /// `None` if the message with this stream sequence is not examined.
+    pub(crate) fn weight(&self, sequence: u64) -> Option<Weight> {
+        if self.examined.load(Ordering::Relaxed) < MIN_MESSAGES {
+            self.examined.fetch_add(1, Ordering::Relaxed);
+            return Some(Weight(1));
+        }
+        // Fibonacci hashing: a plain remainder would see only one of two producers that alternate.
+        let hash = sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (hash <= u64::MAX / SAMPLING_INTERVAL).then_some(Weight(SAMPLING_INTERVAL))
+    }
+}
+
+/// What a match means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// The subject of a rule matches.
+    Subject,
+    /// A `keep` is true.
+    Keep,
+    /// The message has the value that an expression, a column or a template reads.
+    Read,
+    /// As `Read`, for a path that only a branch of `?:` needs. It never causes a warning, since the
+    /// message is rejected if that branch lacks the value.
+    ReadInBranch,
+    /// `hash`, `mask` or `remove` finds a value.
+    Hide,
+}
+
+/// The counts of one rule or path.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    role: Role,
+    key: String,
+    target: String,
+    has_ever_matched: AtomicBool,
+    /// A message that was not examined has matched since the last examined one.
+    has_matched_since: AtomicBool,
+    counts: Mutex<Counts>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) examined: u64,
+    pub(crate) matched: u64,
+    /// One message can have several.
+    pub(crate) values: u64,
+    /// The examined messages since the last match.
+    misses: u64,
+    /// The sum of their weights.
+    missed_messages: u64,
+}
+
+/// The state of a probe at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Reading {
+    pub(crate) role: Role,
+    /// The key in the configuration.
+    pub(crate) key: String,
+    /// The path, the subject pattern or the condition, as it is written.
+    pub(crate) target: String,
+    pub(crate) counts: Counts,
+}
+
+/// Whether more messages can follow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Horizon {
+    Open,
+    /// The end of a backfill: even a few messages are all the evidence that there will be.
+    Final,
+}
+
+impl Probe {
+    pub(crate) fn new(role: Role, key: String, target: String) -> Self {
+        Self {
+            role,
+            key,
+            target,
+            has_ever_matched: AtomicBool::new(false),
+            has_matched_since: AtomicBool::new(false),
+            counts: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn has_ever_matched(&self) -> bool {
+        self.has_ever_matched.load(Ordering::Relaxed)
+    }
+
+    /// Notes how many values of a message have matched. A caller that knows this anyway notes it
+    /// also without a weight, so that a rare match is not overlooked.
+    pub(crate) fn note(&self, values: usize, weight: Option<Weight>) {
+        if values > 0 {
+            raise(&self.has_ever_matched);
+            raise(&self.has_matched_since);
+        }
+        let Some(Weight(weight)) = weight else {
+            return;
+        };
+        let mut counts = self.counts.lock();
+        counts.examined += 1;
+        counts.values += u64::try_from(values).unwrap_or_default();
+        if self.has_matched_since.swap(false, Ordering::Relaxed) || values > 0 {
+            counts.add_match();
+        } else {
+            counts.misses += 1;
+            counts.missed_messages += weight;
+        }
+    }
+
+    pub(crate) fn reading(&self) -> Reading {
+        let mut counts = *self.counts.lock();
+        if self.has_matched_since.load(Ordering::Relaxed) {
+            counts.examined += 1;
+            counts.add_match();
+        }
+        Reading {
+            role: self.role,
+            key: self.key.clone(),
+            target: self.target.clone(),
+            counts,
+        }
+    }
+}
+
+/// Reading first keeps the flag in the cache of every core.
+fn raise(flag: &AtomicBool) {
+    if !flag.load(Ordering::Relaxed) {
+        flag.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Counts {
+    const fn add_match(&mut self) {
+        self.matched += 1;
+        self.misses = 0;
+        self.missed_messages = 0;
+    }
+
+    /// Whether the present gap is too long for the rate of matches before it.
+    fn has_stopped(&self) -> bool {
+        let before = self.examined.saturating_sub(self.misses);
+        u128::from(self.misses) * u128::from(self.matched)
+            >= u128::from(MIN_EXPECTED_MATCHES) * u128::from(before)
+    }
+}
+
+impl Reading {
+    /// The warning, if the rule or path has never matched or has stopped matching.
+    pub(super) fn lapse(&self, horizon: Horizon) -> Option<String> {
+        let counts = &self.counts;
+        let needed = match horizon {
+            Horizon::Open => MIN_MESSAGES,
+            Horizon::Final => 1,
+        };
+        if counts.missed_messages < needed || self.role == Role::ReadInBranch {
+            return None;
+        }
+        let about = if counts.missed_messages > counts.misses {
+            "about "
+        } else {
+            ""
+        };
+        let messages = counted(counts.missed_messages, "message");
+        if counts.matched == 0 {
+            return Some(self.without_match(&format!("{about}{messages}")));
+        }
+        let lapse = self.without_match(&format!("the last {about}{messages}"));
+        counts
+            .has_stopped()
+            .then(|| format!("{lapse}, unlike before"))
+    }
+
+    /// Says that none of these messages has matched.
+    pub(crate) fn without_match(&self, messages: &str) -> String {
+        let Self { key, target, .. } = self;
+        match self.role {
+            Role::Subject => format!("{key}: subject {target} matched none of {messages}"),
+            Role::Keep => format!("{key} skips everything: {target} kept none of {messages}"),
+            Role::Read | Role::ReadInBranch => {
+                format!("{key} finds no value: {target} matched none of {messages}")
+            }
+            Role::Hide => format!("{key} hides nothing: {target} matched none of {messages}"),
+        }
+    }
+}

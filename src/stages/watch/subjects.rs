@@ -1,0 +1,204 @@
+//! The subjects of the rules of all stages: whether messages can have them, and whether any do.
+
+use super::context::RuleContext;
+use super::flaws::{Flaw, FlawKind};
+use super::probe::{Probe, Reading, Role, Sampler};
+use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::StreamConfig;
+use crate::message::envelope::Envelope;
+use crate::stages::GateSettings;
+use crate::stages::authenticity::Authenticity;
+use crate::stages::policy::Policy;
+
+/// A rule of any stage.
+#[derive(Clone, Debug)]
+pub(crate) struct SubjectRule {
+    pub(crate) section: &'static str,
+    index: usize,
+    pub(crate) subject: SubjectPattern,
+}
+
+impl SubjectRule {
+    /// Such as `transform.rules[0]`.
+    pub(crate) fn key(&self) -> String {
+        format!("{}.rules[{}]", self.section, self.index)
+    }
+
+    /// Whether no later rule of its section applies where this one does.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        !matches!(self.section, "pre_sink_policy" | "message_metadata")
+    }
+}
+
+/// The rules of the stages that are on, in the order in which they run.
+pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
+    let mut rules = Vec::new();
+    let mut add = |section, subjects: &mut dyn Iterator<Item = &SubjectPattern>| {
+        rules.extend(subjects.enumerate().map(|(index, subject)| SubjectRule {
+            section,
+            index,
+            subject: subject.clone(),
+        }));
+    };
+    let metadata = &settings.metadata;
+    add(
+        "message_metadata",
+        &mut metadata.rules.iter().map(|rule| &rule.subject),
+    );
+    if let Some(labels) = &metadata.security_labels {
+        add(
+            "security_labels",
+            &mut labels.rules.iter().map(|rule| &rule.subject),
+        );
+    }
+    if let Authenticity::Required(asked) = &settings.authenticity {
+        add(
+            "message_authenticity",
+            &mut asked.rules.iter().map(|rule| &rule.subject),
+        );
+    }
+    if let Policy::Required(policy) = &settings.policy {
+        add(
+            "pre_sink_policy",
+            &mut policy.rules.iter().map(|rule| &rule.subject),
+        );
+    }
+    add("transform", &mut settings.transform.subjects());
+    add("encryption", &mut settings.encryption.subjects());
+    rules
+}
+
+/// The subjects that can reach the stages. An empty list excludes none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reach {
+    captured: Vec<SubjectPattern>,
+    filters: Vec<SubjectPattern>,
+}
+
+impl Reach {
+    /// `filters` lack the token of the partition, as the subjects in the stages do.
+    pub(crate) fn new(
+        stream: Option<&StreamConfig>,
+        filters: &[String],
+        is_partitioned: bool,
+    ) -> Self {
+        // Mirrors, sources and subject transforms bring other subjects than those of the stream.
+        let has_only_own_subjects = |stream: &&StreamConfig| {
+            let mut transforms = stream.transforms().into_iter();
+            stream.mirror.is_none()
+                && stream.sources.is_empty()
+                && transforms.all(|transform| is_partitioned && transform.only_adds_partition())
+        };
+        let patterns = |texts: &[String]| -> Vec<SubjectPattern> {
+            let parsed = texts.iter().map(|text| SubjectPattern::parse(text));
+            parsed.collect::<Result<_, _>>().unwrap_or_default()
+        };
+        let stream = stream.filter(has_only_own_subjects);
+        Self {
+            captured: stream.map_or_else(Vec::new, |stream| patterns(&stream.subjects)),
+            filters: patterns(filters),
+        }
+    }
+
+    /// Whether every message that reaches the stages matches the pattern.
+    pub(super) fn is_within(&self, pattern: &SubjectPattern) -> bool {
+        let covers = |list: &[SubjectPattern]| {
+            !list.is_empty() && list.iter().all(|one| pattern.covers(one))
+        };
+        *pattern == SubjectPattern::everything() || covers(&self.captured) || covers(&self.filters)
+    }
+}
+
+/// The rules that no message can reach.
+pub(crate) fn flaws_of_subjects<'a>(
+    rules: impl IntoIterator<Item = &'a SubjectRule>,
+    reach: &Reach,
+    context: &RuleContext,
+) -> Vec<Flaw> {
+    let flaw = |rule: &SubjectRule| {
+        let lists = [
+            ("the subjects of the stream", &reach.captured),
+            ("the filters of the durable", &reach.filters),
+        ];
+        let (name, list) = lists.into_iter().find(|(_, list)| {
+            !list.is_empty() && !list.iter().any(|one| one.overlaps(&rule.subject))
+        })?;
+        // A shared file can have rules for the streams of other pipelines.
+        let is_for_others = context.is_inherited(rule.section)
+            && !list.iter().any(|one| is_typo_away(one, &rule.subject));
+        let list: Vec<_> = list.iter().map(SubjectPattern::as_str).collect();
+        let key = rule.key();
+        Some(Flaw {
+            kind: if is_for_others {
+                FlawKind::ForOtherPipelines
+            } else {
+                FlawKind::Unreachable
+            },
+            seen: format!(
+                "{key} never applies: its subject {} is outside {name} ({})",
+                rule.subject,
+                list.join(", ")
+            ),
+            remedy: "correct the subject, or remove the rule".to_owned(),
+            key,
+        })
+    };
+    rules.into_iter().filter_map(flaw).collect()
+}
+
+/// Whether the patterns differ by one typing error, or by the case of letters.
+fn is_typo_away(one: &SubjectPattern, other: &SubjectPattern) -> bool {
+    let tokens = one.as_str().split('.').zip(other.as_str().split('.'));
+    let literals = tokens.filter(|(one, other)| {
+        ![one, other]
+            .iter()
+            .any(|token| matches!(**token, "*" | ">"))
+    });
+    let typos = literals.map(|(one, other)| {
+        strsim::damerau_levenshtein(&one.to_lowercase(), &other.to_lowercase())
+    });
+    typos.sum::<usize>() <= 1
+}
+
+/// Counts the messages that match each rule.
+#[derive(Debug)]
+pub(crate) struct SubjectWatch {
+    sampler: Sampler,
+    probes: Vec<(SubjectRule, Probe)>,
+}
+
+impl SubjectWatch {
+    pub(crate) fn new(settings: &GateSettings) -> Self {
+        let mut rules = subject_rules(settings);
+        rules.retain(|rule| rule.subject != SubjectPattern::everything());
+        let probes = rules.into_iter().map(|rule| {
+            let probe = Probe::new(Role::Subject, rule.key(), rule.subject.to_string());
+            (rule, probe)
+        });
+        Self {
+            sampler: Sampler::default(),
+            probes: probes.collect(),
+        }
+    }
+
+    pub(crate) fn observe(&self, envelope: &Envelope) {
+        if self.probes.is_empty() {
+            return;
+        }
+        let weight = self.sampler.weight(envelope.stream_sequence);
+        for (rule, probe) in &self.probes {
+            // The first message of a rare subject ends the warning, also if it is not examined.
+            if weight.is_some() || !probe.has_ever_matched() {
+                probe.note(usize::from(rule.subject.matches(&envelope.subject)), weight);
+            }
+        }
+    }
+
+    pub(crate) fn rules(&self) -> impl Iterator<Item = &SubjectRule> {
+        self.probes.iter().map(|(rule, _)| rule)
+    }
+
+    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.probes.iter().map(|(_, probe)| probe.reading())
+    }
+}
