@@ -269,7 +269,7 @@ async fn bombs_are_refused_within_the_memory_limit() {
         assert_eq!(rig.dead_letters().await.last(), Some(&sequence));
         let letter = rig.client.messages("DLQ").await.pop().unwrap();
         assert_eq!(letter.header("Jetsink-Reason"), Some(reason));
-        let growth = peak_memory_kib(&daemon) - before;
+        let growth = peak_memory_kib(&daemon).saturating_sub(before);
         println!("{subject}, {size} bytes: the peak has grown by {growth} KiB");
         assert!(growth < 24 << 10, "{subject}: {growth} KiB");
     }
