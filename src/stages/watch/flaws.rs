@@ -1,6 +1,6 @@
 //! Mistakes in paths and comparisons that the configuration or a Protobuf schema proves.
 
-use super::context::RuleContext;
+use super::settings::RuleContext;
 use super::subjects::Reach;
 use crate::message::expression::{Comparison, Literal, Outline};
 use crate::message::record::{FieldPath, ValueType};

@@ -5,20 +5,20 @@
 //! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
 //! of this module has a key or a value of a message.
 
-mod context;
 mod flaws;
 mod paths;
 mod probe;
+mod settings;
 mod subjects;
 
 #[cfg(test)]
 mod tests;
 
-pub use self::context::RuleContext;
 pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
 pub(super) use self::paths::{PathProbes, SinkWatch};
 pub(crate) use self::probe::{Horizon, Reading, Role};
 pub(super) use self::probe::{Probe, Sampler, Weight};
+pub use self::settings::RuleContext;
 pub(super) use self::subjects::SubjectWatch;
 pub(crate) use self::subjects::{Reach, SubjectRule, flaws_of_subjects, subject_rules};
 

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::context::RuleContext;
 use super::probe::{Probe, Reading, Role, Sampler, Weight};
+use super::settings::RuleContext;
 use crate::base::json::{self, Members};
 use crate::delivery::Effect;
 use crate::message::envelope::{Body, SharedMetadata};

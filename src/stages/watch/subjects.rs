@@ -1,8 +1,8 @@
 //! The subjects of the rules of all stages: whether messages can have them, and whether any do.
 
-use super::context::RuleContext;
 use super::flaws::{Flaw, FlawKind};
 use super::probe::{Probe, Reading, Role, Sampler};
+use super::settings::RuleContext;
 use crate::base::subject::SubjectPattern;
 use crate::jetstream::api::StreamConfig;
 use crate::message::envelope::Envelope;
