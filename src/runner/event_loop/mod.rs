@@ -1,0 +1,391 @@
+//! The loop: waits for the next event of any part, passes it on, and starts what is due.
+
+mod bind;
+mod handover;
+mod stop;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::OptionFuture;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::backfill::Backfill;
+use super::binding::CurrentBinding;
+use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
+use super::flow_control::{FlowControl, View};
+use super::freeze::Recovery;
+use super::in_hand::{InHand, Load};
+use super::intake::{Intake, IntakeEvent, Situation};
+use super::monitor::Monitor;
+use super::outcome::{Ended, RunError};
+use super::output::{Output, OutputEvent, RoundLimits};
+use super::parts::Parts;
+use super::ports::Ports;
+use super::settings::DeliverySettings;
+use super::settlement::Settler;
+use super::turns::{Step, Turn, Turns};
+use crate::delivery::{Budget, Received, Sink, SourceError};
+use crate::message::envelope::Identity;
+use crate::telemetry::{Health, Metrics};
+
+/// The loop wakes at least this often, so that liveness and metrics stay current.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The loop. All its tasks end when it is dropped.
+pub struct Runner {
+    intake: Intake,
+    output: Output,
+    dead_letters: DeadLetters,
+    settler: Arc<Settler>,
+    monitor: Monitor,
+    flow_control: FlowControl,
+    turn: Turn,
+    /// `None`: the run has no end of its own.
+    backfill: Option<Box<Backfill>>,
+    /// What the background tasks need; `None` once they run.
+    unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
+    /// Tasks that never end.
+    background: JoinSet<()>,
+    binding: Arc<CurrentBinding>,
+    in_hand: Arc<InHand>,
+    wake_loop: Arc<Notify>,
+    settings: Arc<DeliverySettings>,
+    metrics: Arc<Metrics>,
+}
+
+impl Runner {
+    /// A loop that waits for its first binding. `seed` is for jitter.
+    #[must_use]
+    pub fn new(
+        ports: Ports,
+        settings: DeliverySettings,
+        telemetry: (Arc<Metrics>, Health),
+        seed: u64,
+    ) -> Self {
+        let (metrics, health) = telemetry;
+        let settings = Arc::new(settings);
+        let parts = Parts::new(&ports, &settings, &metrics, seed);
+        Self {
+            intake: parts.intake,
+            output: parts.output,
+            dead_letters: parts.dead_letters,
+            settler: parts.settler,
+            monitor: Monitor::new(&settings, &parts.binding, &metrics),
+            flow_control: FlowControl::new(settings.batch_bytes, &metrics, health),
+            turn: Turn::default(),
+            backfill: None,
+            unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
+            background: JoinSet::new(),
+            binding: parts.binding,
+            in_hand: parts.in_hand,
+            wake_loop: parts.wake_loop,
+            settings,
+            metrics,
+        }
+    }
+
+    /// Follows the changes of `delivery.dead_letter_sequences`.
+    pub(crate) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
+        self.output.follow_dead_letter_sequences(sequences);
+    }
+
+    /// On probation after crashes, pulls only when it is this pipeline's turn.
+    pub(crate) fn take_turns(&mut self, turns: Turns) {
+        self.turn = Turn::among(turns);
+    }
+
+    /// Makes [`run`](Self::run) stop by itself when the messages up to `last` are settled. Later
+    /// ones are not written. Call it before the first [`bind`](Self::bind).
+    pub(crate) fn end_after(&mut self, last: Identity) {
+        self.backfill = Some(Box::new(Backfill::new(last)));
+    }
+
+    /// Whether the server has confirmed the messages of [`end_after`](Self::end_after) as settled.
+    pub(crate) fn has_reached_end(&self) -> bool {
+        self.backfill.as_deref().is_some_and(Backfill::is_complete)
+    }
+
+    /// Gives back the messages that came after the end, and returns their number. Call it after
+    /// the stop, when no open pull can get them again.
+    pub(crate) async fn give_back_later(&mut self) -> usize {
+        let backfill = self.backfill.as_deref_mut();
+        let naks = backfill.map(Backfill::take_later).unwrap_or_default();
+        let count = naks.len();
+        self.settler.release(naks).await;
+        count
+    }
+
+    /// Moves the messages of the bound durable until `stop`, then stops gracefully.
+    ///
+    /// # Errors
+    /// See [`RunError`]. Call [`work_unbound`](Self::work_unbound) until there is a new binding for
+    /// [`bind`](Self::bind).
+    pub async fn run(&mut self, stop: &CancellationToken) -> Result<Ended, RunError> {
+        while !self.has_reached_end() {
+            self.dispatch();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                step = self.step() => step?,
+            }
+        }
+        self.stop("jetsink is stopping: it first finishes the messages in memory")
+            .await
+    }
+
+    /// Writes the messages in memory while no durable is bound. Their settlements wait for the next
+    /// binding. Returns only if there is a bug in jetsink. Cancel-safe.
+    pub async fn work_unbound(&mut self) -> RunError {
+        loop {
+            self.dispatch();
+            if let Err(error) = self.step().await {
+                return error;
+            }
+        }
+    }
+
+    /// Starts every round that can start now.
+    fn dispatch(&mut self) {
+        self.recover_from_freeze();
+        if self.settler.freeze().is_recovering() || self.output.is_held() {
+            return;
+        }
+        self.output.abandon_listed();
+        if self
+            .dead_letters
+            .is_waiting_for_trial(self.output.is_writing())
+        {
+            return;
+        }
+        let now = Instant::now();
+        self.intake.route_undecided(&mut self.output, now);
+        let limits = self.round_limits();
+        self.output.end_waits(limits, now);
+        self.output.start_rounds(limits, now);
+    }
+
+    /// After a freeze, drops the messages in memory once all have left the socket and the sink.
+    fn recover_from_freeze(&mut self) {
+        let now = Instant::now();
+        let freeze = self.settler.freeze();
+        match freeze.check(now) {
+            Some(Recovery::Draining { until }) if until <= now && !self.output.is_writing() => {
+                self.intake.release_after_freeze(&mut self.output);
+                let messages = self.output.drop_unsent();
+                if messages > 0 {
+                    warn!(
+                        messages,
+                        "jetsink was frozen for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
+                    );
+                }
+                freeze.continue_with((messages > 0).then_some(Recovery::Dropping));
+            }
+            Some(Recovery::Dropping) if !self.output.is_giving_back() => freeze.continue_with(None),
+            Some(Recovery::Draining { .. } | Recovery::Dropping) | None => {}
+        }
+    }
+
+    fn round_limits(&self) -> RoundLimits {
+        // The last batch of a backfill must not wait for messages that nobody pulls.
+        let has_all = self.most_wanted() == 0 && !self.intake.has_open_pulls();
+        // On probation a batch has lingered in the intake.
+        let is_complete = has_all || self.intake.is_on_probation();
+        RoundLimits {
+            is_breaker_open: self.dead_letters.is_breaker_open(),
+            is_end_of_backfill: has_all,
+            intake_cap: if is_complete { 0 } else { self.intake.cap() },
+        }
+    }
+
+    /// How many more messages the end of a backfill allows.
+    fn most_wanted(&self) -> usize {
+        let backfill = self.backfill.as_deref();
+        backfill.map_or(usize::MAX, Backfill::wanted)
+    }
+
+    fn messages_in_memory(&self) -> usize {
+        let Load { batches, parked } = self.in_hand.usage();
+        batches.messages + parked.messages
+    }
+
+    /// Waits for the next event and handles it. Cancel-safe.
+    async fn step(&mut self) -> Result<(), RunError> {
+        let ended = match self.handle_next_event().await {
+            Ok(()) => self.intake.take_end().map(RunError::Ended),
+            // The durable still exists, so its open pulls can end first.
+            Err(RunError::Ended(
+                why @ (SourceError::Changed { .. } | SourceError::Refused { .. }),
+            )) => {
+                self.intake.end_after_open_pulls(why);
+                self.intake.take_end().map(RunError::Ended)
+            }
+            Err(error) => Some(error),
+        };
+        if let Some(error) = ended {
+            self.unbind();
+            if matches!(error, RunError::Ended(SourceError::Gone { .. })) {
+                self.intake.catch_up_mut().forget_durable(&mut self.output);
+            }
+            return Err(error);
+        }
+        self.tick();
+        Ok(())
+    }
+
+    /// Cancel-safe: its only await point is the select.
+    async fn handle_next_event(&mut self) -> Result<(), RunError> {
+        let budget = self.update_flow();
+        let budget = self.take_turn(budget);
+        let wake = self.next_wake();
+        let output = &self.output;
+        let can_write = output.is_routine_probe() || !(output.is_held() || output.is_narrowed());
+        self.intake.stay_pinned(can_write);
+        tokio::select! {
+            biased;
+            event = self.output.next_event() => {
+                if event? == OutputEvent::RoundEnded {
+                    self.note_round();
+                }
+            }
+            response = self.monitor.next_response() => {
+                if let Some(response) = response? {
+                    self.accept_response(response)?;
+                }
+            }
+            Some(checked) = OptionFuture::from(self.backfill.as_deref_mut().map(Backfill::next_event)) => checked?,
+            Some(ended) = self.background.join_next() => {
+                ended.map_err(|error| RunError::task_failed(&error))?;
+                return Err(RunError::Bug("a background task ended".into()));
+            }
+            () = self.wake_loop.notified() => {}
+            () = self.turn.begins() => {}
+            event = self.intake.next_event(budget) => match event? {
+                IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
+                IntakeEvent::SinkUnresponsive => {
+                    let why = "the sink does not answer whether it has a message";
+                    self.output.begin_hold(why);
+                }
+                IntakeEvent::Counted(response) => {
+                    self.intake.continue_catch_up(&response, self.situation(), &mut self.output);
+                }
+                IntakeEvent::Handled => {}
+            },
+            () = sleep_until(wake) => {}
+        }
+        Ok(())
+    }
+
+    /// Updates readiness, and returns how much can be pulled.
+    fn update_flow(&mut self) -> Budget {
+        let budget = self.flow_control.update(&View {
+            intake: &self.intake,
+            output: &self.output,
+            dead_letters: &self.dead_letters,
+            settler: &self.settler,
+            monitor: &self.monitor,
+            in_hand: &self.in_hand,
+        });
+        if self.settler.freeze().is_recovering() {
+            return Budget::default();
+        }
+        Budget {
+            messages: budget.messages.min(self.most_wanted()),
+            ..budget
+        }
+    }
+
+    /// On probation, lets pulls and writes alternate. Returns how much can be pulled now.
+    fn take_turn(&mut self, budget: Budget) -> Budget {
+        if !self.intake.is_on_probation() {
+            self.turn.leave();
+            return budget;
+        }
+        // A trial needs its few messages at once.
+        let is_urgent = self.dead_letters.is_breaker_open() || self.output.is_narrowed();
+        let workload = self.intake.workload(budget, is_urgent, &self.output);
+        match self.turn.next_step(workload, Instant::now()) {
+            // A catch-up limits its own pulls by the delivery counts.
+            Step::Pull if self.intake.catch_up().is_waiting() => budget,
+            Step::Pull => Budget {
+                messages: 1,
+                ..budget
+            },
+            Step::Write => {
+                self.intake.release_batch(&mut self.output);
+                self.wake_loop.notify_one();
+                Budget::default()
+            }
+            Step::Wait => Budget::default(),
+        }
+    }
+
+    /// When the loop must wake without an event.
+    fn next_wake(&self) -> Instant {
+        let now = Instant::now();
+        let of_output =
+            self.output
+                .next_wake(self.round_limits(), self.dead_letters.next_trial(), now);
+        let of_monitor = self.monitor.next_wake().filter(|wake| *wake > now);
+        let of_backfill = self
+            .backfill
+            .as_ref()
+            .filter(|_| self.binding.get().is_some())
+            .and_then(|backfill| backfill.next_check(self.messages_in_memory(), now));
+        of_output
+            .into_iter()
+            .chain(of_monitor)
+            .chain(of_backfill)
+            .chain(self.intake.catch_up().next_wake(now))
+            .chain(self.turn.next_wake(now))
+            .chain(self.settler.freeze().next_check(now))
+            .fold(now + TICK, Instant::min)
+    }
+
+    fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
+        let now = Instant::now();
+        if deliveries.is_empty() {
+            self.turn.note_empty_pull(now);
+        } else {
+            self.monitor.note_progress(now);
+        }
+        self.intake.catch_up_mut().observe(&deliveries, now);
+        let deliveries = match &mut self.backfill {
+            Some(backfill) => backfill.select(deliveries, now),
+            None => deliveries,
+        };
+        self.intake.accept(deliveries, &mut self.output, now);
+    }
+
+    fn note_round(&mut self) {
+        let now = Instant::now();
+        self.monitor.note_progress(now);
+        if self.dead_letters.end_trial() == Some(TrialResult::Failed) {
+            self.output.handover().postpone(now);
+        }
+    }
+
+    fn situation(&self) -> Situation {
+        Situation {
+            may_pull: !self.flow_control.is_paused() && !self.turn.is_held_up(Instant::now()),
+            set_aside: self.backfill.as_deref().map_or(0, Backfill::set_aside),
+        }
+    }
+}
+
+impl std::fmt::Debug for Runner {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Runner")
+            .field("binding", &self.binding.get())
+            .field("in_memory", &self.in_hand.usage())
+            .finish_non_exhaustive()
+    }
+}
