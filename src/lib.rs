@@ -29,7 +29,9 @@
 //!
 //! | around it | |
 //! |---|---|
-//! | [`cli`] | The commands. |
+//! | `operations` | What an operator can do, without a terminal: preview, redrive, audit, import. |
+//! | [`cli`] | The commands: flags, questions, text and JSON, exit codes. |
+//! | `console` | The dead letters in a browser. Like `cli`, it calls `operations`. |
 //! | `operations` | What an operator can do, without a terminal: preview, audit, redrive. |
 //! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
 //! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |

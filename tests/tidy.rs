@@ -11,6 +11,9 @@ mod files;
 #[path = "tidy/imports.rs"]
 mod imports;
 #[cfg(test)]
+#[path = "tidy/operations.rs"]
+mod operations;
+#[cfg(test)]
 #[path = "tidy/pages.rs"]
 mod pages;
 #[cfg(test)]

@@ -1,6 +1,10 @@
 //! The progress of a long command: its phase, rate and time left, on standard error.
 
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use parking_lot::Mutex;
+
+use super::output::{on_one_line, to_stderr};
+use crate::operations::progress;
 
 const WITH_TOTAL: &str = "{prefix} {wide_bar} {human_pos} of {human_len}, {rate}/s, {eta} left";
 const WITHOUT_TOTAL: &str = "{prefix} {human_pos}, {rate}/s";
@@ -43,6 +47,48 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
+    }
+}
+
+/// Shows the phases of an operation as such a line, and its notes above that line.
+#[derive(Debug, Default)]
+pub(super) struct TerminalProgress {
+    phase: Mutex<Option<(&'static str, Progress)>>,
+}
+
+impl progress::Progress for TerminalProgress {
+    fn begin(&self, phase: &'static str, total: Option<u64>) {
+        self.end();
+        *self.phase.lock() = Some((phase, Progress::begin(phase, total)));
+    }
+
+    fn advance(&self, done: u64) {
+        if let Some((name, line)) = &*self.phase.lock() {
+            line.rename(name);
+            line.set(done);
+        }
+    }
+
+    fn stall(&self, cause: &'static str) {
+        if let Some((_, line)) = &*self.phase.lock() {
+            line.rename(cause);
+        }
+    }
+
+    fn end(&self) {
+        *self.phase.lock() = None;
+    }
+
+    fn note(&self, text: &str) {
+        self.say(&on_one_line(text));
+    }
+
+    fn say(&self, text: &str) {
+        let write = || to_stderr(&format!("{text}\n"));
+        match &*self.phase.lock() {
+            Some((_, line)) => line.suspend(write),
+            None => write(),
+        }
     }
 }
 

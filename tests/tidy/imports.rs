@@ -84,6 +84,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "stages",
             "telemetry",
         ],
+        // What an operator can do. Its callers are `cli` and `console`.
         "operations" => &[
             "config",
             "dead_letter",
@@ -93,6 +94,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "message::expression",
             "message::record",
             "nats",
+            "pipeline",
             "runner",
             "sinks",
             "stages",
@@ -241,7 +243,7 @@ fn only_the_list_of_sinks_names_them() {
     assert!(sinks.len() > 1, "{sinks:?}");
     let mut broken = Vec::new();
     // The second one translates the keys of another program.
-    let may = ["src/sinks", "src/cli/config_import/keys.rs"];
+    let may = ["src/sinks", "src/operations/config_import/keys.rs"];
     let others = rust_files("src").into_iter();
     for path in others.filter(|path| !may.iter().any(|folder| path.starts_with(folder))) {
         let imports = imports(&path)

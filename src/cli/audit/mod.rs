@@ -1,27 +1,7 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
-//!
-//! | file | what it does |
-//! |---|---|
-//! | `snapshot` | the durable and the stream when the audit begins |
-//! | `messages` | reads stored messages without a consumer |
-//! | `expectation` | what today's configuration makes of a message |
-//! | `letters` | reads the dead letters of the durable |
-//! | `window` | matches messages with records and dead letters |
-//! | `successors` | finds redriven copies, and newer messages of the same key |
-//! | `auditor` | runs these steps in an order that is safe beside a daemon |
-//! | `tally`, `report` | the result, and how it is printed |
-//! | `repair` | writes missing messages |
 
-mod auditor;
-mod expectation;
-mod letters;
-mod messages;
+mod print;
 mod repair;
-mod report;
-mod snapshot;
-mod successors;
-mod tally;
-mod window;
 
 use std::ops::RangeInclusive;
 use std::process::ExitCode;
@@ -30,20 +10,18 @@ use std::time::Duration;
 
 use clap::Args;
 
-use self::auditor::Auditor;
-use self::report::Report;
+use self::print::Printer;
 use super::dlq::parse_range;
 use super::flags::parse_time;
 use super::output::Format;
 use super::partition::PartitionFlag;
+use super::progress::TerminalProgress;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::clock::Timestamp;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::message::envelope::SourceNames;
-use crate::nats::{ApiError, NatsError};
+use crate::operations::audit::{AuditError, Auditor, Report, Request, sink_reader};
 use crate::sinks::ReadBackError;
-use crate::stages::GateError;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -77,46 +55,31 @@ pub(super) struct Arguments {
     format: Format,
 }
 
-/// Why an audit ends without a report.
+/// Why the command ends without a report.
 #[derive(Debug, thiserror::Error)]
-enum AuditError {
+enum CommandError {
     #[error(transparent)]
-    Nats(#[from] NatsError),
-    #[error(transparent)]
-    ReadBack(#[from] ReadBackError),
-    #[error(transparent)]
-    Gate(#[from] GateError),
-    #[error("the {0} sink cannot be read back; an audit needs files, a table or a bucket")]
-    UnsupportedSink(&'static str),
-    #[error("stream {0} was recreated during the audit; run it again")]
-    StreamRecreated(String),
-    #[error("sequence {sequence} is beyond the end of stream {stream}, which is at {last}")]
-    BeyondEnd {
-        sequence: u64,
-        stream: String,
-        last: u64,
-    },
-    /// The repair was declined, or cannot go on.
+    Audit(#[from] AuditError),
+    /// The operator has not confirmed the repair.
     #[error("{0}")]
-    NotRepaired(String),
+    Declined(String),
 }
 
-impl From<ApiError> for AuditError {
-    fn from(error: ApiError) -> Self {
-        Self::Nats(error.into())
-    }
-}
-
-impl AuditError {
+impl CommandError {
     const fn exit_code(&self) -> u8 {
-        match self {
-            Self::Nats(error) if error.is_configuration() => EXIT_CONFIG,
-            Self::Nats(_)
-            | Self::ReadBack(ReadBackError::Unavailable(_))
-            | Self::StreamRecreated(_)
-            | Self::BeyondEnd { .. } => EXIT_UNAVAILABLE,
-            Self::ReadBack(_) | Self::Gate(_) | Self::UnsupportedSink(_) => EXIT_CONFIG,
-            Self::NotRepaired(_) => 1,
+        let Self::Audit(error) = self else {
+            return 1;
+        };
+        match error {
+            AuditError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
+            AuditError::Nats(_)
+            | AuditError::ReadBack(ReadBackError::Unavailable(_))
+            | AuditError::StreamRecreated(_)
+            | AuditError::BeyondEnd { .. } => EXIT_UNAVAILABLE,
+            AuditError::ReadBack(_) | AuditError::Gate(_) | AuditError::UnsupportedSink(_) => {
+                EXIT_CONFIG
+            }
+            AuditError::SinkLocked(_) | AuditError::RepairStopped { .. } => 1,
         }
     }
 }
@@ -129,7 +92,11 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         let text = format!("jetsink audit: {}", chain(&error));
         fail(error.exit_code(), &text)
     })?;
-    let printed = report.print(arguments.format);
+    let printer = Printer {
+        report: &report,
+        config: arguments.file.config.display().to_string(),
+    };
+    let printed = printer.print(arguments.format);
     Ok(if report.is_clean() {
         printed
     } else {
@@ -137,24 +104,23 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     })
 }
 
-async fn audit(arguments: &Arguments, mut settings: Settings) -> Result<Report, AuditError> {
-    let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
-    let reader = match settings.sink.chosen().read_back(&source) {
-        Err(ReadBackError::Unsupported) => {
-            return Err(AuditError::UnsupportedSink(settings.sink.name()));
-        }
-        reader => reader?,
-    };
-    let connection = connect(&mut settings, "audit", Arc::new(())).await?;
+async fn audit(arguments: &Arguments, mut settings: Settings) -> Result<Report, CommandError> {
+    let reader = sink_reader(&settings)?;
+    let connection = connect(&mut settings, "audit", Arc::new(())).await;
+    let connection = connection.map_err(AuditError::Nats)?;
+    let progress = TerminalProgress::default();
     let report = async {
-        let mut auditor = Auditor::new(&connection, &settings, &source, reader).await?;
-        if !arguments.repair.is_empty() {
-            return repair::run(&mut auditor, arguments).await;
+        let mut auditor = Auditor::new(&connection, &settings, reader, &progress).await?;
+        if arguments.repair.is_empty() {
+            let request = Request {
+                sequences: arguments.sequence.clone(),
+                since: arguments.since,
+            };
+            return Ok(auditor.run(&request).await?);
         }
-        let range = auditor.range(arguments.sequence.as_ref(), arguments.since);
-        let sequences = range.await?;
-        let tally = auditor.audit(&sequences).await?;
-        Ok(Report::new(&auditor, &sequences, tally, arguments))
+        let plan = auditor.plan_repair(&arguments.repair).await?;
+        repair::confirm(&plan, &settings, arguments.yes)?;
+        Ok(auditor.repair(plan).await?)
     }
     .await;
     connection.close(CLOSE_TIMEOUT).await;

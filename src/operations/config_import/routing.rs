@@ -315,7 +315,8 @@ fn literal(value: impl Into<Value>) -> String {
 
 /// The pattern of the subjects that match both.
 fn intersection(left: &str, right: &str) -> Option<String> {
-    let (mut left, mut right) = (left.split('.'), right.split('.'));
+    let mut left = left.split('.');
+    let mut right = right.split('.');
     let mut tokens = Vec::new();
     loop {
         match (left.next(), right.next()) {

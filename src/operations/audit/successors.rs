@@ -17,7 +17,7 @@ use crate::nats::StreamMessage;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// The most messages that are examined together. It bounds the memory.
-const GROUP: usize = 250_000;
+const GROUP_SIZE: usize = 250_000;
 
 /// The redriven copies in the stream that the durable delivers.
 #[derive(Debug, Default)]
@@ -53,6 +53,28 @@ struct Candidate {
     /// The message itself, or the first original if it is a copy. A row has the sequence of that.
     original: Identity,
     key: Option<u64>,
+}
+
+impl Candidate {
+    /// `rows` are the sequences in the table, `newest` the message in the row of each key.
+    fn outcome_in_table(
+        &self,
+        rows: &RoaringTreemap,
+        newest: &HashMap<u64, Option<Identity>>,
+    ) -> Option<Outcome> {
+        let version = self.original.sequence;
+        if rows.contains(version) {
+            return Some(Outcome::Stored);
+        }
+        let row = (*newest.get(&self.key?)?)?;
+        (row.sequence > version && rows.contains(row.sequence)).then_some(Outcome::Superseded)
+    }
+
+    /// `copies` has the sequence of the newest copy of each original.
+    fn is_redriven(&self, copies: &HashMap<Identity, u64>) -> bool {
+        let copy = copies.get(&self.original);
+        copy.is_some_and(|copy| *copy > self.sequence)
+    }
 }
 
 /// The sequences in the rows of a table with a key.
@@ -95,7 +117,7 @@ pub(super) async fn account_for(
     tally: &mut Tally,
 ) -> Result<(), AuditError> {
     while !sequences.is_empty() {
-        let group: RoaringTreemap = sequences.iter().take(GROUP).collect();
+        let group: RoaringTreemap = sequences.iter().take(GROUP_SIZE).collect();
         sequences -= &group;
         let mut candidates = read_candidates(auditor, &group, tally).await?;
         if auditor.expectations.has_keys() {
@@ -121,7 +143,8 @@ async fn read_candidates(
     sequences: &RoaringTreemap,
     tally: &mut Tally,
 ) -> Result<Vec<Candidate>, AuditError> {
-    let (mut candidates, mut gone) = (Vec::new(), sequences.clone());
+    let mut candidates = Vec::new();
+    let mut gone = sequences.clone();
     let mut messages = auditor
         .stream
         .read("reading messages without a record", sequences);
@@ -129,7 +152,7 @@ async fn read_candidates(
         gone.remove(message.sequence);
         candidates.push(Candidate {
             sequence: message.sequence,
-            original: original_of(&message, auditor.source),
+            original: original_of(&message, &auditor.source),
             key: auditor.expectations.key(message),
         });
     }
@@ -146,7 +169,9 @@ async fn remove_superseded(
     candidates: &mut Vec<Candidate>,
     tally: &mut Tally,
 ) -> Result<(), AuditError> {
-    let versions = candidates.iter().map(|one| one.original.sequence);
+    let versions = candidates
+        .iter()
+        .map(|candidate| candidate.original.sequence);
     let Some(oldest) = versions.min() else {
         return Ok(());
     };
@@ -176,13 +201,7 @@ async fn remove_superseded(
         rows -= of_other_messages(auditor, expected.collect(), oldest).await?;
     }
     candidates.retain(|candidate| {
-        let version = candidate.original.sequence;
-        let row = candidate.key.and_then(|key| *newest.get(&key)?);
-        let outcome = if rows.contains(version) {
-            Outcome::Stored
-        } else if row.is_some_and(|row| row.sequence > version && rows.contains(row.sequence)) {
-            Outcome::Superseded
-        } else {
+        let Some(outcome) = candidate.outcome_in_table(&rows, &newest) else {
             return true;
         };
         tally.add(candidate.sequence, outcome);
@@ -205,7 +224,7 @@ async fn of_other_messages(
 ) -> Result<RoaringTreemap, AuditError> {
     let times = messages
         .into_iter()
-        .map(|own| (own.sequence, own.stored_at));
+        .map(|message| (message.sequence, message.stored_at));
     let mut unconfirmed = Unconfirmed(times.collect());
     auditor
         .read_sink(oldest..=u64::MAX, &mut unconfirmed)
@@ -232,13 +251,12 @@ async fn remove_redriven(
     let mut newest: HashMap<Identity, u64> = originals().map(|original| (original, 0)).collect();
     let mut messages = auditor.stream.read("reading redriven messages", &copies);
     while let Some(copy) = messages.next().await? {
-        if let Some(sequence) = newest.get_mut(&original_of(&copy, auditor.source)) {
+        if let Some(sequence) = newest.get_mut(&original_of(&copy, &auditor.source)) {
             *sequence = copy.sequence;
         }
     }
     candidates.retain(|candidate| {
-        let copy = newest.get(&candidate.original);
-        let is_redriven = copy.is_some_and(|copy| *copy > candidate.sequence);
+        let is_redriven = candidate.is_redriven(&newest);
         if is_redriven {
             tally.add(candidate.sequence, Outcome::Redriven);
         }
@@ -261,7 +279,7 @@ async fn copies_after(
     while let Some(message) = messages.next().await? {
         auditor
             .copies
-            .note(&message, auditor.source, &auditor.snapshot);
+            .note(&message, &auditor.source, &auditor.snapshot);
     }
     auditor.copies.note_searched(&unread);
     Ok(later & &auditor.copies.found)
@@ -272,5 +290,59 @@ fn original_of(message: &StreamMessage, source: &SourceNames) -> Identity {
     Identity {
         sequence: origin.map_or(message.sequence, |origin| origin.sequence),
         stored_at: origin.map_or(message.stored_at, |origin| origin.stored_at),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: u64 = 77;
+
+    fn identity(sequence: u64) -> Identity {
+        Identity {
+            sequence,
+            stored_at: Timestamp(1000),
+        }
+    }
+
+    fn candidate(sequence: u64, original: u64) -> Candidate {
+        Candidate {
+            sequence,
+            original: identity(original),
+            key: Some(KEY),
+        }
+    }
+
+    fn outcome_with_row(candidate: &Candidate, key: u64, row: u64) -> Option<Outcome> {
+        let newest = HashMap::from([(key, Some(identity(row)))]);
+        candidate.outcome_in_table(&RoaringTreemap::from_iter([row]), &newest)
+    }
+
+    #[test]
+    fn only_a_newer_row_of_its_key_supersedes_a_message() {
+        let message = candidate(5, 5);
+        assert_eq!(
+            outcome_with_row(&message, KEY, 9),
+            Some(Outcome::Superseded)
+        );
+        assert_eq!(outcome_with_row(&message, KEY, 3), None);
+        assert_eq!(outcome_with_row(&message, KEY + 1, 9), None);
+    }
+
+    #[test]
+    fn a_copy_is_stored_in_the_row_of_its_original() {
+        let copy = candidate(9, 5);
+        assert_eq!(outcome_with_row(&copy, KEY, 5), Some(Outcome::Stored));
+        assert_eq!(outcome_with_row(&copy, KEY, 7), Some(Outcome::Superseded));
+    }
+
+    #[test]
+    fn only_a_later_copy_makes_a_message_redriven() {
+        let copies = HashMap::from([(identity(5), 9)]);
+        assert!(candidate(5, 5).is_redriven(&copies));
+        assert!(candidate(7, 5).is_redriven(&copies));
+        assert!(!candidate(9, 5).is_redriven(&copies));
+        assert!(!candidate(6, 6).is_redriven(&copies));
     }
 }

@@ -11,19 +11,20 @@ use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 
-use super::AuditError;
 use super::expectation::Expectations;
 use super::letters::DeadLetters;
 use super::messages::{StoredMessages, sequences_between};
+use super::report::Report;
 use super::snapshot::{Position, Snapshot, Start};
 use super::successors::{self, Copies};
 use super::tally::Tally;
 use super::window::{Status, WINDOW_SEQUENCES, Window};
+use super::{AuditError, Request};
 use crate::base::clock::Timestamp;
-use crate::cli::progress::Progress;
 use crate::config::Settings;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::{Connection, StreamPages};
+use crate::operations::progress::{PhaseGuard, Progress};
 use crate::sinks::{ReadBack, ReadScope, RecordVisitor, StoredRecord};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
@@ -33,45 +34,57 @@ const LOOKBACK: u64 = 1_000_000;
 const PROGRESS_STEP: u64 = 4096;
 
 /// Audits one pipeline.
-pub(super) struct Auditor<'a> {
+pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
-    pub(super) source: &'a Arc<SourceNames>,
+    pub(super) progress: &'a dyn Progress,
+    pub(super) source: Arc<SourceNames>,
     pub(super) snapshot: Snapshot,
-    pub(super) stream: StoredMessages,
+    pub(super) stream: StoredMessages<'a>,
     pub(super) letters: Option<DeadLetters<'a>>,
-    pub(super) expectations: Expectations<'a>,
+    pub(super) expectations: Expectations,
     pub(super) copies: Copies,
     reader: Box<dyn ReadBack>,
 }
 
 impl<'a> Auditor<'a> {
-    pub(super) async fn new(
+    /// Reads the position of the durable. `reader` comes from [`sink_reader`](super::sink_reader).
+    pub(crate) async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
-        source: &'a Arc<SourceNames>,
         reader: Box<dyn ReadBack>,
+        progress: &'a dyn Progress,
     ) -> Result<Self, AuditError> {
-        let snapshot = Snapshot::take(connection, source).await?;
+        let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
+        let snapshot = Snapshot::take(connection, &source).await?;
         let letters = match &settings.dead_letter {
-            Some(letters) => Some(DeadLetters::open(connection, letters).await?),
+            Some(letters) => Some(DeadLetters::open(connection, letters, progress).await?),
             None => None,
         };
         Ok(Self {
             connection,
             settings,
-            source,
-            stream: StoredMessages::open(connection, &source.stream).await?,
+            progress,
+            stream: StoredMessages::open(connection, &source.stream, progress).await?,
             letters,
-            expectations: Expectations::new(settings, source, &snapshot, reader.shape())?,
+            expectations: Expectations::new(settings, &source, &snapshot, reader.shape())?,
             copies: Copies::default(),
+            source,
             snapshot,
             reader,
         })
     }
 
-    /// The sequences that `--sequence` and `--since` select.
-    pub(super) async fn range(
+    /// Accounts for the requested messages.
+    pub(crate) async fn run(&mut self, request: &Request) -> Result<Report, AuditError> {
+        let sequences = self
+            .range(request.sequences.as_ref(), request.since)
+            .await?;
+        let tally = self.audit(&sequences).await?;
+        Ok(Report::new(self, sequences, tally))
+    }
+
+    async fn range(
         &self,
         sequences: Option<&RangeInclusive<u64>>,
         since: Option<Timestamp>,
@@ -165,7 +178,7 @@ impl<'a> Auditor<'a> {
         let mut window = Window::new(first, last, self.snapshot.earliest_timestamp());
         let mut messages = self.stream.read("reading the stream", sequences);
         while let Some(message) = messages.next().await? {
-            self.copies.note(&message, self.source, &self.snapshot);
+            self.copies.note(&message, &self.source, &self.snapshot);
             let identity = Identity {
                 sequence: message.sequence,
                 stored_at: message.stored_at,
@@ -180,7 +193,7 @@ impl<'a> Auditor<'a> {
         drop(messages);
         self.copies.note_searched(sequences);
         if let Some(letters) = &self.letters {
-            letters.mark(self.source, &mut window).await?;
+            letters.mark(&self.source, &mut window).await?;
         }
         self.read_sink(first..=last, &mut window).await?;
         Ok(window)
@@ -214,7 +227,7 @@ impl<'a> Auditor<'a> {
         let mut visitor = WithProgress {
             visitor,
             records: 0,
-            progress: Progress::begin("reading the sink", None),
+            phase: PhaseGuard::begin(self.progress, "reading the sink", None),
         };
         Ok(self.reader.read(&scope, &mut visitor).await?)
     }
@@ -224,14 +237,14 @@ impl<'a> Auditor<'a> {
 struct WithProgress<'a> {
     visitor: &'a mut dyn RecordVisitor,
     records: u64,
-    progress: Progress,
+    phase: PhaseGuard<'a>,
 }
 
 impl RecordVisitor for WithProgress<'_> {
     fn record(&mut self, record: StoredRecord) {
         self.records += 1;
         if self.records.is_multiple_of(PROGRESS_STEP) {
-            self.progress.set(self.records);
+            self.phase.advance(self.records);
         }
         self.visitor.record(record);
     }

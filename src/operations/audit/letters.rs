@@ -4,26 +4,30 @@ use super::AuditError;
 use super::messages::{StoredMessages, sequences_between};
 use super::window::Window;
 use crate::base::clock::Timestamp;
-use crate::cli::dlq::captured;
 use crate::dead_letter::{Form, is_newer, summarise};
 use crate::message::envelope::SourceNames;
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
+use crate::operations::progress::Progress;
 use crate::sinks::RecordVisitor as _;
 
 /// The dead-letter stream.
-#[derive(Debug)]
 pub(super) struct DeadLetters<'a> {
     connection: &'a Connection,
     stream: String,
-    messages: StoredMessages,
+    messages: StoredMessages<'a>,
 }
 
 impl<'a> DeadLetters<'a> {
     pub(super) async fn open(
         connection: &'a Connection,
         settings: &PublisherSettings,
+        progress: &'a dyn Progress,
     ) -> Result<Self, NatsError> {
-        let subject = captured(settings);
+        let subject = if settings.subject_tokens.is_empty() {
+            settings.subject.clone()
+        } else {
+            format!("{}.>", settings.subject)
+        };
         let stream = match &settings.stream {
             Some(stream) => stream.clone(),
             None => find_capturing_stream(connection, &subject)
@@ -37,7 +41,7 @@ impl<'a> DeadLetters<'a> {
         };
         Ok(Self {
             connection,
-            messages: StoredMessages::open(connection, &stream).await?,
+            messages: StoredMessages::open(connection, &stream, progress).await?,
             stream,
         })
     }

@@ -3,17 +3,15 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::Path;
-use std::process::ExitCode;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
 use super::routing::{Routing, Selection};
 use super::translate::{Translation, translate_named};
 use super::{REMARK, sections_as_toml};
-use crate::cli::{Done, EXIT_CONFIG, EXIT_DATA, fail, folder, output};
 use crate::config::folder::Folder;
-use crate::config::{Environment, insert};
+use crate::config::{ConfigError, Environment, insert};
 
 type Table = Map<String, Value>;
 
@@ -35,7 +33,7 @@ const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, whic
 
 /// Why a fan-out cannot be translated. nats-sinks refuses the same.
 #[derive(Debug, thiserror::Error)]
-enum FanoutError {
+pub(crate) enum FanoutError {
     #[error("sink.type is not \"fanout\", so the result is one file: leave out --out")]
     NoFanout,
     #[error("{0} is written both in sink and at the top: keep one")]
@@ -57,19 +55,54 @@ struct Pipelines {
     left_out: Vec<String>,
 }
 
-/// Writes the folder `out`. `left_out` is what the caller has found already.
-pub(super) fn import(theirs: Table, out: &Path, left_out: &[String]) -> Done {
-    let mut pipelines = translate(theirs).map_err(|error| fail(EXIT_DATA, &error.to_string()))?;
-    let shared = pipelines.take_shared();
-    let written = write(out, &shared, &pipelines.files)
-        .map_err(|error| fail(1, &format!("cannot write into {}: {error}", out.display())))?;
-    output::to_stdout(&written);
-    for line in pipelines.left_out.iter().chain(left_out) {
-        output::to_stderr(&format!("{line}\n"));
+/// Why no folder was written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FolderError {
+    #[error(transparent)]
+    Fanout(#[from] FanoutError),
+    #[error("cannot write into {}: {cause}", folder.display())]
+    Write { folder: PathBuf, cause: io::Error },
+}
+
+/// A folder of translated pipelines.
+#[derive(Debug)]
+pub(crate) struct WrittenFolder {
+    folder: PathBuf,
+    pub(crate) paths: Vec<PathBuf>,
+    /// A line for each key that is not translated.
+    pub(crate) left_out: Vec<String>,
+    /// The names of the pipelines whose sink could not be translated.
+    pub(crate) without_sink: Vec<String>,
+}
+
+impl WrittenFolder {
+    /// Loads the pipelines that have a sink. The problems of the others would be about the default
+    /// sink, which nobody has chosen.
+    pub(crate) fn load(&self) -> Result<Folder, ConfigError> {
+        let mut folder = Folder::load(&self.folder, &Environment::default(), None)?;
+        for name in &self.without_sink {
+            folder.pipelines.remove(name);
+        }
+        Ok(folder)
     }
-    check(out, &pipelines.files)?;
-    // The position of the old durable is always left out.
-    Ok(ExitCode::FAILURE)
+}
+
+/// Writes the folder `out`.
+pub(super) fn import(theirs: Table, out: &Path) -> Result<WrittenFolder, FolderError> {
+    let mut pipelines = translate(theirs)?;
+    let shared = pipelines.take_shared();
+    let paths = write(out, &shared, &pipelines.files).map_err(|cause| FolderError::Write {
+        folder: out.to_owned(),
+        cause,
+    })?;
+    let files = pipelines.files.into_iter();
+    let without_sink = files.filter(|(_, file)| !file.contains_key("sink"));
+    Ok(WrittenFolder {
+        folder: out.to_owned(),
+        paths,
+        left_out: pipelines.left_out,
+        without_sink: without_sink.map(|(name, _)| name).collect(),
+    })
 }
 
 fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
@@ -196,8 +229,8 @@ impl Pipelines {
     }
 }
 
-/// Returns a line for each file that it has written.
-fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<String> {
+/// Returns the paths of the written files.
+fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<Vec<PathBuf>> {
     fs::create_dir_all(out)?;
     if out.read_dir()?.next().is_some() {
         return Err(io::Error::other("it is not empty; name a new folder"));
@@ -205,29 +238,12 @@ fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<St
     let extends = format!("extends = \"{SHARED_FILE}\"\n\n");
     let pipelines = files.iter();
     let pipelines = pipelines.map(|(name, file)| (format!("{name}.toml"), extends.as_str(), file));
-    let mut written = String::new();
+    let mut written = Vec::new();
     for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), REMARK, shared)]) {
         let text = sections_as_toml(sections).map_err(io::Error::other)?;
         let path = out.join(name);
         File::create_new(&path)?.write_all(format!("{head}{text}").as_bytes())?;
-        written.push_str(&format!("{}\n", path.display()));
+        written.push(path);
     }
     Ok(written)
-}
-
-/// Reports what is wrong with the written folder.
-fn check(out: &Path, files: &[(String, Table)]) -> Result<(), ExitCode> {
-    let mut folder = Folder::load(out, &Environment::default(), None)
-        .map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;
-    let mut problems = Vec::new();
-    for (name, _) in files.iter().filter(|(_, file)| !file.contains_key("sink")) {
-        // Its problems would be about the default sink, which nobody has chosen.
-        folder.pipelines.remove(name);
-        problems.push(format!("{name}.toml has no [sink] yet, so it is not valid"));
-    }
-    problems.extend(folder::problems(&folder));
-    if problems.is_empty() {
-        return Ok(());
-    }
-    Err(fail(EXIT_CONFIG, &problems.join("\n")))
 }

@@ -6,11 +6,9 @@ use indicatif::HumanCount;
 use roaring::RoaringTreemap;
 use serde_json::{Map, Value, json};
 
-use super::Arguments;
-use super::auditor::Auditor;
-use super::tally::{Outcome, Tally};
 use crate::base::text::counted;
 use crate::cli::output::{self, Format, on_one_line, quoted};
+use crate::operations::audit::{Outcome, Report};
 
 /// The most ranges of sequences in a list, in text and in JSON.
 const TEXT_RANGES: usize = 50;
@@ -22,59 +20,13 @@ const DOUBLED_REMEDY: &str = "Remove the extra records yourself: jetsink never d
 const UNTRACED: &str = "Messages that left the stream without a trace cannot be checked. They may \
     have been skipped, superseded or meant for another consumer, or be lost.";
 
-#[derive(Debug)]
-pub(super) struct Report {
-    stream: String,
-    durable: String,
-    sink: &'static str,
-    /// Where records go, as the end of a sentence.
-    destination: String,
-    config: String,
-    sequences: RoaringTreemap,
-    ack_floor: u64,
-    tally: Tally,
-    /// How many messages a repair has written; `None` for a plain audit.
-    repaired: Option<u64>,
+pub(super) struct Printer<'a> {
+    pub(super) report: &'a Report,
+    /// The path of the configuration, for the command that repairs.
+    pub(super) config: String,
 }
 
-impl Report {
-    pub(super) fn new(
-        auditor: &Auditor<'_>,
-        sequences: &RoaringTreemap,
-        tally: Tally,
-        arguments: &Arguments,
-    ) -> Self {
-        Self {
-            stream: auditor.source.stream.clone(),
-            durable: auditor.source.consumer.clone(),
-            sink: auditor.settings.sink.name(),
-            destination: auditor.settings.sink.chosen().destination(),
-            config: arguments.file.config.display().to_string(),
-            sequences: sequences.clone(),
-            ack_floor: auditor.snapshot.ack_floor(),
-            tally,
-            repaired: None,
-        }
-    }
-
-    /// The same as the result of a repair that has written this many messages.
-    pub(super) fn after_repair(self, written: u64) -> Self {
-        Self {
-            repaired: Some(written),
-            ..self
-        }
-    }
-
-    /// Whether the command succeeds. A repair fails for a message that it cannot bring back, and
-    /// has nothing to do with doubled ones.
-    pub(super) fn is_clean(&self) -> bool {
-        let unresolved = match self.repaired {
-            Some(_) => &self.tally.untraced,
-            None => &self.tally.doubled,
-        };
-        self.tally.missing.is_empty() && unresolved.is_empty()
-    }
-
+impl Printer<'_> {
     pub(super) fn print(&self, format: Format) -> ExitCode {
         match format {
             Format::Text => output::to_stdout(&self.text()),
@@ -83,19 +35,19 @@ impl Report {
     }
 
     fn json(&self) -> Value {
-        let tally = &self.tally;
+        let tally = &self.report.tally;
         let counts = Outcome::NAMES
             .iter()
             .map(|(outcome, name, _)| ((*name).to_owned(), tally.count(*outcome).into()));
         let list = |sequences| ranges(sequences).take(JSON_RANGES).collect::<Vec<_>>();
         json!({
-            "clean": self.is_clean(),
-            "stream": self.stream,
-            "durable": self.durable,
-            "sink": self.sink,
-            "first_sequence": self.sequences.min(),
-            "last_sequence": self.sequences.max(),
-            "ack_floor": self.ack_floor,
+            "clean": self.report.is_clean(),
+            "stream": self.report.stream,
+            "durable": self.report.durable,
+            "sink": self.report.sink,
+            "first_sequence": self.report.sequences.min(),
+            "last_sequence": self.report.sequences.max(),
+            "ack_floor": self.report.ack_floor,
             "counts": counts.collect::<Map<_, _>>(),
             "gone": {
                 "stored": tally.gone_stored,
@@ -105,14 +57,14 @@ impl Report {
             "missing": list(&tally.missing),
             "doubled": list(&tally.doubled),
             "untraced": list(&tally.untraced),
-            "repaired": self.repaired,
+            "repaired": self.report.repaired,
             "warnings": tally.warnings.texts().collect::<Vec<_>>(),
             "notes": self.notes().collect::<Vec<_>>(),
         })
     }
 
     fn text(&self) -> String {
-        let Self {
+        let Report {
             stream,
             durable,
             sink,
@@ -120,12 +72,12 @@ impl Report {
             ack_floor,
             tally,
             ..
-        } = self;
+        } = self.report;
         let mut lines = vec![
             format!("stream {stream}, durable {durable}, {sink} sink writing {destination}"),
             format!(
                 "sequences {}; settled up to {ack_floor}",
-                list(&self.sequences)
+                list(&self.report.sequences)
             ),
             String::new(),
         ];
@@ -148,7 +100,7 @@ impl Report {
     }
 
     fn table(&self) -> impl Iterator<Item = String> {
-        let tally = &self.tally;
+        let tally = &self.report.tally;
         let rare = [Outcome::Superseded, Outcome::Redriven, Outcome::NotConsumed];
         let outcomes = Outcome::NAMES.into_iter();
         outcomes.filter_map(move |(outcome, _, name)| {
@@ -168,30 +120,30 @@ impl Report {
 
     fn notes(&self) -> impl Iterator<Item = &'static str> {
         let notes = [
-            (&self.tally.missing, ALSO_MISSING),
-            (&self.tally.doubled, DOUBLED_REMEDY),
-            (&self.tally.untraced, UNTRACED),
+            (&self.report.tally.missing, ALSO_MISSING),
+            (&self.report.tally.doubled, DOUBLED_REMEDY),
+            (&self.report.tally.untraced, UNTRACED),
         ];
         let notes = notes.into_iter();
         notes.filter_map(|(sequences, note)| (!sequences.is_empty()).then_some(note))
     }
 
     fn conclusion(&self) -> Option<String> {
-        let missing = &self.tally.missing;
-        if let Some(written) = self.repaired {
-            let rest = match missing.len() + self.tally.untraced.len() {
+        let missing = &self.report.tally.missing;
+        if let Some(written) = self.report.repaired {
+            let rest = match missing.len() + self.report.tally.untraced.len() {
                 0 => "none of these is missing now".to_owned(),
                 count => format!("{count} could not be repaired"),
             };
             return Some(format!("Wrote {}; {rest}.", counted(written, "message")));
         }
         if missing.is_empty() {
-            let verdict = if self.tally.untraced.is_empty() {
+            let verdict = if self.report.tally.untraced.is_empty() {
                 "Nothing is missing or doubled."
             } else {
                 "Of the messages that can be checked, none is missing or doubled."
             };
-            return self.is_clean().then(|| verdict.to_owned());
+            return self.report.is_clean().then(|| verdict.to_owned());
         }
         let sequences = if ranges(missing).nth(TEXT_RANGES).is_some() {
             "SEQUENCES".to_owned()

@@ -8,44 +8,40 @@ use bytes::Bytes;
 use super::snapshot::Snapshot;
 use crate::base::subject::without_partition;
 use crate::config::Settings;
-use crate::delivery::Screened;
 use crate::message::envelope::{Body, Envelope, SourceNames};
-use crate::nats::{StreamMessage, replayed};
-use crate::sinks::{RecordShape, SinkSettings};
-use crate::stages::{Gate, GateError};
+use crate::nats::StreamMessage;
+use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::sinks::RecordShape;
+use crate::stages::GateError;
 
 /// Predicts the records of messages.
-pub(super) struct Expectations<'a> {
-    sink: &'a dyn SinkSettings,
+pub(super) struct Expectations {
     source: Arc<SourceNames>,
     shape: RecordShape,
     /// `None` if the records do not depend on the content. Then the audit needs no key files.
-    gate: Option<Gate>,
+    previewer: Option<Previewer>,
     partition: Option<u32>,
     is_headers_only: bool,
     skips_markers: bool,
     hasher: RandomState,
 }
 
-impl<'a> Expectations<'a> {
+impl Expectations {
     pub(super) fn new(
-        settings: &'a Settings,
+        settings: &Settings,
         source: &Arc<SourceNames>,
         snapshot: &Snapshot,
         shape: RecordShape,
     ) -> Result<Self, GateError> {
-        let needs_gate = !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
-        let gate = needs_gate.then(|| {
-            let mut stages = settings.gate.clone();
-            stages.encryption.use_dummy_keys();
-            Gate::open(stages)
-        });
+        let needs_content =
+            !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
+        let previewer =
+            needs_content.then(|| Previewer::open(settings, Stages::All, Keys::ExceptEncryption));
         let sink = settings.sink.chosen();
         Ok(Self {
-            sink,
             source: Arc::clone(source),
             shape,
-            gate: gate.transpose()?,
+            previewer: previewer.transpose()?,
             partition: settings.consumer.partition,
             is_headers_only: snapshot.durable.config.headers_only,
             skips_markers: snapshot.stream.config.makes_markers()
@@ -81,16 +77,18 @@ impl<'a> Expectations<'a> {
         if self.skips_markers && envelope.looks_like_a_marker() {
             return 0;
         }
-        let Some(gate) = &self.gate else {
+        let Some(previewer) = &self.previewer else {
             return 1;
         };
-        match replayed(envelope).screen(gate) {
-            Screened::Skipped(_) => 0,
-            Screened::Admitted(admitted) if self.shape == RecordShape::OnePerItem => {
-                let rows = self.sink.rows(admitted.record()).ok().flatten();
-                rows.map_or(1, |found| found.rows.len())
-            }
-            Screened::Admitted(_) | Screened::Rejected(_) => 1,
+        let sink_check = if self.shape == RecordShape::OnePerItem {
+            SinkCheck::DeclaredTypes
+        } else {
+            SinkCheck::Nothing
+        };
+        match previewer.preview(envelope, sink_check).outcome {
+            Outcome::Skipped => 0,
+            Outcome::Stored(stored) => stored.rows.map_or(1, |found| found.rows.len()),
+            Outcome::Rejected(_) | Outcome::Refused(_) => 1,
         }
     }
 
@@ -99,11 +97,12 @@ impl<'a> Expectations<'a> {
         let RecordShape::OnePerKey(columns) = &self.shape else {
             return None;
         };
-        let screened = replayed(self.envelope(message)).screen(self.gate.as_ref()?);
-        let Screened::Admitted(admitted) = screened else {
+        let previewer = self.previewer.as_ref()?;
+        let preview = previewer.preview(self.envelope(message), SinkCheck::DeclaredTypes);
+        let Outcome::Stored(stored) = preview.outcome else {
             return None;
         };
-        let found = self.sink.rows(admitted.record()).ok()??;
+        let found = stored.rows?;
         let row = found.rows.first()?;
         let key = row.iter().filter(|value| columns.contains(&value.column));
         let key: Vec<_> = key.map(|value| &value.value).collect();

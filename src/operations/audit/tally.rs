@@ -9,7 +9,7 @@ const MAX_WARNINGS: usize = 20;
 
 /// What has become of a sequence. Each has exactly one outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Stored,
     /// The row of its key is from a newer message.
     Superseded,
@@ -26,7 +26,7 @@ pub(super) enum Outcome {
 
 impl Outcome {
     /// Each outcome with its name in JSON and in text.
-    pub(super) const NAMES: [(Self, &'static str, &'static str); 10] = [
+    pub(crate) const NAMES: [(Self, &'static str, &'static str); 10] = [
         (Self::Stored, "stored", "stored"),
         (Self::Superseded, "superseded", "superseded"),
         (Self::DeadLettered, "dead_lettered", "dead-lettered"),
@@ -41,21 +41,21 @@ impl Outcome {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     counts: BTreeMap<Outcome, u64>,
-    pub(super) missing: RoaringTreemap,
-    pub(super) doubled: RoaringTreemap,
+    pub(crate) missing: RoaringTreemap,
+    pub(crate) doubled: RoaringTreemap,
     /// Of the messages that are no longer on the stream: how many the sink has.
-    pub(super) gone_stored: u64,
+    pub(crate) gone_stored: u64,
     /// How many others have a dead letter.
-    pub(super) gone_dead_lettered: u64,
+    pub(crate) gone_dead_lettered: u64,
     /// The rest of them.
-    pub(super) untraced: RoaringTreemap,
-    pub(super) warnings: Warnings,
+    pub(crate) untraced: RoaringTreemap,
+    pub(crate) warnings: Warnings,
 }
 
 impl Tally {
-    pub(super) fn count(&self, outcome: Outcome) -> u64 {
+    pub(crate) fn count(&self, outcome: Outcome) -> u64 {
         self.counts.get(&outcome).copied().unwrap_or_default()
     }
 
@@ -93,7 +93,7 @@ impl Tally {
 
 /// A bounded set of warnings.
 #[derive(Debug, Default)]
-pub(super) struct Warnings {
+pub(crate) struct Warnings {
     texts: BTreeSet<String>,
     is_truncated: bool,
 }
@@ -112,7 +112,7 @@ impl Warnings {
         other.texts.into_iter().for_each(|text| self.add(text));
     }
 
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         let more = self.is_truncated.then_some("more warnings are omitted");
         self.texts.iter().map(String::as_str).chain(more)
     }

@@ -8,9 +8,9 @@ use futures_util::stream::FuturesOrdered;
 use roaring::{RoaringTreemap, treemap};
 use tokio::time::sleep;
 
-use crate::cli::progress::Progress;
 use crate::delivery::BoxFuture;
 use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, StreamReader};
+use crate::operations::progress::{PhaseGuard, Progress};
 
 /// After this many deleted messages in a row, one request finds the end of the gap.
 const LONG_GAP: u32 = 64;
@@ -21,15 +21,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const PROGRESS_STEP: u64 = 256;
 
 /// A stream to read from.
-#[derive(Debug)]
-pub(super) struct StoredMessages {
+pub(super) struct StoredMessages<'a> {
     reader: StreamReader,
     concurrency: usize,
+    progress: &'a dyn Progress,
 }
 
 /// The messages of a set of sequences, in their order.
 pub(super) struct Messages<'a> {
-    stream: &'a StoredMessages,
+    stream: &'a StoredMessages<'a>,
     sequences: &'a RoaringTreemap,
     remaining: treemap::Iter<'a>,
     in_flight: FuturesOrdered<BoxFuture<'a, Result<Option<StreamMessage>, ApiError>>>,
@@ -38,20 +38,29 @@ pub(super) struct Messages<'a> {
     gap: u32,
     /// How many messages were returned.
     count: u64,
-    progress: Progress,
+    phase: PhaseGuard<'a>,
 }
 
-impl StoredMessages {
-    pub(super) async fn open(connection: &Connection, stream: &str) -> Result<Self, NatsError> {
+impl<'p> StoredMessages<'p> {
+    pub(super) async fn open(
+        connection: &Connection,
+        stream: &str,
+        progress: &'p dyn Progress,
+    ) -> Result<Self, NatsError> {
         let (pages, _) = StreamPages::open(connection, stream).await?;
         Ok(Self {
             reader: StreamReader::new(connection, stream),
             concurrency: pages.concurrency(),
+            progress,
         })
     }
 
     /// Reads those of the sequences that the stream has. `phase` is shown with the progress.
-    pub(super) fn read<'a>(&'a self, phase: &str, sequences: &'a RoaringTreemap) -> Messages<'a> {
+    pub(super) fn read<'a>(
+        &'a self,
+        phase: &'static str,
+        sequences: &'a RoaringTreemap,
+    ) -> Messages<'a> {
         Messages {
             stream: self,
             sequences,
@@ -60,7 +69,7 @@ impl StoredMessages {
             last_requested: 0,
             gap: 0,
             count: 0,
-            progress: Progress::begin(phase, Some(sequences.len())),
+            phase: PhaseGuard::begin(self.progress, phase, Some(sequences.len())),
         }
     }
 }
@@ -75,7 +84,7 @@ impl Messages<'_> {
                     self.gap = 0;
                     self.count += 1;
                     if self.count.is_multiple_of(PROGRESS_STEP) {
-                        self.progress.set(self.sequences.rank(message.sequence));
+                        self.phase.advance(self.sequences.rank(message.sequence));
                     }
                     return Ok(Some(message));
                 }
@@ -91,11 +100,6 @@ impl Messages<'_> {
                 }
             }
         }
-    }
-
-    /// Hides the progress while `write` prints something.
-    pub(super) fn suspend(&self, write: impl FnOnce()) {
-        self.progress.suspend(write);
     }
 
     fn request_more(&mut self) {

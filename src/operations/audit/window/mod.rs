@@ -1,6 +1,9 @@
 //! Matches the messages of some consecutive sequences with records and dead letters. The size of a
 //! window bounds the memory of an audit.
 
+#[cfg(test)]
+mod tests;
+
 use roaring::RoaringTreemap;
 
 use super::tally::{Outcome, Tally, Warnings};

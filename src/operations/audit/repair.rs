@@ -1,0 +1,191 @@
+//! Writes named messages through the checks and into the sink, if they are missing.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use roaring::RoaringTreemap;
+
+use super::AuditError;
+use super::auditor::Auditor;
+use super::report::Report;
+use super::tally::Tally;
+use crate::base::clock::Timestamp;
+use crate::delivery::{Rejected, Rejection};
+use crate::message::envelope::Envelope;
+use crate::nats::replayed;
+use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
+use crate::runner::{Added, Replay};
+use crate::sinks::ReadBackError;
+use crate::stages::Gate;
+
+/// What a repair would write. Nothing is written before [`Auditor::repair`] gets the plan.
+#[derive(Debug)]
+pub(crate) struct RepairPlan {
+    named: RoaringTreemap,
+    /// The audit of the named messages.
+    pub(crate) tally: Tally,
+    /// The missing messages that the pipeline would accept.
+    pub(crate) writable: RoaringTreemap,
+    /// How many missing messages it would not accept.
+    pub(crate) unwritable: u64,
+    /// The first [`LISTED_MESSAGES`](Self::LISTED_MESSAGES) of both kinds.
+    pub(crate) listed: Vec<PlannedMessage>,
+}
+
+impl RepairPlan {
+    pub(crate) const LISTED_MESSAGES: u64 = 20;
+}
+
+/// A missing message.
+#[derive(Debug)]
+pub(crate) struct PlannedMessage {
+    pub(crate) sequence: u64,
+    pub(crate) stored_at: Timestamp,
+    pub(crate) subject: String,
+    /// Why today's pipeline would not store the message.
+    pub(crate) obstacle: Option<String>,
+}
+
+impl Auditor<'_> {
+    /// Audits the named messages, and previews those that are missing.
+    pub(crate) async fn plan_repair(
+        &mut self,
+        ranges: &[RangeInclusive<u64>],
+    ) -> Result<RepairPlan, AuditError> {
+        let mut named = RoaringTreemap::new();
+        for range in ranges {
+            self.check_in_stream(*range.end())?;
+            named.insert_range(range.clone());
+        }
+        let mut plan = RepairPlan {
+            tally: self.audit(&named).await?,
+            named,
+            writable: RoaringTreemap::new(),
+            unwritable: 0,
+            listed: Vec::new(),
+        };
+        if !plan.tally.missing.is_empty() {
+            self.preview(&mut plan).await?;
+        }
+        Ok(plan)
+    }
+
+    async fn preview(&self, plan: &mut RepairPlan) -> Result<(), AuditError> {
+        let previewer = Previewer::open(self.settings, Stages::All, Keys::All)?;
+        let mut messages = self.stream.read("preview", &plan.tally.missing);
+        while let Some(message) = messages.next().await? {
+            let envelope = self.expectations.envelope(message);
+            let planned = PlannedMessage {
+                sequence: envelope.stream_sequence,
+                stored_at: envelope.stored_at,
+                subject: envelope.subject.clone(),
+                obstacle: obstacle(&previewer, envelope),
+            };
+            let of_its_kind = if planned.obstacle.is_some() {
+                plan.unwritable += 1;
+                plan.unwritable
+            } else {
+                plan.writable.insert(planned.sequence);
+                plan.writable.len()
+            };
+            if of_its_kind <= RepairPlan::LISTED_MESSAGES {
+                plan.listed.push(planned);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the messages of the plan, and audits the named messages again.
+    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<Report, AuditError> {
+        let mut tally = plan.tally;
+        let mut written = 0;
+        if !plan.writable.is_empty() {
+            written = self.open_and_write(&plan.writable).await?;
+            tally = self.audit(&plan.named).await?;
+        }
+        Ok(Report {
+            repaired: Some(written),
+            ..Report::new(self, plan.named, tally)
+        })
+    }
+
+    async fn open_and_write(&mut self, confirmed: &RoaringTreemap) -> Result<u64, AuditError> {
+        let gate = Arc::new(Gate::open(self.settings.gate.clone())?);
+        let opened = OpenReplay::open(self.connection, self.settings, gate, Purpose::Repair).await;
+        let mut sink = opened.map_err(|error| match error {
+            ReplayError::Locked(cause) => AuditError::SinkLocked(cause),
+            ReplayError::Unavailable(cause) => ReadBackError::Unavailable(cause).into(),
+            ReplayError::Refused(cause) => ReadBackError::Refused(cause).into(),
+        })?;
+        let written = self.write_missing(confirmed, &mut sink.replay).await;
+        if let Err(error) = sink.close().await {
+            let warning = format!("warning: the sink did not close cleanly: {error}");
+            self.progress.say(&warning);
+        }
+        written
+    }
+
+    /// Writes those of the confirmed messages that are still missing. Returns their number.
+    async fn write_missing(
+        &mut self,
+        confirmed: &RoaringTreemap,
+        replay: &mut Replay,
+    ) -> Result<u64, AuditError> {
+        // Another repair or a redrive may have run while the operator was asked, and the sink would
+        // not notice.
+        let missing = self.audit(confirmed).await?.missing;
+        let mut written = 0;
+        let mut is_empty = true;
+        let mut messages = self.stream.read("writing", &missing);
+        loop {
+            let envelope = messages.next().await?;
+            let envelope = envelope.map(|message| self.expectations.envelope(message));
+            let has_room = envelope
+                .as_ref()
+                .is_some_and(|next| replay.has_room_for(next));
+            if !has_room && !is_empty {
+                let flushed = replay.flush().await;
+                is_empty = true;
+                written += u64::try_from(flushed.stored.len()).unwrap_or_default();
+                for rejected in &flushed.refused {
+                    self.report_rejection(rejected);
+                }
+                if let Some(error) = flushed.error {
+                    let cause = error.to_string();
+                    return Err(AuditError::RepairStopped { written, cause });
+                }
+            }
+            let Some(envelope) = envelope else {
+                return Ok(written);
+            };
+            match replay.add_missing(replayed(envelope)).await {
+                Added::Batched => is_empty = false,
+                Added::Rejected(rejected) => self.report_rejection(&rejected),
+                Added::AlreadyStored | Added::Skipped => {}
+            }
+        }
+    }
+
+    fn report_rejection(&self, rejected: &Rejected) {
+        let sequence = rejected.identity().sequence;
+        let cause = cause_of(rejected.rejection());
+        self.progress
+            .note(&format!("message {sequence} was not written: {cause}"));
+    }
+}
+
+fn obstacle(previewer: &Previewer, envelope: Envelope) -> Option<String> {
+    if envelope.headers.raw_block().is_some() {
+        return Some("its headers are malformed".to_owned());
+    }
+    match previewer.preview(envelope, SinkCheck::Refusals).outcome {
+        Outcome::Stored(_) => None,
+        Outcome::Skipped => Some("the transform skips it".to_owned()),
+        Outcome::Rejected(rejection) | Outcome::Refused(rejection) => Some(cause_of(&rejection)),
+    }
+}
+
+fn cause_of(rejection: &Rejection) -> String {
+    format!("{}: {}", rejection.reason, rejection.detail)
+}

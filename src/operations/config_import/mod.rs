@@ -1,0 +1,139 @@
+//! Translates a configuration of nats-sinks into a file for jetsink, or into a folder of pipelines.
+
+mod database;
+mod encryption;
+mod fanout;
+mod keys;
+mod protections;
+mod routing;
+#[cfg(test)]
+mod tests;
+mod translate;
+
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+pub(crate) use self::fanout::{FolderError, WrittenFolder};
+use self::translate::{Translation, translate};
+use crate::base::json;
+use crate::config::{self, ConfigError, Environment};
+
+/// What problems call a translated file, which has no path.
+pub(crate) const FILE_NAME: &str = "the printed configuration";
+
+const REMARK: &str = "\
+# From a configuration of nats-sinks. What was off there is off here: [size_policy] can have limits that no message reaches, and a
+# header can be called Not-Read. Remove these lines to switch the checks on.
+
+";
+
+/// The order in which the sections are printed.
+const SECTIONS: [&str; 13] = [
+    "nats",
+    "consumer",
+    "delivery",
+    "dead_letter",
+    "message_metadata",
+    "security_labels",
+    "message_authenticity",
+    "size_policy",
+    "pre_sink_policy",
+    "transform",
+    "encryption",
+    "sink",
+    "logging",
+];
+
+/// Why a text is not a configuration of nats-sinks.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    #[error("not valid JSON: {0}")]
+    NotJson(String),
+    #[error("it is not a JSON object")]
+    NotAnObject,
+}
+
+/// A configuration of nats-sinks.
+#[derive(Debug)]
+pub(crate) struct Import {
+    theirs: Map<String, Value>,
+    /// A line for each environment variable that switches something in nats-sinks.
+    switches: Vec<String>,
+}
+
+/// A translated configuration.
+#[derive(Debug)]
+pub(crate) struct TranslatedFile {
+    /// The configuration as TOML.
+    pub(crate) text: String,
+    /// A line for each key that is not translated.
+    pub(crate) left_out: Vec<String>,
+    pub(crate) has_sink: bool,
+}
+
+impl Import {
+    /// `variables` are the names of the environment variables.
+    pub(crate) fn parse(
+        text: &str,
+        variables: impl Iterator<Item = String>,
+    ) -> Result<Self, ParseError> {
+        // Strict, like nats-sinks: if a key is there twice, the lost value could be a protection.
+        let text = json::strict(text.as_bytes())
+            .ok_or_else(|| ParseError::NotJson(json::why_not_strict(text.as_bytes())))?;
+        Ok(Self {
+            theirs: serde_json::from_str(text).map_err(|_| ParseError::NotAnObject)?,
+            switches: protections::switches_among(variables),
+        })
+    }
+
+    /// Translates the configuration into the text of one file.
+    pub(crate) fn into_file(self) -> Result<TranslatedFile, toml::ser::Error> {
+        let Translation {
+            settings,
+            mut left_out,
+        } = translate(&self.theirs);
+        left_out.extend(self.switches);
+        Ok(TranslatedFile {
+            text: format!("{REMARK}{}", sections_as_toml(&settings)?),
+            left_out,
+            has_sink: settings.contains_key("sink"),
+        })
+    }
+
+    /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new folder.
+    pub(crate) fn write_folder(self, out: &Path) -> Result<WrittenFolder, FolderError> {
+        let mut folder = fanout::import(self.theirs, out)?;
+        folder.left_out.extend(self.switches);
+        Ok(folder)
+    }
+}
+
+impl TranslatedFile {
+    /// Loads the text as the daemon would. Without a sink, the problems of the default sink are
+    /// taken out of the error, since nobody has chosen that sink.
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        let loaded = config::parse(&self.text, Path::new(FILE_NAME), &Environment::default());
+        loaded.map(drop).map_err(|mut error| {
+            if !self.has_sink
+                && let ConfigError::Invalid(problems) = &mut error
+            {
+                problems.retain(|problem| {
+                    let key = problem.key.as_ref();
+                    !key.is_some_and(|key| key.starts_with("sink."))
+                });
+            }
+            error
+        })
+    }
+}
+
+fn sections_as_toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {
+    let sections = SECTIONS
+        .iter()
+        .filter_map(|name| Some(json!({ *name: settings.get(*name)? })));
+    let texts = sections
+        .map(|section| toml::to_string(&section))
+        .collect::<Result<Vec<_>, _>>()?;
+    Ok(texts.join("\n"))
+}
