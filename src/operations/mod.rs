@@ -4,8 +4,13 @@
 //! exit code or standard stream: those belong to its callers.
 
 pub(crate) mod audit;
+pub(crate) mod cases;
+pub(crate) mod columns;
 pub(crate) mod config_import;
+pub(crate) mod finding;
 pub(crate) mod message;
 pub(crate) mod preview;
 pub(crate) mod progress;
 pub(crate) mod replay;
+pub(crate) mod sample;
+pub(crate) mod signing;
