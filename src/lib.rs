@@ -31,6 +31,7 @@
 //! |---|---|
 //! | [`cli`] | The commands. |
 //! | `operations` | What an operator can do, without a terminal: preview, audit, redrive. |
+//! | `console` | The pages that show dead letters in a browser. |
 //! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
 //! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |
 //! | [`config`] | Loads and validates the settings, which each module declares for itself. |
@@ -86,6 +87,7 @@ pub mod base;
 pub mod cli;
 pub mod config;
 mod conformance;
+mod console;
 mod daemon;
 pub mod dead_letter;
 pub mod delivery;

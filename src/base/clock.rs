@@ -27,6 +27,14 @@ impl Timestamp {
             .map_or_else(|_| String::from("invalid"), |at| format!("{at:.9}"))
     }
 
+    /// RFC 3339 in UTC, without fractions of a second.
+    pub(crate) fn rfc3339_seconds(self) -> String {
+        let mut text = self.rfc3339();
+        text.truncate(19);
+        text.push('Z');
+        text
+    }
+
     /// Reads an RFC 3339 time with its offset; `None` if the text is not such a time, or does not fit into 64 bits.
     #[must_use]
     pub fn from_rfc3339(text: &str) -> Option<Self> {
@@ -90,6 +98,12 @@ mod tests {
             Some("2026-11-30".into())
         );
         assert_eq!(Timestamp(0).strftime("%!"), None);
+    }
+
+    #[test]
+    fn a_time_can_end_at_the_second() {
+        let at = Timestamp(1_796_078_187_322_511_484);
+        assert_eq!(at.rfc3339_seconds(), "2026-11-30T22:36:27Z");
     }
 
     #[test]

@@ -34,10 +34,51 @@ pub(crate) fn on_one_line(text: &str) -> String {
 }
 
 /// Line breaks, characters that change the direction of the text, and those without width.
-pub(crate) const fn is_unseen(character: char) -> bool {
+const fn is_unseen(character: char) -> bool {
     matches!(
         character,
         '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
             | '\u{feff}' | '\u{e0000}'..='\u{e007f}'
     )
+}
+
+/// Escapes the characters in JSON that control a terminal. Serializers escape only those below U+0020.
+pub(crate) fn json_for_terminal(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        if !character.is_ascii() && (character.is_control() || is_unseen(character))
+            || character == '\u{7f}'
+        {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                line.push_str(&format!("\\u{unit:04x}"));
+            }
+        } else {
+            line.push(character);
+        }
+    }
+    line
+}
+
+/// Quotes a text, so that a POSIX shell or xargs takes it as one word.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_is_told_no_commands() {
+        assert_eq!(
+            on_one_line("a\u{1b}[2J\nb\u{2028}ü"),
+            "a\\u{1b}[2J\\nb\\u{2028}ü"
+        );
+        let json = json_for_terminal("{\"a\":\"\u{9b}2J\u{7f}ü\u{e0001}\"}\n");
+        assert_eq!(json, "{\"a\":\"\\u009b2J\\u007fü\\udb40\\udc01\"}\n");
+        assert_eq!(
+            on_one_line("a\u{202e}b\u{200b}größe 注文"),
+            "a\\u{202e}b\\u{200b}größe 注文"
+        );
+    }
 }

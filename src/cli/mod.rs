@@ -9,6 +9,7 @@ mod check;
 mod columns;
 mod completions;
 mod config_import;
+mod connection;
 mod consumer;
 mod decrypt;
 mod dlq;

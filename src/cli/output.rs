@@ -6,8 +6,7 @@ use std::process::ExitCode;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::base::text::is_unseen;
-pub(super) use crate::base::text::on_one_line;
+pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
 
 /// How an answer is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -67,46 +66,5 @@ pub(super) fn confirm(question: &str, yes: bool) -> Result<(), String> {
         Ok(())
     } else {
         Err("nothing was done".to_owned())
-    }
-}
-
-/// Quotes a text, so that a POSIX shell or xargs takes it as one word.
-pub(super) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// Escapes the characters in JSON that control a terminal. Serializers escape only those below U+0020.
-pub(super) fn json_for_terminal(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for character in text.chars() {
-        if !character.is_ascii() && (character.is_control() || is_unseen(character))
-            || character == '\u{7f}'
-        {
-            for unit in character.encode_utf16(&mut [0; 2]) {
-                line.push_str(&format!("\\u{unit:04x}"));
-            }
-        } else {
-            line.push(character);
-        }
-    }
-    line
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_terminal_is_told_no_commands() {
-        assert_eq!(
-            on_one_line("a\u{1b}[2J\nb\u{2028}ü"),
-            "a\\u{1b}[2J\\nb\\u{2028}ü"
-        );
-        let json = json_for_terminal("{\"a\":\"\u{9b}2J\u{7f}ü\u{e0001}\"}\n");
-        assert_eq!(json, "{\"a\":\"\\u009b2J\\u007fü\\udb40\\udc01\"}\n");
-        assert_eq!(
-            on_one_line("a\u{202e}b\u{200b}größe 注文"),
-            "a\\u{202e}b\\u{200b}größe 注文"
-        );
     }
 }

@@ -520,6 +520,15 @@ impl PublisherSettings {
         LetterSubject::new(&self.subject, &self.subject_tokens, stream, consumer).pattern()
     }
 
+    /// The subject that a stream must capture for the dead letters of any durable.
+    pub(crate) fn captured_subjects(&self) -> String {
+        if self.subject_tokens.is_empty() {
+            self.subject.clone()
+        } else {
+            format!("{}.>", self.subject)
+        }
+    }
+
     /// All subjects of this durable's dead letters.
     #[must_use]
     pub fn all(&self, stream: &str, consumer: &str) -> Vec<String> {

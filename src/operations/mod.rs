@@ -3,5 +3,9 @@
 //! An operation takes a plain request, and returns a report or an error enum. It knows no flag,
 //! exit code or standard stream: those belong to its callers.
 
+pub(crate) mod arguments;
+pub(crate) mod dead_letters;
 pub(crate) mod message;
 pub(crate) mod preview;
+pub(crate) mod progress;
+pub(crate) mod replay;

@@ -4,7 +4,6 @@ use super::AuditError;
 use super::messages::{StoredMessages, sequences_between};
 use super::window::Window;
 use crate::base::clock::Timestamp;
-use crate::cli::dlq::captured;
 use crate::dead_letter::{Form, is_newer, summarise};
 use crate::message::envelope::SourceNames;
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
@@ -23,7 +22,7 @@ impl<'a> DeadLetters<'a> {
         connection: &'a Connection,
         settings: &PublisherSettings,
     ) -> Result<Self, NatsError> {
-        let subject = captured(settings);
+        let subject = settings.captured_subjects();
         let stream = match &settings.stream {
             Some(stream) => stream.clone(),
             None => find_capturing_stream(connection, &subject)

@@ -1,30 +1,16 @@
-//! `jetsink dlq import`: publishes exported dead letters again. The server confirms each of them. A letter is not stored again
-//! while the stream still has it, nor within the duplicate window.
+//! `jetsink dlq import`.
 
 use std::path::PathBuf;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use clap::Args;
 
-use super::Failure;
-use super::durables::Durables;
-use super::export::Line;
-use super::redrive::literal_subject;
-use super::session::{Session, Target};
-use crate::base::clock::Timestamp;
-use crate::base::input::{Input, InputError, Lines};
-use crate::base::json;
-use crate::base::subject::{SubjectPattern, is_service};
+use super::target::Target;
+use super::{Failure, Terminal, close};
+use crate::base::input::Input;
 use crate::base::text::counted;
 use crate::cli::output;
-use crate::dead_letter::{Form, ParseError, is_newer, summarise};
-use crate::message::envelope::{Headers, is_command};
-use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
-
-/// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
-const LONGEST_LINE: u64 = 192 << 20;
+use crate::operations::arguments::parse_publish_subject;
+use crate::operations::dead_letters::import::{MAX_LINE_BYTES, Report, Request, unreadable};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -32,22 +18,13 @@ pub(in crate::cli) struct Arguments {
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// Publish to this subject instead of the one under which each was stored
-    #[arg(long, value_name = "SUBJECT", value_parser = literal_subject)]
+    #[arg(long, value_name = "SUBJECT", value_parser = parse_publish_subject)]
     to: Option<String>,
     /// Do not ask
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     target: Target,
-}
-
-struct Import<'a> {
-    session: &'a mut Session,
-    requests: Requests,
-    imported: u64,
-    already_there: u64,
-    refused: u64,
-    durables: Durables,
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -60,315 +37,32 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             "lines from standard input need --yes: there is nobody to ask",
         ));
     }
-    let mut session = arguments.target.open().await?;
+    let terminal = Terminal::shared();
+    let mut session = arguments.target.open(&terminal).await?;
+    let source = input.to_string();
     let lines = input
-        .lines(LONGEST_LINE)
-        .map_err(|error| unreadable(input, &error))?;
+        .lines(MAX_LINE_BYTES)
+        .map_err(|error| unreadable(&source, &error))?;
     let question = format!(
         "publish the dead letters of {input} to stream {}",
         session.pages.stream()
     );
     output::confirm(&question, arguments.yes).map_err(Failure::refused)?;
-    let (requests, durables) = (
-        Requests::open(&session.connection).await?,
-        Durables::default(),
-    );
-    let mut import = Import {
-        session: &mut session,
-        requests,
-        imported: 0,
-        already_there: 0,
-        refused: 0,
-        durables,
+    let request = Request {
+        lines,
+        source,
+        to: arguments.to.clone(),
     };
-    let ended = import.all(input, lines, arguments.to.as_deref()).await;
-    let Import {
-        imported,
-        already_there,
-        refused,
-        durables,
-        ..
-    } = import;
-    session.reporter.answer(&format!(
-        "imported {} ({already_there} of them were there already), refused {refused}\n",
-        counted(imported, "message")
+    let Report { outcome, ended } = request.run(&mut session).await?;
+    terminal.answer(&format!(
+        "imported {} ({} of them were there already), refused {}\n",
+        counted(outcome.imported, "message"),
+        outcome.already_there,
+        outcome.refused
     ))?;
-    session.reporter.flush()?;
-    durables.report(&mut session);
-    session.close().await?;
+    terminal.flush()?;
+    outcome.durables.report(&session);
+    close(session).await;
     ended?;
-    if refused > 0 {
-        Err(Failure::Partly)
-    } else {
-        Ok(())
-    }
-}
-
-fn unreadable(input: Input<'_>, error: &InputError) -> Failure {
-    Failure::refused(format!("cannot read {input}: {error}"))
-}
-
-/// Reads the line with this number.
-fn parse(text: &str, number: u64) -> Result<Line, Failure> {
-    if Line::is_newer(text) {
-        return Err(Failure::Kept(ParseError::Newer.to_string()));
-    }
-    serde_json::from_str(text).map_err(|error| {
-        // The position in the text is within this one line.
-        let text = json::describe(&error);
-        let cause = text.rsplit_once(" at line ").map_or(text.as_str(), |(cause, _)| cause);
-        Failure::refused(format!(
-            "line {number}, column {}: it is not an exported dead letter: {cause}; each line must be one JSON object, as jetsink dlq \
-             export writes it; nothing after it was imported",
-            error.column()
-        ))
-    })
-}
-
-impl Import<'_> {
-    async fn all(
-        &mut self,
-        input: Input<'_>,
-        mut lines: Lines,
-        to: Option<&str>,
-    ) -> Result<(), Failure> {
-        let size = lines.size().map(|bytes| bytes >> 10);
-        self.session.reporter.begin("importing (KiB)", size);
-        for number in 1u64.. {
-            let Some(text) = lines.next() else { break };
-            let text = text.map_err(|error| unreadable(input, &error))?;
-            self.session.reporter.so_far(lines.bytes_read() >> 10)?;
-            // Files that were joined keep their byte order marks.
-            let text = text.trim_start_matches('\u{feff}');
-            if text.trim().is_empty() {
-                continue;
-            }
-            match self.line(text, number, to).await {
-                Err(Failure::Kept(why)) => {
-                    self.refused += 1;
-                    self.session
-                        .reporter
-                        .note(&format!("line {number}: refused: {why}"));
-                }
-                ended => ended?,
-            }
-        }
-        Ok(())
-    }
-
-    async fn line(&mut self, text: &str, number: u64, to: Option<&str>) -> Result<(), Failure> {
-        let line = parse(text, number)?;
-        let (subject, headers, body) =
-            message(&line, to).map_err(|why| Failure::Kept(why.into()))?;
-        if is_newer(&headers, &body) {
-            return Err(Failure::Kept(ParseError::Newer.to_string()));
-        }
-        let is_there = self.is_exported_from_here(&line).await?
-            || self.publish(&subject, &headers, &body).await?;
-        self.imported += 1;
-        self.already_there += u64::from(is_there);
-        if let Some(summary) =
-            summarise(&headers, &body).filter(|summary| summary.form != Form::LaterPart)
-        {
-            self.durables.add(&summary);
-        }
-        Ok(())
-    }
-
-    /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
-    async fn publish(
-        &mut self,
-        subject: &str,
-        headers: &Headers,
-        body: &Bytes,
-    ) -> Result<bool, Failure> {
-        if !self.may_capture(subject).await {
-            return Err(Failure::Kept(self.not_captured()));
-        }
-        let ticket = self
-            .requests
-            .publish(subject, headers, body.clone())
-            .await?;
-        let (mut answers, ended) = self.session.answers(&mut self.requests).await;
-        ended?;
-        let why = match answers.remove(&ticket) {
-            Some(Answer::Published(Ok(stored))) if stored.stream != self.session.pages.stream() => {
-                format!(
-                    "stream {} has stored it: {}",
-                    stored.stream,
-                    self.not_captured()
-                )
-            }
-            Some(Answer::Published(Ok(stored))) if stored.duplicate => {
-                // The server knows the id from its duplicate window, but the message may have been deleted since.
-                match self.session.pages.get_from(&stored.stream, stored.sequence).await? {
-                    Some(found) if is_same(&found, headers, body) => return Ok(true),
-                    // The stored message is another one. Any client can publish a message with this id.
-                    Some(_) => format!(
-                        "another message, {} of stream {}, has its id: import it again when the stream's duplicate window is over",
-                        stored.sequence, stored.stream
-                    ),
-                    None => "it was imported and deleted within the stream's duplicate window: import it again later".into(),
-                }
-            }
-            Some(Answer::Published(Ok(_))) => return Ok(false),
-            Some(Answer::Published(Err(refused))) => refused.to_string(),
-            Some(Answer::Deleted(_)) | None => "the server did not answer".into(),
-        };
-        Err(Failure::Kept(why))
-    }
-
-    /// Whether a message on this subject can reach the stream. A subject that no stream captures can be mapped to one of its subjects.
-    async fn may_capture(&self, subject: &str) -> bool {
-        let captures = |filter: &String| {
-            SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
-        };
-        self.session.state.subjects.iter().any(captures)
-            || matches!(
-                find_capturing_stream(&self.session.connection, subject).await,
-                Ok(None)
-            )
-    }
-
-    fn not_captured(&self) -> String {
-        let stream = self.session.pages.stream();
-        format!("stream {stream} does not capture its subject; name one that it does by --to")
-    }
-
-    /// Whether the stream still has the very message that was exported.
-    async fn is_exported_from_here(&mut self, line: &Line) -> Result<bool, Failure> {
-        if line.stream != self.session.pages.stream() {
-            return Ok(false);
-        }
-        let stored = self.session.pages.get(line.sequence).await?;
-        Ok(stored.is_some_and(|stored| {
-            Some(stored.stored_at) == Timestamp::from_rfc3339(&line.stored_at)
-        }))
-    }
-}
-
-/// Whether the found message is the one to import. Servers may return the headers in another order.
-fn is_same(found: &StreamMessage, headers: &Headers, body: &Bytes) -> bool {
-    let lines = |headers: &Headers| {
-        // Earlier versions imported with this header.
-        let headers = headers
-            .iter()
-            .filter(|(name, _)| *name != "Nats-Expected-Stream");
-        let mut lines: Vec<_> = headers
-            .map(|(name, value)| (name.to_owned(), value.clone()))
-            .collect();
-        lines.sort();
-        lines
-    };
-    found.body == *body && lines(&found.headers) == lines(headers)
-}
-
-/// The message to publish. The only header that the server obeys is a new message id,
-/// since the duplicate window may still have the id that the daemon gave it.
-fn message(line: &Line, to: Option<&str>) -> Result<(String, Headers, Bytes), &'static str> {
-    let decode = |text: &str| {
-        STANDARD
-            .decode(text)
-            .map_err(|_| "headers or body are not base64")
-    };
-    let body = Bytes::from(decode(&line.body_base64)?);
-    let block = decode(&line.headers_base64)?;
-    let exported = if block.is_empty() {
-        Ok(Headers::new())
-    } else {
-        Headers::parse_block(&block)
-    };
-    let mut headers = Headers::new();
-    for (name, value) in exported.map_err(|_| "the headers are malformed")?.iter() {
-        if !is_command(name) {
-            headers.append(name, value.clone());
-        }
-    }
-    // A tool may have changed the spelling of the time.
-    let stored_at = Timestamp::from_rfc3339(&line.stored_at)
-        .map_or_else(|| line.stored_at.clone(), Timestamp::rfc3339);
-    let id = format!(
-        "jetsink.import.{}.{}.{stored_at}",
-        line.stream, line.sequence
-    );
-    headers.append("Nats-Msg-Id", id);
-    let subject = to.unwrap_or(&line.subject);
-    if is_service(subject) {
-        return Err("messages on its subject are commands to the server");
-    }
-    if subject.is_empty()
-        || subject
-            .chars()
-            .any(|sign| sign.is_whitespace() || sign.is_control())
-    {
-        return Err("the subject cannot be published to");
-    }
-    Ok((subject.to_owned(), headers, body))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_becomes_a_message_without_foreign_commands() {
-        let block = "NATS/1.0\r\nNats-Msg-Id: jetsink.dlq.S.w.1.2\r\nNats-Sinks-Error-Type: X\r\nJetsink-Reason: y\r\n\
-                     Nats-Expected-Stream: OTHER\r\n\r\n";
-        let line = Line {
-            schema: None,
-            stream: "DLQ".into(),
-            sequence: 7,
-            stored_at: "2026-11-30T23:36:27.322511484+01:00".into(),
-            subject: "dlq.src".into(),
-            headers_base64: STANDARD.encode(block),
-            body_base64: STANDARD.encode("body"),
-        };
-        let (subject, headers, body) = message(&line, None).unwrap();
-        let lines: Vec<_> = headers
-            .iter()
-            .map(|(name, value)| (name, value.as_ref()))
-            .collect();
-        let id = b"jetsink.import.DLQ.7.2026-11-30T22:36:27.322511484Z";
-        let expected: [(&str, &[u8]); 3] = [
-            ("Nats-Sinks-Error-Type", b"X"),
-            ("Jetsink-Reason", b"y"),
-            ("Nats-Msg-Id", id),
-        ];
-        assert_eq!(lines, expected);
-        assert_eq!((subject.as_str(), body.as_ref()), ("dlq.src", &b"body"[..]));
-        let broken = Line {
-            body_base64: "?".into(),
-            ..line
-        };
-        assert!(message(&broken, None).is_err());
-    }
-
-    #[test]
-    fn an_error_names_line_column_and_cause_and_quotes_nothing() {
-        let error = |text| parse(text, 3).err().unwrap().to_string();
-        for (text, start) in [
-            (
-                r#"{"stream":"S" "sequence":1}"#,
-                "line 3, column 15: it is not an exported dead letter: expected `,` or `}`;",
-            ),
-            (
-                r#"{"stream":"S"}"#,
-                "line 3, column 14: it is not an exported dead letter: missing field `sequence`;",
-            ),
-            (
-                r#"{"sequence":"CANARY"}"#,
-                "line 3, column 20: it is not an exported dead letter: unexpected type or value;",
-            ),
-            (
-                r#"{"schema":"jetsink.dlq_export.v2"}"#,
-                "it was made by a newer jetsink",
-            ),
-        ] {
-            assert!(
-                error(text).starts_with(start) && !error(text).contains("CANARY"),
-                "{}",
-                error(text)
-            );
-        }
-    }
+    Failure::unless_none_left(outcome.refused)
 }

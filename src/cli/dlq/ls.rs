@@ -4,17 +4,17 @@ use std::io::IsTerminal as _;
 
 use clap::Args;
 
-use super::Failure;
-use super::durables::Durables;
-use super::letters::newest_first;
 use super::print::Layout;
-use super::selection::Selection;
-use super::session::Target;
+use super::selection::SelectionFlags;
+use super::target::Target;
+use super::{Failure, Terminal, close};
 use crate::cli::output::Format;
+use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::reader::newest_first;
 
 /// Dead letters that are listed on a terminal without `--limit`. The newest come first, and more lines would push them out of
 /// sight.
-const ON_A_TERMINAL: u64 = 100;
+const TERMINAL_LIMIT: u64 = 100;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -27,45 +27,43 @@ pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
-    selection: Selection,
+    selection: SelectionFlags,
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut session = arguments.target.open().await?;
+    let terminal = Terminal::shared();
+    let mut session = arguments.target.open(&terminal).await?;
+    let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
-    session.reporter.answer(layout.head())?;
+    terminal.answer(layout.head())?;
     let is_cut =
         layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
     let limit = if is_cut {
-        ON_A_TERMINAL
+        TERMINAL_LIMIT
     } else {
         arguments.limit.unwrap_or(u64::MAX)
     };
     let mut durables = Durables::default();
-    let tally = newest_first(
-        &mut session,
-        &arguments.selection,
-        limit,
-        |reporter, letter| {
-            durables.add(&letter.summary);
-            reporter.answer(&layout.line(&letter))
-        },
-    )
+    let tally = newest_first(&mut session, &selection, limit, |letter| {
+        durables.add(&letter.summary);
+        terminal.answer(&layout.line(&letter))
+    })
     .await?;
-    session.reporter.flush()?;
+    terminal.flush()?;
     // The table has no column for the durable.
     if layout != Layout::Json {
-        durables.report(&mut session);
+        durables.report(&session);
     }
     let listed = durables.letters();
     if is_cut && listed == limit {
         session
             .reporter
-            .say("these are the newest ones; --limit N shows more of them\n");
+            .say("these are the newest ones; --limit N shows more of them");
     }
     if listed == 0 && limit > 0 && layout != Layout::Json {
-        session.reporter.say("no dead letter matches\n");
+        session.reporter.say("no dead letter matches");
     }
-    session.reporter.say(&tally.remarks(session.pages.stream()));
-    session.close().await
+    session.say_all(&tally.remarks(session.pages.stream()));
+    close(session).await;
+    Ok(())
 }

@@ -2,58 +2,44 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `selection` | the flags that choose dead letters |
-//! | `session` | connects, and opens the dead-letter stream |
-//! | `letters` | reads the chosen dead letters |
-//! | `delete` | deletes dead letters |
-//! | `durables` | names the durables whose dead letters a command works on |
-//! | `frequent` | counts values for `stats` |
-//! | `original` | finds the complete original of a dead letter |
-//! | `previewed` | the exact set of dead letters that a preview has shown |
+//! | `selection` | the flags that choose dead letters, and the question before a change |
+//! | `target` | the flags that name server and stream |
 //! | `print` | formats dead letters as a table or as JSON |
-//! | `reporter` | writes results, notes and progress to the terminal, or records them |
-//! | `streams`, `creation` | the streams of `init`: what they should be, and what the server allows |
-//! | `redrive` | sends originals again |
-//! | `ui` | the console: serves the same work to a browser |
+//! | `terminal` | writes results, notes and progress |
 //!
-//! The other files are one command each. The commands that read create no consumer and need only read permissions. `redrive`,
-//! `discard` and `import` ask the operator first. `redrive` deletes a letter only when its original is confirmed.
+//! The other files are one command each: its flags and its output. The work is done in
+//! `operations::dead_letters`.
 
-mod creation;
-mod delete;
 mod discard;
-mod durables;
 mod export;
-mod frequent;
 mod import;
 mod init;
-mod letters;
 mod ls;
-mod original;
-mod previewed;
 mod print;
 mod redrive;
-mod reporter;
 mod selection;
-mod session;
 mod show;
 mod stats;
-mod streams;
 mod tail;
+mod target;
+mod terminal;
 mod ui;
 
 use std::io;
-use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Subcommand;
 
-pub(super) use self::original::{carried, original};
-pub(super) use self::selection::range as parse_range;
-pub(super) use self::session::captured;
+pub(super) use self::terminal::Terminal;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail};
 use crate::base::error::chain;
-use crate::nats::{NatsError, SendError};
+use crate::nats::NatsError;
+pub(super) use crate::operations::arguments::parse_range;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::session::Session;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to do with dead letters.
 #[derive(Debug, Subcommand)]
@@ -82,67 +68,61 @@ pub(super) enum Command {
 
 /// Why a command ended early.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+enum Failure {
     /// The configuration is not valid. The problems have been reported.
     #[error("the configuration is not valid")]
     Configuration,
-    /// The server or the stream cannot be used.
     #[error(transparent)]
-    Nats(#[from] NatsError),
-    /// The server does not create a stream.
-    #[error("cannot create stream {stream}: {cause}{remedy}")]
-    NotCreated {
-        stream: String,
-        cause: String,
-        remedy: String,
-    },
-    /// The answer cannot be written.
-    #[error("cannot write the answer: {0}")]
-    Answer(#[from] io::Error),
-    /// This dead letter stays as it is, or is not imported. The command goes on with the others.
-    #[error("{0}")]
-    Kept(String),
-    /// The arguments are wrong, or something that they name does not exist or cannot be used.
-    #[error("{0}")]
-    Refused(String),
+    Operation(#[from] DlqError),
     /// A part was not done. Each case has been reported.
     #[error("not everything was done")]
     Partly,
 }
 
-impl From<SendError> for Failure {
-    fn from(error: SendError) -> Self {
-        match error {
-            SendError::Dead => NatsError::Connect("the connection is dead".into()).into(),
-            SendError::Header(_) | SendError::TooLarge => Self::Kept(error.to_string()),
-        }
+impl From<NatsError> for Failure {
+    fn from(error: NatsError) -> Self {
+        Self::Operation(error.into())
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Operation(error.into())
     }
 }
 
 impl Failure {
     fn refused(text: impl Into<String>) -> Self {
-        Self::Refused(text.into())
+        Self::Operation(DlqError::refused(text))
     }
 
-    fn file(path: &Path, error: &io::Error) -> Self {
-        Self::Refused(format!("{}: {error}", path.display()))
+    /// The result of a command that has left this many dead letters undone.
+    const fn unless_none_left(left: u64) -> Result<(), Self> {
+        if left == 0 { Ok(()) } else { Err(Self::Partly) }
     }
 
     /// Reports the failure, and returns the exit code.
     fn report(&self) -> ExitCode {
-        let code = match self {
+        let error = match self {
             Self::Configuration => return ExitCode::from(EXIT_CONFIG),
             Self::Partly => return ExitCode::FAILURE,
+            Self::Operation(error) => error,
+        };
+        let code = match error {
             // The program that reads the answer has ended (`| head`). That is not an error.
-            Self::Answer(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            DlqError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                 return ExitCode::SUCCESS;
             }
-            Self::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
-            Self::Nats(_) | Self::NotCreated { .. } => EXIT_UNAVAILABLE,
-            Self::Answer(_) | Self::Kept(_) | Self::Refused(_) => 1,
+            DlqError::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
+            DlqError::Nats(_) | DlqError::NotCreated { .. } => EXIT_UNAVAILABLE,
+            DlqError::Output(_) | DlqError::Kept(_) | DlqError::Refused(_) => 1,
         };
-        fail(code, &format!("jetsink dlq: {}", chain(self)))
+        fail(code, &format!("jetsink dlq: {}", chain(error)))
     }
+}
+
+async fn close(session: Session) {
+    session.connection.close(CLOSE_TIMEOUT).await;
 }
 
 pub(super) fn run(command: &Command) -> Done {
@@ -162,6 +142,6 @@ async fn dispatch(command: &Command) -> Result<(), Failure> {
         Command::Import(arguments) => Box::pin(import::run(arguments)).await,
         Command::Tail(arguments) => Box::pin(tail::run(arguments)).await,
         Command::Ui(arguments) => Box::pin(ui::run(arguments)).await,
-        Command::Init(arguments) => init::run(arguments).await,
+        Command::Init(arguments) => Box::pin(init::run(arguments)).await,
     }
 }

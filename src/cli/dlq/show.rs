@@ -6,21 +6,22 @@ use std::io::Write as _;
 use clap::Args;
 use serde_json::Value;
 
-use super::Failure;
-use super::letters::{Letter, at};
-use super::original::NEEDS_KEY;
-use super::print::{object, visible};
-use super::session::Target;
+use super::target::Target;
+use super::{Failure, Terminal, close};
 use crate::base::json::strict;
-use crate::base::text::counted;
+use crate::base::text::{counted, on_one_line};
 use crate::cli::decrypt::Keys;
 use crate::dead_letter::Recovered;
 use crate::message::envelope::Headers;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::original::NEEDS_KEY;
+use crate::operations::dead_letters::reader::at;
+use crate::operations::dead_letters::{DlqError, Kept, separate_kept};
 
 /// Bytes of a body that are shown. `--raw` writes all of them.
-const SHOWN: usize = 4 << 10;
+const SHOWN_BYTES: usize = 4 << 10;
 /// The most important facts come first.
-const ORDER: [&str; 12] = [
+const FACT_ORDER: [&str; 12] = [
     "sequence",
     "second_part_sequence",
     "reason",
@@ -51,12 +52,12 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let mut session = arguments.target.open_with_keys(&arguments.keys).await?;
+    let mut session = arguments
+        .target
+        .open_with_keys(&Terminal::shared(), &arguments.keys)
+        .await?;
     let (letter, message) = at(&mut session, arguments.sequence).await?;
-    let original = match letter.original(&mut session, message).await {
-        Err(Failure::Kept(why)) => Err(why),
-        original => Ok(original?),
-    };
+    let original = separate_kept(letter.original(&mut session, message).await)?;
     let output = if arguments.raw {
         raw(&letter, original)?
     } else {
@@ -65,13 +66,14 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut out = std::io::stdout();
     out.write_all(&output)?;
     out.flush()?;
-    session.close().await
+    close(session).await;
+    Ok(())
 }
 
-fn raw(letter: &Letter, original: Result<Recovered, String>) -> Result<Vec<u8>, Failure> {
-    let original = original.map_err(Failure::Refused)?;
+fn raw(letter: &Letter, original: Result<Recovered, Kept>) -> Result<Vec<u8>, DlqError> {
+    let original = original?;
     if original.sealed.is_some() {
-        return Err(Failure::refused(NEEDS_KEY));
+        return Err(DlqError::refused(NEEDS_KEY));
     }
     let body = original.body.ok_or_else(|| {
         let why = letter
@@ -79,24 +81,24 @@ fn raw(letter: &Letter, original: Result<Recovered, String>) -> Result<Vec<u8>, 
             .body_unavailable
             .as_deref()
             .unwrap_or("it was not included");
-        Failure::refused(format!("the dead letter does not have the body: {why}"))
+        DlqError::refused(format!("the dead letter does not have the body: {why}"))
     })?;
     Ok(body.to_vec())
 }
 
-fn pretty(letter: &Letter, original: &Result<Recovered, String>) -> String {
+fn pretty(letter: &Letter, original: &Result<Recovered, Kept>) -> String {
     let mut text = String::new();
-    let mut facts: Vec<_> = object(letter).into_iter().collect();
+    let mut facts: Vec<_> = letter.facts().into_iter().collect();
     facts.sort_by_key(|(name, _)| {
-        ORDER
+        FACT_ORDER
             .iter()
             .position(|first| first == name)
-            .unwrap_or(ORDER.len())
+            .unwrap_or(FACT_ORDER.len())
     });
     for (name, value) in facts {
         let value = match value {
             Value::Null | Value::Bool(false) => continue,
-            Value::String(value) => visible(&value),
+            Value::String(value) => on_one_line(&value),
             value @ (Value::Bool(true) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
                 value.to_string()
             }
@@ -134,7 +136,7 @@ fn headers_text(headers: &Headers) -> String {
     }
     let lines = headers
         .iter()
-        .map(|(name, value)| format!("  {}: {}\n", visible(name), value_text(value)));
+        .map(|(name, value)| format!("  {}: {}\n", on_one_line(name), value_text(value)));
     let lines = lines.collect::<String>();
     format!(
         "\nheaders of the original{}\n{lines}",
@@ -143,8 +145,10 @@ fn headers_text(headers: &Headers) -> String {
 }
 
 fn value_text(value: &[u8]) -> String {
-    std::str::from_utf8(value)
-        .map_or_else(|_| format!("(no text) {}", value.escape_ascii()), visible)
+    std::str::from_utf8(value).map_or_else(
+        |_| format!("(no text) {}", value.escape_ascii()),
+        on_one_line,
+    )
 }
 
 /// The first bytes of a body as they are stored, or only its size if it is not text. JSON is never parsed and written again: that
@@ -168,14 +172,19 @@ fn body_text(body: &[u8]) -> String {
 
 /// The first bytes of a text, and how many follow.
 fn beginning(text: &str) -> String {
-    let end = (0..=SHOWN.min(text.len()))
+    let end = (0..=SHOWN_BYTES.min(text.len()))
         .rev()
         .find(|end| text.is_char_boundary(*end))
         .unwrap_or(0);
     let (text, rest) = text.split_at(end);
     let lines: Vec<_> = text
         .split_terminator('\n')
-        .map(|line| line.split('\t').map(visible).collect::<Vec<_>>().join("\t"))
+        .map(|line| {
+            line.split('\t')
+                .map(on_one_line)
+                .collect::<Vec<_>>()
+                .join("\t")
+        })
         .collect();
     let mut text = lines.join("\n") + "\n";
     if !rest.is_empty() {
@@ -218,7 +227,7 @@ mod tests {
 
     #[test]
     fn long_bodies_are_cut_and_say_so() {
-        let text = "ü".repeat(SHOWN);
+        let text = "ü".repeat(SHOWN_BYTES);
         let shown = body_text(text.as_bytes());
         assert!(shown.contains("4096 bytes more; --raw"), "{}", shown.len());
     }

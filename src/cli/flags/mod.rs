@@ -5,7 +5,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `server` | the flags for the connection, and the choice of the context |
+//! | `server` | the `[nats]` section that the flags for the connection stand for |
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
@@ -20,12 +20,12 @@ use std::process::ExitCode;
 use clap::Args;
 
 pub(super) use self::draft::{Draft, shell_word};
-use self::server::ServerFlags;
 pub(super) use self::survey::{Survey, SurveyError};
+use super::connection::ConnectionFlags;
 use super::fail;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::clock::Timestamp;
 use crate::base::value::Url;
-use crate::config::parse_duration;
+pub(super) use crate::operations::arguments::parse_time;
 
 /// The exit code of clap for wrong usage.
 pub(super) const EXIT_USAGE: u8 = 2;
@@ -65,8 +65,8 @@ pub(super) struct PipelineFlags {
     /// clap would quote an unexpected word, which is often a URL with its password.
     #[arg(hide = true)]
     stray: Vec<Url>,
-    #[command(flatten)]
-    server: ServerFlags,
+    #[command(flatten, next_help_heading = "Server, without a file")]
+    server: ConnectionFlags,
 }
 
 impl PipelineFlags {
@@ -88,18 +88,4 @@ impl PipelineFlags {
             ),
         }
     }
-}
-
-/// A time with its offset, or an age.
-pub(super) fn parse_time(text: &str) -> Result<Timestamp, String> {
-    if let Ok(at) = text.parse::<jiff::Timestamp>() {
-        return i64::try_from(at.as_nanosecond())
-            .map(Timestamp)
-            .map_err(|_| "the time is out of range".into());
-    }
-    let age = parse_duration(text).map_err(|error| {
-        format!("neither a time such as 2026-11-30T22:36:27Z nor an age such as 2h: {error}")
-    })?;
-    let age = i64::try_from(age.as_nanos()).unwrap_or(i64::MAX);
-    Ok(Timestamp(SystemClock.now().0.saturating_sub(age)))
 }

@@ -9,13 +9,15 @@ use serde::de::IgnoredAny;
 
 use super::Arguments;
 use crate::base::input::Input;
-use crate::cli::dlq::{self, Failure, carried};
+use crate::cli::dlq::Terminal;
 use crate::cli::message::{Message, MessageError, WithoutPayload, read_text};
 use crate::cli::{block_on, connect};
 use crate::config::Settings;
 use crate::dead_letter::{self, ParseError, Part};
 use crate::message::envelope::HeaderBlockError;
 use crate::nats::{Connection, NatsError, StreamReader};
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::original::{carried, original};
 
 const CLOSE: Duration = Duration::from_secs(2);
 
@@ -100,10 +102,10 @@ async fn from_server(
     arguments: &Arguments,
 ) -> Result<Message, SourceError> {
     if arguments.dead_letter_stream.is_some() {
-        return dlq::original(connection, stream, &arguments.sequence)
+        return original(connection, stream, &arguments.sequence, Terminal::shared())
             .await
             .map_err(|failure| {
-                if let Failure::Nats(error) = failure {
+                if let DlqError::Nats(error) = failure {
                     SourceError::Server(error)
                 } else {
                     SourceError::LeftOut(failure.to_string())

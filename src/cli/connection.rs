@@ -1,0 +1,153 @@
+//! The flags with which a command connects without a configuration file.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::base::secret::SecretSource;
+use crate::base::value::Url;
+use crate::nats::{
+    ConnectionSettings, JetStreamApi, NatsError, SignIn, TlsSettings, apply_context, apply_urls,
+    selected_context,
+};
+
+pub(super) const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub(super) struct ConnectionFlags {
+    /// Servers, separated by commas; without it NATS_URL
+    #[arg(long, value_name = "URL")]
+    pub(super) server: Option<Url>,
+    /// A context of the nats command; without it NATS_CONTEXT, or the selected context
+    #[arg(long, value_name = "NAME", conflicts_with = "server")]
+    pub(super) context: Option<String>,
+    /// Credentials file
+    #[arg(long, value_name = "FILE")]
+    pub(super) creds: Option<PathBuf>,
+    /// File with an nkey seed
+    #[arg(long, value_name = "FILE", conflicts_with = "creds")]
+    pub(super) nkey: Option<PathBuf>,
+    /// User; the password comes from --password-file, or from NATS_PASSWORD
+    #[arg(long, conflicts_with_all = ["creds", "nkey"])]
+    pub(super) user: Option<String>,
+    /// File with the password
+    #[arg(long, value_name = "FILE", requires = "user")]
+    pub(super) password_file: Option<PathBuf>,
+    /// CA certificates (PEM) instead of those of the machine
+    #[arg(long, value_name = "FILE")]
+    pub(super) tls_ca: Option<PathBuf>,
+    /// Prefix of reply subjects, for users who may not subscribe to _INBOX
+    #[arg(long, value_name = "PREFIX")]
+    pub(super) inbox_prefix: Option<String>,
+    /// JetStream domain
+    #[arg(long, value_name = "NAME")]
+    pub(super) domain: Option<String>,
+}
+
+/// The servers, and the flag or variable that has chosen them.
+pub(super) enum Choice {
+    Urls(&'static str, Vec<String>),
+    Context(&'static str, String),
+}
+
+/// Why the flags give no connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConnectionFlagsError {
+    #[error("--user needs a password: by --password-file, or in {PASSWORD_VARIABLE}")]
+    NoPassword,
+    #[error(transparent)]
+    Nats(#[from] NatsError),
+}
+
+impl Choice {
+    /// URLs that are separated by commas.
+    pub(super) fn urls(origin: &'static str, list: &str) -> Self {
+        let urls = list.split(',').map(|url| url.trim().to_owned());
+        Self::Urls(origin, urls.collect())
+    }
+
+    /// The context that `nats context select` has chosen.
+    pub(super) fn selected_context() -> Option<Self> {
+        selected_context().map(|name| Self::Context("the selected context", name))
+    }
+}
+
+impl ConnectionFlags {
+    /// The ids of all flags, for a command in which another flag excludes them.
+    pub(super) const IDS: [&str; 8] = [
+        "server",
+        "context",
+        "creds",
+        "nkey",
+        "user",
+        "tls_ca",
+        "inbox_prefix",
+        "domain",
+    ];
+
+    /// The servers that a flag or, failing that, a variable names. A URL replaces the context as a
+    /// whole, so that the context's credentials never go to another server.
+    pub(super) fn named_servers(&self) -> Option<Choice> {
+        if let Some(list) = &self.server {
+            Some(Choice::urls("--server", list.expose()))
+        } else if let Some(name) = &self.context {
+            Some(Choice::Context("--context", name.clone()))
+        } else if let Some(list) = variable("NATS_URL") {
+            Some(Choice::urls("NATS_URL", &list))
+        } else {
+            variable("NATS_CONTEXT").map(|name| Choice::Context("NATS_CONTEXT", name))
+        }
+    }
+
+    /// The settings of a connection with this name.
+    pub(super) fn settings(&self, name: &str) -> Result<ConnectionSettings, ConnectionFlagsError> {
+        let mut settings = ConnectionSettings {
+            servers: Vec::new(),
+            name: name.into(),
+            sign_in: SignIn::Anonymous,
+            context: None,
+            tls: TlsSettings {
+                ca_file: self.tls_ca.clone(),
+                ..TlsSettings::default()
+            },
+            inbox_prefix: self.inbox_prefix.clone(),
+            api: self
+                .domain
+                .clone()
+                .map(JetStreamApi::Domain)
+                .unwrap_or_default(),
+            connect_timeout: REQUEST_TIMEOUT,
+            request_timeout: REQUEST_TIMEOUT,
+            ping_interval: PING_INTERVAL,
+        };
+        match self.named_servers() {
+            Some(Choice::Context(_, name)) => apply_context(&name, &mut settings)?,
+            Some(Choice::Urls(_, urls)) => apply_urls(&urls.join(","), &mut settings)?,
+            None => apply_urls("", &mut settings)?,
+        }
+        super::warn_of_optional_tls(&settings);
+        if let Some(file) = &self.creds {
+            settings.sign_in = SignIn::Credentials(SecretSource::File(file.clone()));
+        } else if let Some(file) = &self.nkey {
+            settings.sign_in = SignIn::Nkey(SecretSource::File(file.clone()));
+        } else if let Some(user) = self.user.clone() {
+            let password = self.password().ok_or(ConnectionFlagsError::NoPassword)?;
+            settings.sign_in = SignIn::UserPassword { user, password };
+        }
+        Ok(settings)
+    }
+
+    fn password(&self) -> Option<SecretSource> {
+        if let Some(file) = &self.password_file {
+            return Some(SecretSource::File(file.clone()));
+        }
+        variable(PASSWORD_VARIABLE).map(|_| SecretSource::Environment(PASSWORD_VARIABLE.into()))
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}

@@ -1,0 +1,149 @@
+//! The flags that name the server and the dead-letter stream.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Arg, Args};
+use parking_lot::Mutex;
+
+use super::{Failure, Terminal};
+use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
+use crate::cli::decrypt::Keys;
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, output};
+use crate::config::{Loaded, Settings};
+use crate::nats::{Connection, NatsError, Observer};
+use crate::operations::arguments::parse_literal_tokens;
+use crate::operations::dead_letters::session::{Session, find_stream};
+
+const MAX_REPORTED_DENIALS: usize = 8;
+
+/// Flags of every command.
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+#[command(
+    next_help_heading = "Server and stream",
+    mut_arg("context", |flag| flag.help("A context of the nats command; without it NATS_CONTEXT")),
+    mut_arg("inbox_prefix", without_wildcard),
+    mut_arg("domain", without_wildcard)
+)]
+pub(super) struct Target {
+    /// The daemon's configuration: its [nats] and [dead_letter] sections are used. Without any of these flags ./jetsink.toml
+    #[arg(short = 'c', long = "config", value_name = "FILE", conflicts_with_all = ConnectionFlags::IDS)]
+    config: Option<PathBuf>,
+    /// The dead-letter stream; without it the one that captures dead_letter.subject of the configuration
+    #[arg(long, value_name = "NAME")]
+    pub(super) stream: Option<String>,
+    #[command(flatten)]
+    connection: ConnectionFlags,
+    /// Has no effect: each message is read with a request of its own
+    #[arg(long, hide = true)]
+    one_by_one: bool,
+}
+
+fn without_wildcard(flag: Arg) -> Arg {
+    flag.value_parser(parse_literal_tokens)
+}
+
+impl Target {
+    /// Connects, and reads the state of the stream.
+    pub(super) async fn open(&self, terminal: &Arc<Terminal>) -> Result<Session, Failure> {
+        let settings = self.load()?.map(|loaded| loaded.settings);
+        self.open_with(terminal, settings).await
+    }
+
+    /// The same, for a command that can decrypt.
+    pub(super) async fn open_with_keys(
+        &self,
+        terminal: &Arc<Terminal>,
+        keys: &Keys,
+    ) -> Result<Session, Failure> {
+        let decryptor = Arc::new(keys.read().map_err(Failure::refused)?);
+        Ok(Session {
+            decryptor,
+            ..self.open(terminal).await?
+        })
+    }
+
+    /// The same with settings that are loaded already.
+    pub(super) async fn open_with(
+        &self,
+        terminal: &Arc<Terminal>,
+        mut settings: Option<Settings>,
+    ) -> Result<Session, Failure> {
+        let unnamed = || {
+            Failure::refused("which stream? Name it by --stream, or give the daemon's file by -c")
+        };
+        if settings.is_none() && self.stream.is_none() {
+            return Err(unnamed());
+        }
+        let (connection, request_timeout) = self.connect(settings.as_mut()).await?;
+        let stream = match &self.stream {
+            Some(stream) => stream.clone(),
+            None => find_stream(&connection, settings.as_ref().ok_or_else(unnamed)?).await?,
+        };
+        let reporter = Arc::clone(terminal);
+        Ok(Session {
+            settings,
+            request_timeout,
+            ..Session::open(connection, &stream, reporter).await?
+        })
+    }
+
+    /// Connects with the settings, or else by the flags. Also returns the timeout of a request.
+    pub(super) async fn connect(
+        &self,
+        settings: Option<&mut Settings>,
+    ) -> Result<(Connection, Duration), Failure> {
+        let observer = Arc::new(Denials::default());
+        if let Some(settings) = settings {
+            let connection = crate::cli::connect(settings, "dlq", observer).await?;
+            return Ok((connection, settings.connection.request_timeout));
+        }
+        let by_flags = self
+            .connection
+            .settings("jetsink dlq")
+            .map_err(|error| match error {
+                ConnectionFlagsError::Nats(error) => error.into(),
+                ConnectionFlagsError::NoPassword => Failure::refused(error.to_string()),
+            })?;
+        match Connection::open(&by_flags, observer).await {
+            // The advice of the error names keys of the configuration.
+            Err(NatsError::Connect(why)) => {
+                let why = format!("{why} (without -c: by the flags of the same meaning)");
+                Err(NatsError::Connect(why).into())
+            }
+            opened => Ok((opened?, by_flags.request_timeout)),
+        }
+    }
+
+    /// The file that -c names, or the usual one if no flag names a server or a stream.
+    pub(super) fn config(&self) -> Option<PathBuf> {
+        let usual = || {
+            Some(PathBuf::from(DEFAULT_CONFIG))
+                .filter(|path| *self == Self::default() && path.exists())
+        };
+        self.config.clone().or_else(usual)
+    }
+
+    /// Loads the configuration, if one is given.
+    pub(super) fn load(&self) -> Result<Option<Loaded>, Failure> {
+        let loaded = self.config().map(|config| ConfigFile { config }.load());
+        loaded.transpose().map_err(|_| Failure::Configuration)
+    }
+}
+
+/// Reports each denial of the server once.
+#[derive(Debug, Default)]
+struct Denials {
+    said: Mutex<BTreeSet<String>>,
+}
+
+impl Observer for Denials {
+    fn permission_violation(&self, text: &str) {
+        let mut said = self.said.lock();
+        if said.len() < MAX_REPORTED_DENIALS && said.insert(text.to_owned()) {
+            output::to_stderr(&format!("jetsink dlq: the server denies: {text}\n"));
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! `jetsink dlq ui`: runs the console until a signal ends it.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::target::Target;
+use super::{Failure, Terminal, close};
+use crate::cli::decrypt::Keys;
+use crate::cli::output::to_stderr;
+use crate::console::{ConfigSource, Options, Server};
+use crate::operations::dead_letters::discard::open_audit_file;
+
+/// How long a stop waits for a redrive or discard to complete what is in flight.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Signals within this time of the first count as one.
+const SAME_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+#[command(mut_arg("keys", Keys::with_short_name))]
+pub(in crate::cli) struct Arguments {
+    /// A loopback address; port 0 takes a free port
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = loopback)]
+    listen: SocketAddr,
+    /// Append the audit lines of discards to this file; without it they go to standard error
+    #[arg(long, value_name = "FILE")]
+    audit_file: Option<PathBuf>,
+    #[command(flatten)]
+    keys: Keys,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Why the console cannot listen on an address.
+#[derive(Debug, thiserror::Error)]
+enum AddressError {
+    #[error("write an IP address and a port, such as 127.0.0.1:8400")]
+    Malformed,
+    #[error(
+        "the console has no TLS, so it listens only on loopback; from another machine, forward its port with ssh -L"
+    )]
+    NotLoopback,
+}
+
+pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    if let Some(path) = &arguments.audit_file {
+        open_audit_file(path)?;
+    }
+    let target = &arguments.target;
+    let decryptor = Arc::new(arguments.keys.read().map_err(Failure::refused)?);
+    let (settings, effective) = target
+        .load()?
+        .map(|loaded| (loaded.settings, loaded.effective))
+        .unzip();
+    let terminal = Terminal::shared();
+    let mut session = target.open_with(&terminal, settings).await?;
+    session.decryptor = decryptor;
+    let config = match (target.config(), effective, &session.settings) {
+        (Some(path), Some(first), Some(settings)) => Some(ConfigSource {
+            path,
+            first,
+            connection: settings.connection.clone(),
+        }),
+        _ => None,
+    };
+    let options = Options {
+        listen: arguments.listen,
+        audit_file: arguments.audit_file.clone(),
+        config,
+        log: to_stderr,
+    };
+    let server = Server::bind(&session, options).await?;
+    let listen_for = |kind| {
+        signal(kind).map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))
+    };
+    let mut interrupt = listen_for(SignalKind::interrupt())?;
+    let mut terminate = listen_for(SignalKind::terminate())?;
+
+    session.reporter.say(&format!(
+        "The console for stream {} runs until you press Ctrl-C. Anyone on this machine who has its \
+         address can read, redrive and discard dead letters:",
+        session.pages.stream()
+    ));
+    terminal.answer(&format!("{}\n", server.url()))?;
+    terminal.flush()?;
+
+    let mut next_signal = async || {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    };
+    let jobs = server.serve_until(next_signal()).await?;
+    let second_signal = async {
+        // `timeout` sends its signal to the process and then to its group.
+        let deadline = Instant::now() + SAME_SIGNAL_WINDOW;
+        while timeout_at(deadline, next_signal()).await.is_ok() {}
+        next_signal().await;
+    };
+    let is_complete = tokio::select! {
+        stopped = timeout(STOP_TIMEOUT, jobs.stop()) => stopped.is_ok(),
+        () = second_signal => false,
+    };
+    if !is_complete {
+        return Err(Failure::refused(
+            "stopped in the middle of a redrive or discard; jetsink dlq ls shows what is left",
+        ));
+    }
+    close(session).await;
+    Ok(())
+}
+
+fn loopback(text: &str) -> Result<SocketAddr, AddressError> {
+    let address: SocketAddr = text.parse().map_err(|_| AddressError::Malformed)?;
+    if !address.ip().is_loopback() {
+        return Err(AddressError::NotLoopback);
+    }
+    Ok(address)
+}

@@ -1,0 +1,190 @@
+//! The page of a redrive or discard, and the requests that start, confirm and stop it. Each of
+//! these redirects to the page, so a reload repeats nothing.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::body::Bytes;
+use axum::extract::{RawQuery, State};
+use axum::response::Redirect;
+use indicatif::HumanCount;
+
+use super::text::{Meter, letters, long};
+use super::{Page, Problem, render};
+use crate::console::Console;
+use crate::console::job::{Job, State as JobState};
+use crate::console::params::Params;
+use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, Work};
+use crate::operations::dead_letters::DlqError;
+
+#[derive(Template)]
+#[template(path = "console/templates/job.html", config = "src/admin/askama.toml")]
+struct JobPage<'a> {
+    stream: &'a str,
+    id: u64,
+    /// The address of this page.
+    poll: String,
+    verb: &'static str,
+    is_redrive: bool,
+    back: String,
+    /// Warnings and notes, as the command would print them.
+    lines: Vec<String>,
+    step: Step<'a>,
+}
+
+enum Step<'a> {
+    Previewing(Meter),
+    Refused(&'a str),
+    Ready(Ready<'a>),
+    Cancelled,
+    /// With whether a stop was requested.
+    Running(Meter, bool),
+    Ended(Ended<'a>),
+}
+
+struct Ready<'a> {
+    preview: &'a Preview,
+    count: u64,
+    letters: String,
+    facts: Vec<(&'static str, String)>,
+    /// `3 dead letters`, if any would stay.
+    kept: Option<String>,
+    rejected_again: usize,
+    is_capped: bool,
+}
+
+struct Ended<'a> {
+    /// The class of the theme, and the result in a word or two.
+    state: &'static str,
+    verdict: &'static str,
+    /// Label, count, and whether it is a problem.
+    figures: Vec<(&'static str, HumanCount, bool)>,
+    error: Option<&'a str>,
+}
+
+pub(super) async fn start(
+    State(console): State<Arc<Console>>,
+    form: Bytes,
+) -> Result<Redirect, Problem> {
+    let work = Work::of(&Params::of_form(&form))?;
+    Ok(to_page(&console.jobs.start(work, &console.backend)))
+}
+
+pub(super) async fn confirm(
+    State(console): State<Arc<Console>>,
+    form: Bytes,
+) -> Result<Redirect, Problem> {
+    let job = find(&console, &Params::of_form(&form))?;
+    let confirmed = console.jobs.confirm(&job, &console.backend);
+    confirmed.map_err(|busy| DlqError::refused(busy.to_string()))?;
+    Ok(to_page(&job))
+}
+
+pub(super) async fn stop(
+    State(console): State<Arc<Console>>,
+    form: Bytes,
+) -> Result<Redirect, Problem> {
+    let job = find(&console, &Params::of_form(&form))?;
+    job.stop();
+    Ok(if matches!(job.state(), JobState::Cancelled) {
+        Redirect::to(&job.work.scope.filter.link(&[]))
+    } else {
+        to_page(&job)
+    })
+}
+
+pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
+    let job = find(&console, &Params::of_query(query.as_deref()))?;
+    // The state first: a transcript read later is at least as complete.
+    let state = job.state();
+    let transcript = job.recorder.transcript();
+    let meter = Meter::of(transcript.phase);
+    let is_redrive = matches!(job.work.action, Action::Redrive { .. });
+    let step = match &state {
+        JobState::Previewing => Step::Previewing(meter),
+        JobState::Refused(why) => Step::Refused(why),
+        JobState::Ready(preview) => Step::Ready(Ready::of(preview, &job.work)),
+        JobState::Cancelled => Step::Cancelled,
+        JobState::Running => Step::Running(meter, job.is_stopping()),
+        JobState::Ended { figures, error } => Step::Ended(Ended::of(figures, error.as_deref())),
+    };
+    render(&JobPage {
+        stream: &console.backend.stream,
+        id: job.id,
+        poll: address(&job),
+        verb: if is_redrive { "Redrive" } else { "Discard" },
+        is_redrive,
+        back: job.work.scope.filter.link(&[]),
+        lines: transcript.lines.iter().map(|line| long(line)).collect(),
+        step,
+    })
+}
+
+fn find(console: &Console, params: &Params) -> Result<Arc<Job>, Problem> {
+    let id = params.number("id")?;
+    id.and_then(|id| console.jobs.get(id))
+        .ok_or_else(|| Problem::not_found("the console keeps only the latest previews and results"))
+}
+
+fn to_page(job: &Job) -> Redirect {
+    Redirect::to(&address(job))
+}
+
+fn address(job: &Job) -> String {
+    format!("job?id={}", job.id)
+}
+
+impl<'a> Ready<'a> {
+    fn of(preview: &'a Preview, work: &Work) -> Self {
+        let count = preview.letters.len();
+        let (first, last) = preview.letters.range();
+        let mut facts = Vec::new();
+        if work.scope.sequences.is_empty() {
+            let conditions = work.scope.filter.conditions.iter();
+            facts.extend(conditions.map(|condition| (condition.label, long(&condition.value))));
+        }
+        facts.push(("Sequences", format!("from {first} to {last}")));
+        facts.push(("Durables", long(&preview.durables.to_string())));
+        match &work.action {
+            Action::Redrive { route, rate } => {
+                facts.push(("Sent", route.in_words()));
+                facts.extend(rate.map(|rate| ("Rate", format!("at most {rate}/s"))));
+            }
+            Action::Discard { because } => facts.push(("Because", long(because))),
+        }
+        let outlooks = preview
+            .listed
+            .iter()
+            .filter_map(|(_, outlook)| outlook.as_ref());
+        Self {
+            preview,
+            count,
+            letters: letters(count),
+            facts,
+            kept: (preview.kept > 0).then(|| letters(preview.kept)),
+            rejected_again: outlooks.filter(|outlook| outlook.state == "bad").count(),
+            is_capped: count == MAX_LETTERS,
+        }
+    }
+}
+
+impl<'a> Ended<'a> {
+    fn of(figures: &Figures, error: Option<&'a str>) -> Self {
+        let (state, verdict) = if error.is_some() {
+            ("bad", "Failed")
+        } else if figures.0.iter().any(|figure| figure.is_problem) {
+            ("warn", "Needs attention")
+        } else {
+            ("good", "Done")
+        };
+        let figures = figures.0.iter();
+        Self {
+            state,
+            verdict,
+            figures: figures
+                .map(|figure| (figure.label, HumanCount(figure.count), figure.is_problem))
+                .collect(),
+            error,
+        }
+    }
+}

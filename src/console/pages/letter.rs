@@ -1,0 +1,229 @@
+//! The page of one dead letter: its cause, its original, and what would happen to it now.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{RawQuery, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+
+use super::body::Body;
+use super::text::{Outlook, Row, age, long, short, time};
+use super::{Page, Problem, render};
+use crate::config::{Loaded, Settings};
+use crate::console::params::{Filter, Params};
+use crate::console::{Console, cause};
+use crate::dead_letter::Recovered;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::original::Originals;
+use crate::operations::dead_letters::reader::at;
+use crate::operations::dead_letters::redrive::forecast;
+use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::{DlqError, Kept, separate_kept};
+use crate::operations::preview::Outcome;
+use crate::sinks::TableRows;
+
+const MAX_HEADERS: usize = 256;
+const ENCRYPTED: &str = "The body is encrypted. Start the console with --key-file FILE to see it.";
+
+#[derive(Template)]
+#[template(
+    path = "console/templates/letter.html",
+    config = "src/admin/askama.toml"
+)]
+struct LetterPage<'a> {
+    stream: &'a str,
+    row: Row,
+    error: String,
+    same_reason: String,
+    can_delete: bool,
+    facts: Vec<(&'static str, String)>,
+    /// Or why they are missing.
+    headers: Result<Vec<Header>, String>,
+    body: Result<Body, String>,
+    now: Now,
+}
+
+struct Header {
+    name: String,
+    value: String,
+    is_marked: bool,
+}
+
+/// What the current configuration makes of the message.
+struct Now {
+    outlook: Outlook,
+    /// The body after a transform that changes the message.
+    transformed: Option<Body>,
+    /// Columns and values, for a table.
+    row: Vec<(String, String)>,
+}
+
+/// A dead letter, and its original or why that cannot be read.
+type Opened = (Session, Letter, Result<Recovered, Kept>);
+
+async fn open(console: &Console, query: Option<String>) -> Result<Opened, Problem> {
+    let sequence = Params::of_query(query.as_deref()).number("sequence");
+    let sequence = sequence?.filter(|sequence| *sequence > 0);
+    let sequence = sequence.ok_or_else(|| Problem::invalid("the sequence is missing"))?;
+    let mut session = console.backend.session(console.backend.recorder()).await?;
+    let (letter, message) = match at(&mut session, sequence).await {
+        Err(DlqError::Refused(why)) => return Err(Problem::not_found(why)),
+        found => found?,
+    };
+    let original = separate_kept(letter.original(&mut session, message).await)?;
+    Ok((session, letter, original))
+}
+
+pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
+    let (session, letter, original) = open(&console, query).await?;
+    let config = console.backend.configuration();
+    let now = match (&config, &original) {
+        (Ok(Some(config)), Ok(original)) => Now::of(original, &session, &config.settings).await,
+        (Ok(None), _) => Now::unknown("Start the console with -c FILE to check the message."),
+        (Err(failure), _) => Now::unknown(&failure.to_string()),
+        (_, Err(why)) => Now::unknown(&why.0),
+    };
+    let error = letter.summary.error.as_deref().unwrap_or_default();
+    let original = original.as_ref().map_err(Kept::to_string);
+    let config = config.ok().flatten();
+    render(&LetterPage {
+        stream: &console.backend.stream,
+        row: Row::of(&letter),
+        error: long(error),
+        same_reason: Filter::default().with("reason", letter.reason()).link(&[]),
+        can_delete: !session.state.keeps_all,
+        facts: facts(&letter),
+        headers: original
+            .clone()
+            .and_then(|original| headers(original, error)),
+        body: original.and_then(|original| body(original, &letter, config.as_ref())),
+        now,
+    })
+}
+
+/// The body byte for byte, as a file that the browser does not interpret.
+pub(super) async fn download(
+    State(console): State<Arc<Console>>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Problem> {
+    let (_, letter, original) = open(&console, query).await?;
+    let original = original.map_err(|why| Problem::not_found(why.0))?;
+    if original.sealed.is_some() {
+        return Err(Problem::not_found(ENCRYPTED));
+    }
+    let body = original
+        .body
+        .ok_or_else(|| Problem::not_found("the dead letter does not have the body"))?;
+    let disposition = format!("attachment; filename=dead-letter-{}.bin", letter.sequence);
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (CONTENT_DISPOSITION, disposition),
+    ];
+    Ok((headers, body).into_response())
+}
+
+impl Now {
+    fn unknown(why: &str) -> Self {
+        Self {
+            outlook: Outlook::unknown(why),
+            transformed: None,
+            row: Vec::new(),
+        }
+    }
+
+    async fn of(original: &Recovered, session: &Session, settings: &Settings) -> Self {
+        let mut originals = Originals::new(&session.connection);
+        let forecast = forecast(original, &mut originals, settings).await;
+        let mut now = Self {
+            outlook: Outlook::of(&forecast, settings),
+            transformed: None,
+            row: Vec::new(),
+        };
+        if let Ok(Outcome::Stored(stored)) = forecast {
+            let record = &stored.record;
+            now.transformed = (record.is_transformed() && !record.is_encrypted())
+                .then(|| Body::of(&record.payload, None));
+            for cell in stored.rows.map(TableRows::into_first).unwrap_or_default() {
+                let missing = if cell.uses_default { "DEFAULT" } else { "NULL" };
+                let value = short(cell.value.as_deref().unwrap_or(missing));
+                now.row.push((cell.column, value));
+            }
+        }
+        now
+    }
+}
+
+fn facts(letter: &Letter) -> Vec<(&'static str, String)> {
+    let summary = &letter.summary;
+    let when = |at| format!("{} ({})", time(at), age(at).replace(' ', "\u{a0}"));
+    let number = |number: u64| number.to_string();
+    let facts = [
+        ("Subject", Some(summary.subject.clone())),
+        ("Rejected", Some(when(letter.rejected_at()))),
+        ("Published", summary.stored_at.map(when)),
+        ("Stage", summary.stage.clone()),
+        ("Source stream", summary.stream.clone()),
+        ("Original sequence", summary.stream_sequence.map(number)),
+        ("Durable", summary.consumer.clone()),
+        ("Deliveries", summary.delivery_count.map(number)),
+        ("Sink", summary.sink.clone()),
+        ("Message id", summary.message_id.clone()),
+        ("Idempotency key", summary.idempotency_key.clone()),
+    ];
+    let known = facts.into_iter();
+    known
+        .filter_map(|(name, value)| Some((name, long(&value?))))
+        .collect()
+}
+
+fn headers(original: &Recovered, error: &str) -> Result<Vec<Header>, String> {
+    let headers = original.headers.as_ref();
+    let headers = headers.ok_or("The dead letter does not have the headers.")?;
+    let note = |name: &str, value: String| Header {
+        name: name.to_owned(),
+        value,
+        is_marked: false,
+    };
+    if let Some(block) = headers.raw_block() {
+        return Ok(vec![note(
+            "(malformed)",
+            long(&block.escape_ascii().to_string()),
+        )]);
+    }
+    let shown = headers
+        .iter()
+        .take(MAX_HEADERS)
+        .map(|(name, value)| Header {
+            name: short(name),
+            value: std::str::from_utf8(value)
+                .map_or_else(|_| long(&value.escape_ascii().to_string()), long),
+            is_marked: cause::is_in_header(error, name, value),
+        });
+    let more = headers
+        .len()
+        .checked_sub(MAX_HEADERS)
+        .filter(|more| *more > 0);
+    let more = more.map(|more| note("…", format!("{more} more; jetsink dlq show lists all")));
+    Ok(shown.chain(more).collect())
+}
+
+fn body(original: &Recovered, letter: &Letter, config: Option<&Loaded>) -> Result<Body, String> {
+    let summary = &letter.summary;
+    if original.sealed.is_some() {
+        return Err(ENCRYPTED.to_owned());
+    }
+    let Some(body) = &original.body else {
+        let why = summary
+            .body_unavailable
+            .as_deref()
+            .unwrap_or("not included");
+        return Err(format!(
+            "The dead letter does not have the body: {}.",
+            short(why)
+        ));
+    };
+    let error = summary.error.as_deref().unwrap_or_default();
+    let mark = cause::in_body(letter.reason(), error, body, config);
+    Ok(Body::of(body, mark.as_ref()))
+}

@@ -1,0 +1,273 @@
+//! The first page: the dead letters of a filter over time, by reason and subject, and as a list.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{RawQuery, State};
+use axum::http::StatusCode;
+use axum::response::Html;
+use indicatif::HumanCount;
+
+use super::chart::Chart;
+use super::text::{Meter, Row, letters, long, short};
+use super::{Problem, render};
+use crate::base::reason::Stage;
+use crate::console::Console;
+use crate::console::params::{Filter, InputError, Params};
+use crate::console::survey::{Findings, Freshness, Survey};
+use crate::console::timeline::Buckets;
+use crate::operations::dead_letters::frequent::Counts;
+
+const PAGE_ROWS: usize = 25;
+/// Values that a group lists.
+const MAX_VALUES: usize = 30;
+/// Values with a colour of their own in the chart.
+const MAX_SERIES: usize = 5;
+/// A longer value gets no link.
+const MAX_LINKED_BYTES: usize = 1024;
+
+#[derive(Template)]
+#[template(
+    path = "console/templates/overview.html",
+    config = "src/admin/askama.toml"
+)]
+struct Overview<'a> {
+    stream: &'a str,
+    view: &'a View,
+    stages: Vec<&'static str>,
+    running_job: Option<u64>,
+    /// Or why the filter is invalid.
+    results: Result<Results, InputError>,
+}
+
+/// What the address asks for.
+struct View {
+    filter: Filter,
+    /// The chart's colours stand for subjects, not for reasons.
+    by_subject: bool,
+    /// From 1.
+    page: usize,
+}
+
+impl View {
+    fn link(&self, filter: &Filter, more: &[(&str, &str)]) -> String {
+        let by = self.by_subject.then_some(("by", "subject"));
+        filter.link(&more.iter().copied().chain(by).collect::<Vec<_>>())
+    }
+
+    fn without(&self, name: &str) -> String {
+        self.link(&self.filter.with(name, ""), &[])
+    }
+
+    fn by_reason_link(&self) -> String {
+        self.filter.link(&[])
+    }
+
+    fn by_subject_link(&self) -> String {
+        self.filter.link(&[("by", "subject")])
+    }
+
+    fn page_link(&self, page: usize) -> String {
+        self.link(&self.filter, &[("page", &page.to_string())]) + "#list"
+    }
+}
+
+struct Results {
+    headline: String,
+    matching: u64,
+    stream_messages: HumanCount,
+    durables: String,
+    can_delete: bool,
+    /// While the survey runs: its progress, and the address that continues it.
+    reading: Option<(Meter, String)>,
+    remarks: Vec<String>,
+    error: Option<String>,
+    chart: Option<Chart>,
+    groups: [Group; 2],
+    rows: Vec<Row>,
+    position: String,
+    newer: Option<String>,
+    older: Option<String>,
+}
+
+/// The most frequent reasons, or subjects.
+struct Group {
+    title: &'static str,
+    values: Vec<GroupValue>,
+    /// Dead letters with a value that is not listed.
+    others: HumanCount,
+}
+
+struct GroupValue {
+    value: String,
+    count: String,
+    percent: u64,
+    link: Option<String>,
+    /// Its colour in the chart; 0 for none.
+    series: usize,
+}
+
+pub(super) async fn show(
+    State(console): State<Arc<Console>>,
+    RawQuery(query): RawQuery,
+) -> Result<(StatusCode, Html<String>), Problem> {
+    let params = Params::of_query(query.as_deref());
+    let page = params.number("page")?;
+    let view = View {
+        filter: Filter::of(&params),
+        by_subject: params.get("by") == Some("subject"),
+        page: usize::try_from(page.unwrap_or(1)).unwrap_or(1).max(1),
+    };
+    let freshness = if params.get("poll").is_some() || view.page > 1 {
+        Freshness::Any
+    } else {
+        Freshness::Current
+    };
+    let (status, results) = match view.filter.selection() {
+        Ok(selection) => {
+            let survey = console
+                .surveys
+                .get(&console.backend, &view.filter, selection, freshness)
+                .await?;
+            (StatusCode::OK, Ok(Results::of(&survey, &view)))
+        }
+        Err(why) => (StatusCode::BAD_REQUEST, Err(why)),
+    };
+    let page = render(&Overview {
+        stream: &console.backend.stream,
+        view: &view,
+        stages: Stage::ALL.iter().map(|stage| stage.as_str()).collect(),
+        running_job: console.jobs.running(),
+        results,
+    })?;
+    Ok((status, page))
+}
+
+impl Results {
+    fn of(survey: &Survey, view: &View) -> Self {
+        let phase = survey.recorder.transcript().phase;
+        let findings = survey.findings.lock();
+        let (chart, groups) = chart_and_groups(&findings, view);
+        let last_page = findings.rows.len().div_ceil(PAGE_ROWS).max(1);
+        let page = view.page.min(last_page);
+        let skipped = (page - 1) * PAGE_ROWS;
+        let rows: Vec<_> = findings
+            .rows
+            .iter()
+            .skip(skipped)
+            .take(PAGE_ROWS)
+            .cloned()
+            .collect();
+        let older = if page < last_page {
+            Some(view.page_link(page + 1))
+        } else {
+            beyond_rows(&findings, view)
+        };
+        let (remarks, error) = match &findings.ending {
+            Some(Ok(remarks)) => (remarks.iter().map(|remark| long(remark)).collect(), None),
+            Some(Err(error)) => (Vec::new(), Some(long(error))),
+            None => (Vec::new(), None),
+        };
+        let poll = || {
+            view.link(
+                &view.filter,
+                &[("page", &view.page.to_string()), ("poll", "1")],
+            )
+        };
+        let so_far = if matches!(findings.ending, Some(Ok(_))) {
+            ""
+        } else {
+            " so far"
+        };
+        Self {
+            headline: format!("{}{so_far}", letters(findings.letters)),
+            matching: findings.letters,
+            stream_messages: HumanCount(survey.stream.messages),
+            durables: long(&findings.durables.to_string()),
+            can_delete: !survey.stream.keeps_all,
+            reading: findings
+                .ending
+                .is_none()
+                .then(|| (Meter::of(phase), poll())),
+            remarks,
+            error,
+            chart,
+            groups,
+            position: format!("{} to {}, newest first", skipped + 1, skipped + rows.len()),
+            rows,
+            newer: (page > 1).then(|| view.page_link(page - 1)),
+            older,
+        }
+    }
+}
+
+/// A survey keeps only the newest rows. A filter by sequence leads to the older ones.
+fn beyond_rows(findings: &Findings, view: &View) -> Option<String> {
+    let oldest = findings.rows.last()?;
+    let range = view.filter.value("sequence");
+    let (first, _) = range.split_once("..").unwrap_or_default();
+    let older = view
+        .filter
+        .with("sequence", &format!("{first}..{}", oldest.sequence - 1));
+    (findings.letters > findings.rows.len() as u64).then(|| view.link(&older, &[]))
+}
+
+fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 2]) {
+    let timeline = &findings.timeline;
+    let uncharted = BTreeMap::new();
+    let (by_reason, by_subject) = if view.by_subject {
+        (&uncharted, &timeline.by_subject)
+    } else {
+        (&timeline.by_reason, &uncharted)
+    };
+    let mut series = Vec::new();
+    let groups = [
+        ("Reasons", "reason", &findings.reasons, by_reason),
+        ("Subjects", "subject", &findings.subjects, by_subject),
+    ]
+    .map(|(title, field, counts, charted)| {
+        let (values, others) = group_values(field, counts, view, |value| {
+            let buckets: &Buckets = charted.get(value).filter(|_| series.len() < MAX_SERIES)?;
+            series.push(buckets);
+            Some(series.len())
+        });
+        Group {
+            title,
+            values,
+            others: HumanCount(others),
+        }
+    });
+    let chart = Chart::of(timeline, &series, |since, until| {
+        view.link(&view.filter.with("since", since).with("until", until), &[])
+    });
+    (chart, groups)
+}
+
+/// The most frequent values, and how many dead letters have another one.
+fn group_values(
+    field: &str,
+    counts: &Counts,
+    view: &View,
+    mut series_of: impl FnMut(&str) -> Option<usize>,
+) -> (Vec<GroupValue>, u64) {
+    let (top, others) = counts.top(MAX_VALUES);
+    let highest = top.first().map_or(1, |(_, count)| count.at_least.max(1));
+    let values = top.into_iter().map(|(value, count)| {
+        let bound = if count.at_least == count.at_most {
+            ""
+        } else {
+            "≥ "
+        };
+        // An empty value would remove the filter, and `-` stands for a missing reason.
+        let is_linked = !["", "-"].contains(&value) && value.len() <= MAX_LINKED_BYTES;
+        GroupValue {
+            value: short(value),
+            count: format!("{bound}{}", HumanCount(count.at_least)),
+            percent: (count.at_least * 100).div_ceil(highest),
+            link: is_linked.then(|| view.link(&view.filter.with(field, value), &[])),
+            series: series_of(value).unwrap_or(0),
+        }
+    });
+    (values.collect(), others)
+}

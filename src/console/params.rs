@@ -1,0 +1,190 @@
+//! Reads queries and forms. Their fields are named like the flags of the commands, and go through
+//! the same parsers.
+
+use url::form_urlencoded::{self, Serializer};
+
+use crate::base::reason::Stage;
+use crate::base::subject::SubjectPattern;
+use crate::operations::arguments::{
+    ArgumentError, parse_header, parse_range, parse_reason, parse_time,
+};
+use crate::operations::dead_letters::selection::Selection;
+
+/// The fields of a [`Selection`], with their labels.
+const FILTERS: [(&str, &str); 11] = [
+    ("reason", "Reason"),
+    ("subject", "Subject"),
+    ("since", "Since"),
+    ("until", "Until"),
+    ("stage", "Stage"),
+    ("from-stream", "Source stream"),
+    ("consumer", "Durable"),
+    ("header", "Header"),
+    ("key", "Idempotency key"),
+    ("sequence", "Sequence"),
+    ("original-sequence", "Original sequence"),
+];
+
+/// What is wrong with a query or a form.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InputError {
+    #[error("{0} must be a whole number")]
+    NotANumber(&'static str),
+    #[error("{label}: {cause}")]
+    Filter {
+        label: &'static str,
+        cause: ArgumentError,
+    },
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+/// The fields of a query or a form that are not empty.
+pub(super) struct Params(Vec<(String, String)>);
+
+impl Params {
+    pub(super) fn of_query(query: Option<&str>) -> Self {
+        Self::of_form(query.unwrap_or_default().as_bytes())
+    }
+
+    pub(super) fn of_form(body: &[u8]) -> Self {
+        let fields = form_urlencoded::parse(body)
+            .map(|(name, value)| (name.into_owned(), value.trim_ascii().to_owned()))
+            .filter(|(_, value)| !value.is_empty());
+        Self(fields.collect())
+    }
+
+    fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        let named = self.0.iter().filter(move |(other, _)| other == name);
+        named.map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn get(&self, name: &'static str) -> Option<&str> {
+        self.all(name).next()
+    }
+
+    /// Every value of a field that takes whole numbers.
+    pub(super) fn numbers(&self, name: &'static str) -> Result<Vec<u64>, InputError> {
+        let parse = |value: &str| {
+            let number = value.parse::<u64>();
+            number.map_err(|_| InputError::NotANumber(name))
+        };
+        self.all(name).map(parse).collect()
+    }
+
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u64>, InputError> {
+        Ok(self.numbers(name)?.first().copied())
+    }
+}
+
+/// One field of a filter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Condition {
+    pub(super) name: &'static str,
+    pub(super) label: &'static str,
+    pub(super) value: String,
+}
+
+impl Condition {
+    fn apply(&self, selection: &mut Selection) -> Result<(), ArgumentError> {
+        let value = self.value.as_str();
+        match self.name {
+            "reason" => {
+                selection.reason = value
+                    .split(',')
+                    .map(parse_reason)
+                    .collect::<Result<_, _>>()?
+            }
+            "stage" => {
+                selection.stage = value
+                    .split(',')
+                    .map(parse_stage)
+                    .collect::<Result<_, _>>()?
+            }
+            "subject" => selection.subject.push(SubjectPattern::parse(value)?),
+            "since" => selection.since = Some(parse_time(value)?),
+            "until" => selection.until = Some(parse_time(value)?),
+            "from-stream" => selection.from_stream.push(value.to_owned()),
+            "consumer" => selection.consumer.push(value.to_owned()),
+            "header" => selection.header.push(parse_header(value)?),
+            "key" => selection.key.push(value.to_owned()),
+            "sequence" => selection.sequence = Some(parse_range(value)?),
+            "original-sequence" => selection.original_sequence = Some(parse_range(value)?),
+            // Ignoring a field would select too much.
+            _ => return Err(ArgumentError::UnknownFilter),
+        }
+        Ok(())
+    }
+}
+
+fn parse_stage(text: &str) -> Result<String, ArgumentError> {
+    let exists = Stage::ALL.iter().any(|stage| stage.as_str() == text);
+    exists
+        .then(|| text.to_owned())
+        .ok_or(ArgumentError::UnknownStage)
+}
+
+/// A selection of dead letters as the operator has written it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Filter {
+    /// In the order of [`FILTERS`].
+    pub(super) conditions: Vec<Condition>,
+}
+
+impl Filter {
+    pub(super) fn of(params: &Params) -> Self {
+        Self::from_values(|name| params.get(name))
+    }
+
+    fn from_values<'a>(value_of: impl Fn(&'static str) -> Option<&'a str>) -> Self {
+        let conditions = FILTERS.into_iter().filter_map(|(name, label)| {
+            let value = value_of(name)?.to_owned();
+            Some(Condition { name, label, value })
+        });
+        Self {
+            conditions: conditions.collect(),
+        }
+    }
+
+    /// The value of a field; empty if it is not set.
+    pub(super) fn value(&self, name: &str) -> &str {
+        let found = self.conditions.iter().find(|found| found.name == name);
+        found.map_or("", |found| &found.value)
+    }
+
+    /// The same with one field set, or with an empty value removed.
+    pub(super) fn with(&self, name: &str, value: &str) -> Self {
+        Self::from_values(|field| {
+            let value = if field == name {
+                value
+            } else {
+                self.value(field)
+            };
+            Some(value).filter(|value| !value.is_empty())
+        })
+    }
+
+    /// An age such as `2h` counts from now.
+    pub(super) fn selection(&self) -> Result<Selection, InputError> {
+        let mut selection = Selection::default();
+        for condition in &self.conditions {
+            condition
+                .apply(&mut selection)
+                .map_err(|cause| InputError::Filter {
+                    label: condition.label,
+                    cause,
+                })?;
+        }
+        Ok(selection)
+    }
+
+    /// The link to the overview with this filter and further fields.
+    pub(super) fn link(&self, more: &[(&str, &str)]) -> String {
+        let conditions = self.conditions.iter();
+        let query = Serializer::new(String::new())
+            .extend_pairs(conditions.map(|condition| (condition.name, &condition.value)))
+            .extend_pairs(more)
+            .finish();
+        format!("./?{query}")
+    }
+}

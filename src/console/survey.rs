@@ -1,0 +1,198 @@
+//! Reads the dead letters of one filter in the background, newest first, and keeps their counts
+//! and the newest rows. Pages show what is known so far, so none waits for a large stream, and the
+//! memory does not depend on the stream's size.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::backend::Backend;
+use super::pages::text::Row;
+use super::params::Filter;
+use super::timeline::Timeline;
+use super::transcript::Recorder;
+use crate::base::error::chain;
+use crate::nats::StreamState;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::frequent::Counts;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::reader::newest_first;
+use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::session::Session;
+
+const MAX_SURVEYS: usize = 6;
+const MAX_ROWS: usize = 1000;
+/// Memory for the distinct reasons of a survey, and again for its subjects.
+const COUNTS_BYTES: usize = 2 << 20;
+/// How long a page waits for a new survey. A small stream is read by then.
+const FIRST_WAIT: Duration = Duration::from_millis(250);
+/// An unfinished survey that no page has shown for this long gives way to a new one.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3);
+/// A filter such as `since=5m` selects other dead letters as time passes.
+const OUTDATED_AFTER: Duration = Duration::from_secs(60);
+
+/// What a survey has found so far.
+pub(super) struct Findings {
+    pub(super) letters: u64,
+    pub(super) reasons: Counts,
+    pub(super) subjects: Counts,
+    pub(super) durables: Durables,
+    pub(super) timeline: Timeline,
+    /// The newest dead letters.
+    pub(super) rows: Vec<Row>,
+    /// Remarks about skipped messages, or the error that ended the survey. `None` while it runs.
+    pub(super) ending: Option<Result<Vec<String>, String>>,
+}
+
+impl Findings {
+    fn new() -> Self {
+        Self {
+            letters: 0,
+            reasons: Counts::within(COUNTS_BYTES),
+            subjects: Counts::within(COUNTS_BYTES),
+            durables: Durables::default(),
+            timeline: Timeline::default(),
+            rows: Vec::new(),
+            ending: None,
+        }
+    }
+
+    fn add(&mut self, letter: &Letter) {
+        let summary = &letter.summary;
+        let at = letter.rejected_at();
+        self.letters += 1;
+        self.reasons.add(letter.reason());
+        self.subjects.add(&summary.subject);
+        self.durables.add(summary);
+        let second = at.0.div_euclid(1_000_000_000);
+        self.timeline.add(second, letter.reason(), &summary.subject);
+        if self.rows.len() < MAX_ROWS {
+            self.rows.push(Row::of(letter));
+        }
+    }
+}
+
+pub(super) struct Survey {
+    filter: Filter,
+    /// The stream when the survey began.
+    pub(super) stream: StreamState,
+    pub(super) findings: Mutex<Findings>,
+    pub(super) recorder: Arc<Recorder>,
+    began: Instant,
+    stop: CancellationToken,
+    finished: CancellationToken,
+}
+
+impl Survey {
+    fn start(
+        filter: &Filter,
+        selection: Selection,
+        mut session: Session,
+        recorder: Arc<Recorder>,
+    ) -> Arc<Self> {
+        let survey = Arc::new(Self {
+            filter: filter.clone(),
+            stream: session.state.clone(),
+            findings: Mutex::new(Findings::new()),
+            recorder,
+            began: Instant::now(),
+            stop: session.stop.clone(),
+            finished: CancellationToken::new(),
+        });
+        let running = Arc::clone(&survey);
+        tokio::spawn(async move {
+            let read = newest_first(&mut session, &selection, u64::MAX, |letter| {
+                running.findings.lock().add(&letter);
+                Ok(())
+            });
+            let ending = match read.await {
+                Ok(_) if session.stop.is_cancelled() => Err("reading was stopped".to_owned()),
+                Ok(tally) => Ok(tally.remarks(session.pages.stream())),
+                Err(failure) => Err(chain(&failure)),
+            };
+            running.findings.lock().ending = Some(ending);
+            running.finished.cancel();
+        });
+        survey
+    }
+
+    fn is_outdated(&self, now: &StreamState) -> bool {
+        let is_set = |name: &&str| !self.filter.value(name).is_empty();
+        let has_aged =
+            ["since", "until"].iter().any(is_set) && self.began.elapsed() > OUTDATED_AFTER;
+        match &self.findings.lock().ending {
+            // It could never finish if each new dead letter restarted it.
+            None => now.messages < self.stream.messages,
+            Some(Ok(_)) => *now != self.stream || has_aged,
+            Some(Err(_)) => true,
+        }
+    }
+}
+
+/// Whether a request may get a survey of an earlier state of the stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    Current,
+    /// For the progress of a survey and for its later pages, which must not shift.
+    Any,
+}
+
+/// The surveys of the last filters, with the time of their last use, the most recent last.
+#[derive(Default)]
+pub(super) struct Surveys(Mutex<VecDeque<(Arc<Survey>, Instant)>>);
+
+impl Surveys {
+    /// The survey of a filter, which is started if necessary.
+    pub(super) async fn get(
+        &self,
+        backend: &Backend,
+        filter: &Filter,
+        selection: Selection,
+        freshness: Freshness,
+    ) -> Result<Arc<Survey>, DlqError> {
+        let recorder = backend.recorder();
+        let session = backend.session(Arc::clone(&recorder)).await?;
+        let survey = {
+            let mut kept = self.0.lock();
+            let found = kept.iter().position(|(survey, _)| survey.filter == *filter);
+            let survey = match found.and_then(|index| kept.remove(index)) {
+                Some((survey, _))
+                    if freshness == Freshness::Any || !survey.is_outdated(&session.state) =>
+                {
+                    survey
+                }
+                outdated => {
+                    if let Some((outdated, _)) = outdated {
+                        outdated.stop.cancel();
+                    }
+                    make_room(&mut kept);
+                    Survey::start(filter, selection, session, recorder)
+                }
+            };
+            kept.push_back((Arc::clone(&survey), Instant::now()));
+            survey
+        };
+        let _unfinished = timeout_at(survey.began + FIRST_WAIT, survey.finished.cancelled()).await;
+        Ok(survey)
+    }
+}
+
+fn make_room(kept: &mut VecDeque<(Arc<Survey>, Instant)>) {
+    kept.retain(|(survey, used)| {
+        let is_abandoned = !survey.finished.is_cancelled() && used.elapsed() > ABANDONED_AFTER;
+        if is_abandoned {
+            survey.stop.cancel();
+        }
+        !is_abandoned
+    });
+    if kept.len() >= MAX_SURVEYS
+        && let Some((oldest, _)) = kept.pop_front()
+    {
+        oldest.stop.cancel();
+    }
+}

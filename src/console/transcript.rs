@@ -1,0 +1,115 @@
+//! Keeps the progress and the notes of an operation, so that its page can show them.
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::operations::dead_letters::session::Reporter;
+use crate::operations::progress::Progress;
+
+/// Notes about single dead letters. Further ones are only counted.
+const MAX_NOTES: usize = 20;
+const MAX_LINES: usize = 100;
+
+/// One part of an operation, and how much of it is done.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Phase {
+    name: &'static str,
+    /// What the phase is waiting for, if it is.
+    pub(super) stall: Option<&'static str>,
+    pub(super) done: u64,
+    pub(super) total: Option<u64>,
+    pub(super) began: Instant,
+}
+
+impl Phase {
+    pub(super) fn label(&self) -> &'static str {
+        self.stall.unwrap_or(self.name)
+    }
+}
+
+/// What an operation has reported so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Transcript {
+    /// The last phase stays after its end, so that the meter does not jump back.
+    pub(super) phase: Option<Phase>,
+    pub(super) lines: Vec<String>,
+    notes: usize,
+}
+
+impl Transcript {
+    fn push(&mut self, line: &str) {
+        if self.lines.len() < MAX_LINES {
+            self.lines.push(line.to_owned());
+        }
+    }
+}
+
+/// Writes a [`Transcript`].
+pub(super) struct Recorder {
+    transcript: Mutex<Transcript>,
+    log: fn(&str),
+}
+
+impl Recorder {
+    pub(super) fn new(log: fn(&str)) -> Self {
+        Self {
+            transcript: Mutex::default(),
+            log,
+        }
+    }
+
+    pub(super) fn transcript(&self) -> Transcript {
+        self.transcript.lock().clone()
+    }
+
+    pub(super) fn clear(&self) {
+        *self.transcript.lock() = Transcript::default();
+    }
+}
+
+impl Progress for Recorder {
+    fn begin(&self, name: &'static str, total: Option<u64>) {
+        self.transcript.lock().phase = Some(Phase {
+            name,
+            stall: None,
+            done: 0,
+            total,
+            began: Instant::now(),
+        });
+    }
+
+    fn advance(&self, done: u64) {
+        if let Some(phase) = &mut self.transcript.lock().phase {
+            phase.done = done.min(phase.total.unwrap_or(u64::MAX));
+            phase.stall = None;
+        }
+    }
+
+    fn stall(&self, cause: &'static str) {
+        if let Some(phase) = &mut self.transcript.lock().phase {
+            phase.stall = Some(cause);
+        }
+    }
+
+    fn end(&self) {}
+
+    fn note(&self, text: &str) {
+        let mut transcript = self.transcript.lock();
+        transcript.notes += 1;
+        if transcript.notes <= MAX_NOTES {
+            transcript.push(text);
+        } else if transcript.notes == MAX_NOTES + 1 {
+            transcript.push("further ones are only counted");
+        }
+    }
+
+    fn say(&self, text: &str) {
+        self.transcript.lock().push(text);
+    }
+}
+
+impl Reporter for Recorder {
+    fn audit_lines(&self, lines: &str) {
+        (self.log)(lines);
+    }
+}

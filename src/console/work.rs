@@ -1,0 +1,315 @@
+//! The two steps of a redrive or discard: the preview finds the dead letters, and the run works on
+//! exactly those.
+
+use std::future::pending;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::pages::text::{Outlook, Row, long};
+use super::params::{Filter, InputError, Params};
+use crate::config::Settings;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::discard;
+use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::original::Originals;
+use crate::operations::dead_letters::previewed::Previewed;
+use crate::operations::dead_letters::reader::at;
+use crate::operations::dead_letters::redrive::{self, Planned, PublishOptions, Route, forecast};
+use crate::operations::dead_letters::selection::Chosen;
+use crate::operations::dead_letters::session::Session;
+
+/// Dead letters of one job. It bounds the memory for their sequences.
+pub(super) const MAX_LETTERS: u64 = 1_000_000;
+/// Dead letters that a preview lists, and again of those that would stay.
+const MAX_LISTED: usize = 10;
+const MAX_BECAUSE_BYTES: usize = 1000;
+/// How long a redrive waits for the pipeline, if the operator asks for that.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What to do with the dead letters.
+pub(super) enum Action {
+    Redrive { route: Route, rate: Option<u32> },
+    Discard { because: String },
+}
+
+/// Which dead letters the operator has chosen.
+pub(super) struct Scope {
+    pub(super) filter: Filter,
+    /// If there are any, the filter does not apply.
+    pub(super) sequences: Vec<u64>,
+}
+
+impl Scope {
+    pub(super) fn of(params: &Params) -> Result<Self, InputError> {
+        Ok(Self {
+            filter: Filter::of(params),
+            sequences: params.numbers("letter")?,
+        })
+    }
+}
+
+/// A redrive or discard as the operator has asked for it.
+pub(super) struct Work {
+    pub(super) action: Action,
+    pub(super) scope: Scope,
+    chosen: Chosen,
+    limit: u64,
+}
+
+/// What a confirmation would do.
+#[derive(Default)]
+pub(super) struct Preview {
+    pub(super) letters: Previewed,
+    pub(super) durables: Durables,
+    /// The oldest of the dead letters. For a redrive, with what the configuration would do.
+    pub(super) listed: Vec<(Row, Option<Outlook>)>,
+    /// Chosen dead letters that a redrive cannot send.
+    pub(super) kept: u64,
+    /// The first of these, each with the reason.
+    pub(super) kept_listed: Vec<(u64, String)>,
+    /// The run uses the configuration of its preview.
+    settings: Option<Settings>,
+}
+
+impl Preview {
+    fn add(&mut self, letter: &Letter) {
+        self.letters.insert(letter);
+        self.durables.add(&letter.summary);
+        if self.listed.len() < MAX_LISTED {
+            self.listed.push((Row::of(letter), None));
+        }
+    }
+
+    fn add_kept(&mut self, letter: &Letter, why: &str) {
+        self.kept += 1;
+        if self.kept_listed.len() < MAX_LISTED {
+            self.kept_listed.push((letter.sequence, long(why)));
+        }
+    }
+}
+
+/// One count of a result.
+pub(super) struct Figure {
+    pub(super) label: &'static str,
+    pub(super) count: u64,
+    /// The operator should look into it.
+    pub(super) is_problem: bool,
+}
+
+/// What a run has done.
+#[derive(Default)]
+pub(super) struct Figures(pub(super) Vec<Figure>);
+
+impl Figures {
+    fn done(&mut self, label: &'static str, count: u64) {
+        self.0.push(Figure {
+            label,
+            count,
+            is_problem: false,
+        });
+    }
+
+    fn problem(&mut self, label: &'static str, count: u64) {
+        if count > 0 {
+            self.0.push(Figure {
+                label,
+                count,
+                is_problem: true,
+            });
+        }
+    }
+}
+
+impl Work {
+    pub(super) fn of(params: &Params) -> Result<Self, InputError> {
+        let action = match params.get("action") {
+            Some("redrive") => Action::Redrive {
+                route: route(params)?,
+                rate: rate(params)?,
+            },
+            Some("discard") => {
+                let because = params.get("because");
+                let because = because.filter(|because| because.len() <= MAX_BECAUSE_BYTES);
+                let because = because.ok_or(InputError::Other(
+                    "a discard needs a reason of at most 1000 bytes",
+                ))?;
+                Action::Discard {
+                    because: because.to_owned(),
+                }
+            }
+            Some(_) | None => {
+                return Err(InputError::Other("the action must be redrive or discard"));
+            }
+        };
+        let scope = Scope::of(params)?;
+        let chosen = if scope.sequences.is_empty() {
+            Chosen::Selected(Box::new(scope.filter.selection()?))
+        } else {
+            Chosen::Previewed(Arc::new(Previewed::named(&scope.sequences)))
+        };
+        let limit = params.number("limit")?.unwrap_or(MAX_LETTERS);
+        Ok(Self {
+            action,
+            scope,
+            chosen,
+            limit: limit.min(MAX_LETTERS),
+        })
+    }
+
+    /// A discard works also while the configuration is invalid.
+    pub(super) const fn needs_settings(&self) -> bool {
+        matches!(self.action, Action::Redrive { .. })
+    }
+
+    /// Changes nothing. For a redrive, this is its dry run.
+    pub(super) async fn preview(&self, mut session: Session) -> Result<Preview, DlqError> {
+        session.can_delete()?;
+        let mut preview = Preview {
+            settings: session.settings.clone(),
+            ..Preview::default()
+        };
+        let chosen = self.chosen.clone();
+        let tally = match &self.action {
+            Action::Redrive { route, rate } => {
+                let request = redrive::Request {
+                    chosen,
+                    limit: self.limit,
+                    route: route.clone(),
+                    rate: *rate,
+                    is_dry_run: true,
+                };
+                let planned: &mut Planned<'_> = &mut |letter, destination| {
+                    match destination {
+                        Ok(_) => preview.add(letter),
+                        Err(why) => preview.add_kept(letter, &why.0),
+                    }
+                    Ok(())
+                };
+                let plan = request.plan(&session).await?;
+                let report = Box::pin(plan.run(&mut session, planned)).await?;
+                report.ended?;
+                add_outlooks(&mut preview, &mut session).await;
+                report.tally
+            }
+            Action::Discard { because } => {
+                let request = discard::Request {
+                    chosen,
+                    limit: self.limit,
+                    because: because.clone(),
+                    audit_file: None,
+                };
+                let plan = request.plan(&session)?;
+                plan.inspect(&mut session, |letter| preview.add(letter))
+                    .await?
+            }
+        };
+        session.say_all(&tally.remarks(session.pages.stream()));
+        Ok(preview)
+    }
+
+    /// Works on the dead letters of the preview. The figures are also correct after an error.
+    pub(super) async fn run(
+        &self,
+        preview: &Preview,
+        mut session: Session,
+        audit_file: Option<&Path>,
+        figures: &mut Figures,
+    ) -> Result<(), DlqError> {
+        session.settings = preview.settings.clone();
+        let chosen = Chosen::Previewed(Arc::new(preview.letters.clone()));
+        let handled = match &self.action {
+            Action::Redrive { route, rate } => {
+                let request = redrive::Request {
+                    chosen,
+                    limit: u64::MAX,
+                    route: route.clone(),
+                    rate: *rate,
+                    is_dry_run: false,
+                };
+                Box::pin(run_redrive(request, &mut session, figures)).await?
+            }
+            Action::Discard { because } => {
+                let request = discard::Request {
+                    chosen,
+                    limit: u64::MAX,
+                    because: because.clone(),
+                    audit_file: audit_file.map(Path::to_owned),
+                };
+                let plan = request.plan(&session)?;
+                let discard::Report { outcome, ended } =
+                    plan.run(&mut session, pending::<()>()).await;
+                figures.done("discarded", outcome.discarded.letters());
+                figures.problem("kept", outcome.kept);
+                ended?;
+                outcome.discarded.letters() + outcome.kept
+            }
+        };
+        let rest = preview.letters.len().saturating_sub(handled);
+        if session.stop.is_cancelled() {
+            figures.problem("left after the stop", rest);
+        } else {
+            figures.problem("gone since the preview", rest);
+        }
+        Ok(())
+    }
+}
+
+fn route(params: &Params) -> Result<Route, InputError> {
+    match params.get("way") {
+        Some("pipeline") => Ok(Route::ThroughPipeline),
+        Some("publish") | None => Ok(Route::Publish {
+            options: PublishOptions::default(),
+            wait: params.get("wait").map(|_| VERDICT_TIMEOUT),
+        }),
+        Some(_) => Err(InputError::Other("the way must be publish or pipeline")),
+    }
+}
+
+fn rate(params: &Params) -> Result<Option<u32>, InputError> {
+    match params.number("rate")? {
+        Some(0) => Err(InputError::Other("the rate must be at least 1")),
+        rate => Ok(rate.map(|rate| u32::try_from(rate).unwrap_or(u32::MAX))),
+    }
+}
+
+/// Returns how many dead letters it has handled.
+async fn run_redrive(
+    request: redrive::Request,
+    session: &mut Session,
+    figures: &mut Figures,
+) -> Result<u64, DlqError> {
+    let plan = request.plan(session).await?;
+    let report = Box::pin(plan.run(session, &mut |_, _| Ok(()))).await?;
+    let outcome = report.outcome;
+    figures.done("redriven", outcome.redriven);
+    if outcome.already_there > 0 {
+        figures.done("were there already", outcome.already_there);
+    }
+    if let Some(verdicts) = outcome.verdicts {
+        figures.done("accepted", verdicts.accepted);
+        figures.problem("rejected again", verdicts.rejected_again);
+        figures.problem("undecided", verdicts.undecided);
+    }
+    figures.problem("kept", outcome.kept);
+    figures.problem("sent and not deleted", outcome.not_deleted);
+    report.ended?;
+    Ok(outcome.redriven + outcome.kept + outcome.not_deleted)
+}
+
+/// A dead letter that cannot be read again just has no outlook: the run reports what is wrong.
+async fn add_outlooks(preview: &mut Preview, session: &mut Session) {
+    let Some(settings) = &preview.settings else {
+        return;
+    };
+    let mut originals = Originals::new(&session.connection);
+    for (row, outlook) in &mut preview.listed {
+        if let Ok((letter, message)) = at(session, row.sequence).await
+            && let Ok(recovered) = letter.original(session, message).await
+        {
+            let forecast = forecast(&recovered, &mut originals, settings).await;
+            *outlook = Some(Outlook::of(&forecast, settings));
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Reads the values that an operator types, on the command line or into a form.
+
+use std::ops::RangeInclusive;
+
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::reason::ReasonCode;
+use crate::base::subject::{SubjectError, SubjectPattern, is_service};
+use crate::config::{nearest, parse_duration};
+
+/// Why a value cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ArgumentError {
+    #[error("neither a time such as 2026-11-30T22:36:27Z nor an age such as 2h: {0}")]
+    NotATime(String),
+    #[error("the time is out of range")]
+    TimeOutOfRange,
+    #[error("a range is 7, 7.., ..9 or 7..9")]
+    NotARange,
+    #[error("the range is empty")]
+    EmptyRange,
+    #[error("there is no such reason code; docs/reference/reason-codes.md lists them")]
+    UnknownReason,
+    #[error("there is no such reason code; did you mean {0}?")]
+    MisspeltReason(String),
+    #[error("there is no such stage")]
+    UnknownStage,
+    #[error("there is no such filter")]
+    UnknownFilter,
+    #[error("write NAME=VALUE")]
+    NotAHeader,
+    #[error(transparent)]
+    Subject(#[from] SubjectError),
+    #[error("it has a wildcard")]
+    Wildcard,
+    #[error(
+        "messages on $JS. and $SYS. are commands to the server; name a subject that a stream captures"
+    )]
+    ServiceSubject,
+}
+
+/// A time with its offset, or an age.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ArgumentError> {
+    if let Ok(at) = text.parse::<jiff::Timestamp>() {
+        return i64::try_from(at.as_nanosecond())
+            .map(Timestamp)
+            .map_err(|_| ArgumentError::TimeOutOfRange);
+    }
+    let age = parse_duration(text).map_err(|error| ArgumentError::NotATime(error.to_string()))?;
+    let age = i64::try_from(age.as_nanos()).unwrap_or(i64::MAX);
+    Ok(Timestamp(SystemClock.now().0.saturating_sub(age)))
+}
+
+/// `7`, `7..`, `..9` or `7..9`, with both ends included.
+pub(crate) fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentError> {
+    let number = |text: &str| text.parse::<u64>().map_err(|_| ArgumentError::NotARange);
+    let number_or = |text: &str, default| {
+        if text.is_empty() {
+            Ok(default)
+        } else {
+            number(text)
+        }
+    };
+    let range = match text.split_once("..") {
+        None => number(text)?..=number(text)?,
+        Some((first, last)) => {
+            let last = last.strip_prefix('=').unwrap_or(last);
+            number_or(first, 0)?..=number_or(last, u64::MAX)?
+        }
+    };
+    if range.is_empty() {
+        return Err(ArgumentError::EmptyRange);
+    }
+    Ok(range)
+}
+
+/// A reason code, or the name of an error type. Error types have capital letters, and every name
+/// is allowed.
+pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
+    let codes: Vec<String> = ReasonCode::ALL.iter().map(ToString::to_string).collect();
+    if text.contains(char::is_uppercase) || codes.iter().any(|code| code == text) {
+        return Ok(text.to_owned());
+    }
+    Err(
+        nearest(text, &codes).map_or(ArgumentError::UnknownReason, |code| {
+            ArgumentError::MisspeltReason(code.to_owned())
+        }),
+    )
+}
+
+/// `NAME=VALUE`
+pub(crate) fn parse_header(text: &str) -> Result<(String, String), ArgumentError> {
+    let (name, value) = text.split_once('=').ok_or(ArgumentError::NotAHeader)?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// One or more tokens of a subject, without a wildcard.
+pub(crate) fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> {
+    if !SubjectPattern::parse(text)?.is_literal() {
+        return Err(ArgumentError::Wildcard);
+    }
+    Ok(text.to_owned())
+}
+
+/// A subject that messages may be published to.
+pub(crate) fn parse_publish_subject(text: &str) -> Result<String, ArgumentError> {
+    // The body would be a request to the server, which could delete a stream.
+    if is_service(text) {
+        return Err(ArgumentError::ServiceSubject);
+    }
+    parse_literal_tokens(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_have_both_ends() {
+        assert_eq!(parse_range("7").unwrap(), 7..=7);
+        assert_eq!(parse_range("7..").unwrap(), 7..=u64::MAX);
+        assert_eq!(parse_range("..9").unwrap(), 0..=9);
+        assert_eq!(parse_range("7..=9").unwrap(), 7..=9);
+        assert!(
+            parse_range("9..7").is_err() && parse_range("a").is_err() && parse_range("").is_err()
+        );
+    }
+
+    #[test]
+    fn a_reason_that_does_not_exist_is_a_mistake() {
+        assert!(
+            parse_reason("payload_too_large").is_ok()
+                && parse_reason("PolicyViolationError").is_ok()
+        );
+        assert!(
+            parse_reason("payload_to_large")
+                .unwrap_err()
+                .to_string()
+                .ends_with("did you mean payload_too_large?")
+        );
+        assert!(
+            parse_reason("zzz")
+                .unwrap_err()
+                .to_string()
+                .contains("reason-codes.md")
+        );
+    }
+
+    #[test]
+    fn times_are_dates_or_ages() {
+        assert_eq!(
+            parse_time("1970-01-01T00:00:01Z").unwrap(),
+            Timestamp(1_000_000_000)
+        );
+        assert!(parse_time("2h").unwrap() < SystemClock.now());
+        assert!(parse_time("yesterday").is_err());
+    }
+}

@@ -1,0 +1,75 @@
+//! Deletes dead letters, and finds out what became of each.
+
+use super::letter::Letter;
+use super::session::Session;
+use crate::nats::{Answer, NatsError, Refused, Requests};
+
+/// What became of a dead letter, or of one of its parts.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Deletion {
+    Deleted,
+    /// A limit of the stream or somebody else deleted it first.
+    GoneAlready,
+    /// Why it is still there, or may be.
+    Failed(String),
+}
+
+impl Deletion {
+    /// The result for two parts of one dead letter.
+    fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Failed(why), _) | (_, Self::Failed(why)) => Self::Failed(why),
+            (Self::GoneAlready, Self::GoneAlready) => Self::GoneAlready,
+            (Self::Deleted, _) | (_, Self::Deleted) => Self::Deleted,
+        }
+    }
+}
+
+/// Deletes dead letters with all their parts. The second result is the error that ended the wait for the responses.
+pub(super) async fn delete<'a>(
+    session: &mut Session,
+    requests: &mut Requests,
+    letters: impl IntoIterator<Item = &'a Letter>,
+) -> (Vec<Deletion>, Result<(), NatsError>) {
+    let mut sent = Vec::new();
+    for letter in letters {
+        let mut tickets = Vec::new();
+        for sequence in letter.own_sequences() {
+            tickets.push((
+                sequence,
+                requests.delete(session.pages.stream(), sequence).await,
+            ));
+        }
+        sent.push(tickets);
+    }
+    let (mut answers, ended) = session.answers(requests).await;
+    let mut may_read = ended.is_ok();
+    let mut deletions = Vec::new();
+    for tickets in sent {
+        let mut of_letter = Deletion::GoneAlready;
+        for (sequence, ticket) in tickets {
+            let of_part = match ticket.map(|ticket| answers.remove(&ticket)) {
+                Ok(Some(Answer::Deleted(Ok(true)))) => Deletion::Deleted,
+                Ok(Some(Answer::Deleted(Ok(false)))) => Deletion::GoneAlready,
+                // Servers have one error for a missing message and for a deletion that fails. Only a read tells them apart.
+                Ok(Some(Answer::Deleted(Err(refused @ Refused::Server { .. })))) if may_read => {
+                    let read = session.pages.get(sequence).await;
+                    may_read = read.is_ok();
+                    if matches!(read, Ok(None)) {
+                        Deletion::GoneAlready
+                    } else {
+                        Deletion::Failed(refused.to_string())
+                    }
+                }
+                Ok(Some(Answer::Deleted(Err(refused)))) => Deletion::Failed(refused.to_string()),
+                Ok(Some(Answer::Published(_)) | None) => Deletion::Failed(
+                    "the server did not answer, so it may be gone all the same".into(),
+                ),
+                Err(error) => Deletion::Failed(error.to_string()),
+            };
+            of_letter = of_letter.and(of_part);
+        }
+        deletions.push(of_letter);
+    }
+    (deletions, ended)
+}

@@ -1,0 +1,213 @@
+//! Deletes dead letters for good. Each gets an audit line with the reason.
+
+use std::fs::{File, OpenOptions};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+
+use serde_json::{Map, Value, json};
+
+use super::DlqError;
+use super::delete::{Deletion, delete};
+use super::durables::Durables;
+use super::letter::Letter;
+use super::reader::{Letters, Tally};
+use super::selection::Chosen;
+use super::session::Session;
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::input::expand_home;
+use crate::base::text::json_for_terminal;
+use crate::nats::Requests;
+
+/// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.
+const GROUP_MESSAGES: usize = 256;
+
+/// Which dead letters to discard, and why.
+pub(crate) struct Request {
+    pub(crate) chosen: Chosen,
+    pub(crate) limit: u64,
+    pub(crate) because: String,
+    /// Without a file, the session's reporter gets the audit lines.
+    pub(crate) audit_file: Option<PathBuf>,
+}
+
+/// A discard that the stream allows. Nothing is deleted yet.
+pub(crate) struct Plan(Request);
+
+/// Counts of what was done.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) discarded: Durables,
+    pub(crate) kept: u64,
+    pub(crate) gone_already: u64,
+    /// Skipped, since a newer jetsink made them.
+    pub(crate) newer: u64,
+}
+
+/// How a discard ended.
+pub(crate) struct Report {
+    pub(crate) outcome: Outcome,
+    /// The error that ended it early. The counts are correct all the same.
+    pub(crate) ended: Result<(), DlqError>,
+}
+
+/// Opens the audit file for appending.
+pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
+    let file = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(expand_home(path));
+    file.map_err(|error| DlqError::file(path, &error))
+}
+
+impl Request {
+    pub(crate) fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+        session.can_delete()?;
+        Ok(Plan(self))
+    }
+}
+
+impl Plan {
+    /// Calls `on_letter` for each dead letter that would be discarded.
+    pub(crate) async fn inspect(
+        &self,
+        session: &mut Session,
+        mut on_letter: impl FnMut(&Letter),
+    ) -> Result<Tally, DlqError> {
+        let Request { chosen, limit, .. } = &self.0;
+        let mut letters = Letters::chosen(chosen, session).await?;
+        letters.report_as("counting", *limit, session);
+        for _ in 0..*limit {
+            let Some((letter, _)) = letters.next(session).await? else {
+                break;
+            };
+            on_letter(&letter);
+        }
+        Ok(letters.tally())
+    }
+
+    /// Discards the dead letters, until the last one is gone or `interrupted` completes.
+    pub(crate) async fn run(
+        self,
+        session: &mut Session,
+        interrupted: impl Future + Send,
+    ) -> Report {
+        let mut outcome = Outcome::default();
+        let ended = self.0.discard(session, interrupted, &mut outcome).await;
+        Report { outcome, ended }
+    }
+}
+
+impl Request {
+    async fn discard(
+        &self,
+        session: &mut Session,
+        interrupted: impl Future + Send,
+        outcome: &mut Outcome,
+    ) -> Result<(), DlqError> {
+        let mut letters = Letters::chosen(&self.chosen, session).await?;
+        let mut file = self
+            .audit_file
+            .as_deref()
+            .map(open_audit_file)
+            .transpose()?;
+        let mut requests = Requests::open(&session.connection).await?;
+        let mut left = self.limit;
+        letters.report_as("discarding", left, session);
+        // Ctrl-C ends the command only between two groups, so that every dead letter with an audit line is also deleted and
+        // counted.
+        let mut interrupted = pin!(async {
+            interrupted.await;
+        });
+        loop {
+            let group = tokio::select! {
+                biased;
+                () = &mut interrupted => {
+                    return Err(DlqError::refused("interrupted: the other dead letters are as they were"));
+                }
+                group = next_group(&mut letters, session, left) => group?,
+            };
+            if group.is_empty() {
+                session.say_all(&letters.tally().remarks(session.pages.stream()));
+                outcome.newer = letters.tally().newer;
+                return Ok(());
+            }
+            let lines = group.iter().map(|letter| (letter.facts(), "discard"));
+            self.audit(session, file.as_mut(), lines)?;
+            let (deletions, ended) = delete(session, &mut requests, &group).await;
+            // The audit already says that each dead letter was discarded. A second line corrects that.
+            let mut corrections = Vec::new();
+            for (letter, deletion) in group.iter().zip(deletions) {
+                left -= 1;
+                let mut line = Map::from_iter([("sequence".to_owned(), json!(letter.sequence))]);
+                match deletion {
+                    Deletion::Deleted => outcome.discarded.add(&letter.summary),
+                    Deletion::GoneAlready => {
+                        outcome.gone_already += 1;
+                        corrections.push((line, "gone_already"));
+                    }
+                    Deletion::Failed(why) => {
+                        outcome.kept += 1;
+                        session.note(letter.sequence, format!("not deleted: {why}"));
+                        line.insert("error".into(), why.into());
+                        corrections.push((line, "discard_failed"));
+                    }
+                }
+            }
+            self.audit(session, file.as_mut(), corrections)?;
+            ended?;
+        }
+    }
+
+    /// Writes an audit line for each dead letter. An audit file is synced when this function returns.
+    fn audit(
+        &self,
+        session: &Session,
+        file: Option<&mut File>,
+        letters: impl IntoIterator<Item = (Map<String, Value>, &'static str)>,
+    ) -> Result<(), DlqError> {
+        let mut lines = String::new();
+        for (mut line, action) in letters {
+            line.insert("action".into(), action.into());
+            line.insert("because".into(), self.because.as_str().into());
+            line.insert("at".into(), SystemClock.now().rfc3339().into());
+            line.insert("dead_letter_stream".into(), session.pages.stream().into());
+            lines.push_str(&json_for_terminal(&Value::Object(line).to_string()));
+            lines.push('\n');
+        }
+        let (Some(file), Some(path)) = (file, &self.audit_file) else {
+            session.reporter.audit_lines(&lines);
+            return Ok(());
+        };
+        let length = file.metadata().map(|before| before.len());
+        let written = file
+            .write_all(lines.as_bytes())
+            .and_then(|()| file.sync_data());
+        if written.is_err() {
+            // None of these dead letters is deleted, so the file must not say that they are.
+            drop(length.and_then(|length| file.set_len(length)));
+        }
+        written.map_err(|error| DlqError::file(path, &error))
+    }
+}
+
+/// The next dead letters to delete together.
+async fn next_group(
+    letters: &mut Letters,
+    session: &mut Session,
+    limit: u64,
+) -> Result<Vec<Letter>, DlqError> {
+    let mut group = Vec::new();
+    let mut messages = 0;
+    for _ in 0..limit {
+        let Some((letter, _)) = letters.next(session).await? else {
+            break;
+        };
+        messages += letter.own_sequences().count();
+        group.push(letter);
+        if messages >= GROUP_MESSAGES {
+            break;
+        }
+    }
+    Ok(group)
+}

@@ -1,0 +1,88 @@
+//! The durables whose dead letters a command works on. Several pipelines can share one dead-letter stream.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::session::Session;
+use crate::base::text::on_one_line;
+use crate::dead_letter::Summary;
+
+/// Durables that are named. The dead letters of further ones are counted together.
+const MAX_NAMED: usize = 10;
+
+/// How many dead letters each durable has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Durables {
+    /// By durable and stream.
+    named: BTreeMap<(String, String), u64>,
+    others: u64,
+}
+
+impl Durables {
+    pub(crate) fn add(&mut self, letter: &Summary) {
+        let name = |name: &Option<String>| name.as_deref().unwrap_or("-").to_owned();
+        let key = (name(&letter.consumer), name(&letter.stream));
+        if self.named.len() < MAX_NAMED || self.named.contains_key(&key) {
+            *self.named.entry(key).or_default() += 1;
+        } else {
+            self.others += 1;
+        }
+    }
+
+    pub(crate) fn letters(&self) -> u64 {
+        self.named.values().sum::<u64>() + self.others
+    }
+
+    /// Names the durables to the operator if there are several, or if it is not the one of the configuration.
+    pub(crate) fn report(&self, session: &Session) {
+        let configured = session.settings.as_ref().map(|settings| &settings.consumer);
+        let is_foreign = |(durable, stream): &(String, String)| {
+            configured.is_some_and(|configured| {
+                !configured.has_durable(durable) || configured.stream != *stream
+            })
+        };
+        if self.named.len() > 1 || self.named.keys().any(is_foreign) {
+            session
+                .reporter
+                .say(&format!("dead letters by durable: {self}"));
+        }
+    }
+}
+
+/// `archive on ORDERS (3), billing on ORDERS (1)`
+impl fmt::Display for Durables {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = self
+            .named
+            .iter()
+            .map(|((durable, stream), count)| format!("{durable} on {stream} ({count})"));
+        let others = (self.others > 0).then(|| format!("others ({})", self.others));
+        formatter.write_str(&on_one_line(
+            &named.chain(others).collect::<Vec<_>>().join(", "),
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_durables_are_named_and_the_rest_is_counted() {
+        let mut durables = Durables::default();
+        for number in (0..12).chain([0]) {
+            durables.add(&Summary {
+                stream: Some("S".into()),
+                consumer: Some(format!("d{number}")),
+                ..Summary::default()
+            });
+        }
+        let text = durables.to_string();
+        assert!(
+            text.starts_with("d0 on S (2), d1 on S (1), ")
+                && text.ends_with("d9 on S (1), others (2)"),
+            "{text}"
+        );
+        assert_eq!(durables.letters(), 13);
+    }
+}

@@ -1,0 +1,65 @@
+//! What can go wrong in an operation on dead letters.
+
+use std::io;
+use std::path::Path;
+
+use crate::nats::{NatsError, SendError};
+
+/// Why one dead letter stays as it is, or is not imported. The operation goes on with the others.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Kept(pub(crate) String);
+
+/// Why an operation, or its work on one dead letter, ended early.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DlqError {
+    /// The server or the stream cannot be used.
+    #[error(transparent)]
+    Nats(#[from] NatsError),
+    /// The server does not create a stream.
+    #[error("cannot create stream {stream}: {cause}{remedy}")]
+    NotCreated {
+        stream: String,
+        cause: String,
+        remedy: String,
+    },
+    /// The caller cannot take a result.
+    #[error("cannot write the answer: {0}")]
+    Output(#[from] io::Error),
+    #[error(transparent)]
+    Kept(#[from] Kept),
+    /// The request is wrong, or something that it names does not exist or cannot be used.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<SendError> for DlqError {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Dead => NatsError::Connect("the connection is dead".into()).into(),
+            SendError::Header(_) | SendError::TooLarge => Self::kept(error.to_string()),
+        }
+    }
+}
+
+impl DlqError {
+    pub(crate) fn refused(text: impl Into<String>) -> Self {
+        Self::Refused(text.into())
+    }
+
+    pub(super) fn kept(why: impl Into<String>) -> Self {
+        Self::Kept(Kept(why.into()))
+    }
+
+    pub(super) fn file(path: &Path, error: &io::Error) -> Self {
+        Self::Refused(format!("{}: {error}", path.display()))
+    }
+}
+
+/// Separates what concerns one dead letter from an error that ends the operation.
+pub(crate) fn separate_kept<T>(result: Result<T, DlqError>) -> Result<Result<T, Kept>, DlqError> {
+    match result {
+        Err(DlqError::Kept(why)) => Ok(Err(why)),
+        other => other.map(Ok),
+    }
+}

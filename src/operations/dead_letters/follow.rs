@@ -1,0 +1,82 @@
+//! Follows a dead-letter stream as it grows. It needs no consumer.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::DlqError;
+use super::letter::Letter;
+use super::reader::{Letters, skipped_newer};
+use super::selection::Selection;
+use super::session::Session;
+use crate::jetstream::api::nanoseconds;
+use crate::nats::NatsError;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the server may be away.
+const MAX_SERVER_OUTAGE: Duration = Duration::from_secs(30);
+/// How long the stream may be away: somebody may create it again.
+const MAX_STREAM_ABSENCE: Duration = Duration::from_secs(5);
+
+/// Calls `on_letter` for each new dead letter, until that fails or the stream is gone.
+pub(crate) async fn follow(
+    selection: &Selection,
+    session: &mut Session,
+    mut on_letter: impl FnMut(&Letter) -> io::Result<()>,
+) -> Result<(), DlqError> {
+    let mut letters = Letters::following(selection, session.state.last);
+    let mut tick = interval(POLL_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut read = Instant::now();
+    loop {
+        tick.tick().await;
+        match read_new(selection, session, &mut on_letter, &mut letters).await {
+            Ok(()) => read = Instant::now(),
+            Err(DlqError::Nats(error)) if read.elapsed() < max_outage(&error) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+}
+
+/// How long jetsink goes on without a successful read.
+const fn max_outage(error: &NatsError) -> Duration {
+    if matches!(error, NatsError::Missing(_)) {
+        MAX_STREAM_ABSENCE
+    } else {
+        MAX_SERVER_OUTAGE
+    }
+}
+
+async fn read_new(
+    selection: &Selection,
+    session: &mut Session,
+    on_letter: &mut impl FnMut(&Letter) -> io::Result<()>,
+    letters: &mut Letters,
+) -> Result<(), DlqError> {
+    let state = session.pages.state().await?;
+    if state.created != session.state.created && is_new(session).await? {
+        // The stream was created again, and begins at sequence 1.
+        *letters = Letters::following(selection, 0);
+    } else if state.last < letters.last {
+        // The stream was restored to an earlier state.
+        *letters = Letters::following(selection, state.last);
+    }
+    letters.go_on(state.last);
+    session.state = state;
+    let newer_before = letters.tally().newer;
+    while let Some((letter, _)) = letters.next(session).await? {
+        on_letter(&letter)?;
+    }
+    let newer = letters.tally().newer - newer_before;
+    if newer > 0 {
+        session.reporter.say(&skipped_newer(newer));
+    }
+    Ok(())
+}
+
+/// Whether the stream is another one than at the last read. Some servers change its `created` when they restart.
+async fn is_new(session: &Session) -> Result<bool, NatsError> {
+    let stream = session.connection.stream(session.pages.stream()).await?;
+    Ok(!stream.is_same_as(nanoseconds(&session.state.created)))
+}

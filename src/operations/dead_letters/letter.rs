@@ -1,0 +1,166 @@
+//! One dead letter, and how its stored messages and its original are read.
+
+use serde_json::{Map, Value, json};
+
+use super::DlqError;
+use super::session::Session;
+use crate::base::clock::Timestamp;
+use crate::dead_letter::{Form, PartId, Recovered, Summary, parse, part};
+use crate::nats::StreamMessage;
+use crate::stages::encryption::MessageName;
+
+/// Most bytes of all parts of a dead letter, since they are in memory at once. No server accepts a message of more than 64 MiB.
+const MAX_LETTER_BYTES: usize = 65 << 20;
+
+/// One dead letter.
+#[derive(Clone, Debug)]
+pub(crate) struct Letter {
+    /// Its sequence in the dead-letter stream; that of the first part where it has several.
+    pub(crate) sequence: u64,
+    /// The sequences of its other parts that were found.
+    pub(crate) others: Vec<u64>,
+    /// The part that has to come next; `None` where no part is missing.
+    pub(super) next: Option<PartId>,
+    /// Another dead letter claims the same parts. Only one of the two can be genuine.
+    pub(super) shares_parts: bool,
+    /// When the dead-letter stream stored it.
+    pub(crate) stored_at: Timestamp,
+    /// What it says.
+    pub(crate) summary: Summary,
+}
+
+/// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead letter is split over several messages.
+pub(crate) type Found = (Letter, Option<StreamMessage>);
+
+impl Letter {
+    pub(super) fn new(message: &StreamMessage, summary: Summary) -> Self {
+        Self {
+            sequence: message.sequence,
+            others: Vec::new(),
+            next: PartId::after(&message.headers, &message.body),
+            shares_parts: false,
+            stored_at: message.stored_at,
+            summary,
+        }
+    }
+
+    /// Whether a part is missing.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        match self.summary.form {
+            Form::FirstPart => self.next.is_some() || self.others.is_empty(),
+            Form::LaterPart => true,
+            Form::Json | Form::Original | Form::NatsSinks => false,
+        }
+    }
+
+    /// The sequences that go when the dead letter is deleted. Parts that two dead letters claim stay: one of the two may be forged,
+    /// and the other one must stay complete.
+    pub(crate) fn own_sequences(&self) -> impl Iterator<Item = u64> {
+        let parts = self.others.iter().copied().filter(|_| !self.shares_parts);
+        std::iter::once(self.sequence).chain(parts)
+    }
+
+    /// The sequence of the last part that was found.
+    pub(super) fn last_found(&self) -> u64 {
+        self.others.last().copied().unwrap_or(self.sequence)
+    }
+
+    /// The reason code, or the error type where the dead letter has no reason.
+    pub(crate) fn reason(&self) -> &str {
+        self.summary
+            .reason
+            .as_deref()
+            .or(self.summary.error_type.as_deref())
+            .unwrap_or("-")
+    }
+
+    /// When its message was rejected, or else when the dead letter was stored.
+    pub(crate) fn rejected_at(&self) -> Timestamp {
+        self.summary.failed_at.unwrap_or(self.stored_at)
+    }
+
+    /// The facts of a dead letter by their names. A missing fact is null.
+    pub(crate) fn facts(&self) -> Map<String, Value> {
+        let of_stream = [
+            ("sequence", json!(self.sequence)),
+            ("second_part_sequence", json!(self.others.first())),
+            ("incomplete", json!(self.is_incomplete())),
+            ("dead_letter_stored_at", json!(self.stored_at.rfc3339())),
+        ];
+        let summary = json!(self.summary);
+        let facts = summary.as_object().cloned().unwrap_or_default();
+        facts
+            .into_iter()
+            .chain(of_stream.map(|(name, value)| (name.to_owned(), value)))
+            .collect()
+    }
+
+    /// Every stored message of the dead letter. A letter without parts has only `message`, which is read already.
+    pub(crate) async fn messages(
+        &self,
+        session: &mut Session,
+        message: Option<StreamMessage>,
+    ) -> Result<Vec<StreamMessage>, DlqError> {
+        if let Some(message) = message {
+            return Ok(vec![message]);
+        }
+        if self.is_incomplete() {
+            return Err(DlqError::kept(
+                "not all of its parts are near it in the stream",
+            ));
+        }
+        let mut messages = Vec::new();
+        let mut bytes = 0;
+        for sequence in std::iter::once(&self.sequence).chain(&self.others) {
+            let message = session.pages.get(*sequence).await?;
+            let gone =
+                || DlqError::kept(format!("message {sequence} is not in the stream any more"));
+            let message = message.ok_or_else(gone)?;
+            bytes += message.body.len();
+            if bytes > MAX_LETTER_BYTES {
+                return Err(DlqError::kept(format!(
+                    "its parts have more than {MAX_LETTER_BYTES} bytes"
+                )));
+            }
+            messages.push(message);
+        }
+        Ok(messages)
+    }
+
+    /// The original, as far as the dead letter has it. An encrypted body is opened if the session has
+    /// keys.
+    pub(crate) async fn original(
+        &self,
+        session: &mut Session,
+        message: Option<StreamMessage>,
+    ) -> Result<Recovered, DlqError> {
+        let mut original = self.as_stored(session, message).await?;
+        if let Some(sealed) = original.sealed.take_if(|_| session.decryptor.has_keys()) {
+            let summary = &original.summary;
+            let name = MessageName {
+                stream: summary.stream.clone(),
+                sequence: summary.stream_sequence,
+                stored_at: summary.stored_at.map(|time| time..=time),
+            };
+            let body = session.decryptor.open(&sealed, &[name]);
+            original.body = Some(
+                body.map_err(|error| DlqError::kept(error.to_string()))?
+                    .into(),
+            );
+        }
+        Ok(original)
+    }
+
+    pub(super) async fn as_stored(
+        &self,
+        session: &mut Session,
+        message: Option<StreamMessage>,
+    ) -> Result<Recovered, DlqError> {
+        let messages = self.messages(session, message).await?;
+        let parts: Vec<_> = messages
+            .iter()
+            .map(|message| part(&message.headers, &message.body))
+            .collect();
+        parse(&parts).map_err(|error| DlqError::kept(error.to_string()))
+    }
+}

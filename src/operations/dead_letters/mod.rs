@@ -1,0 +1,35 @@
+//! What an operator can do with the dead letters of a stream. `jetsink dlq` and the console call it.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `session` | the open dead-letter stream, and where an operation reports to |
+//! | `selection`, `previewed` | which dead letters an operation works on |
+//! | `reader` | reads the chosen dead letters |
+//! | `letter` | one dead letter |
+//! | `original` | finds the complete original of a dead letter |
+//! | `delete` | deletes dead letters |
+//! | `durables`, `frequent` | count dead letters by durable, and by any value |
+//!
+//! The other modules are one operation each. Those that read create no consumer and need only read
+//! permissions. `redrive` and `discard` return a plan first, so that the caller can ask the
+//! operator. `redrive` deletes a letter only when its original is confirmed.
+
+mod delete;
+pub(crate) mod discard;
+pub(crate) mod durables;
+mod error;
+pub(crate) mod export;
+pub(crate) mod follow;
+pub(crate) mod frequent;
+pub(crate) mod import;
+pub(crate) mod letter;
+pub(crate) mod original;
+pub(crate) mod previewed;
+pub(crate) mod provision;
+pub(crate) mod reader;
+pub(crate) mod redrive;
+pub(crate) mod selection;
+pub(crate) mod session;
+pub(crate) mod stats;
+
+pub(crate) use self::error::{DlqError, Kept, separate_kept};

@@ -1,0 +1,257 @@
+//! Finds the complete original of a dead letter. What the letter does not have comes from the source stream, if the message there
+//! is still the same: stream, sequence, time and subject must match.
+
+use std::sync::Arc;
+
+use super::reader::at;
+use super::session::{Reporter, Session};
+use super::{DlqError, Kept};
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::subject::{partition_of, without_partition};
+use crate::dead_letter::Recovered;
+use crate::nats::{ApiError, Connection, StreamReader};
+use crate::operations::message::Message;
+
+/// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
+pub(crate) async fn original(
+    connection: &Connection,
+    stream: &str,
+    sequences: &[u64],
+    reporter: Arc<dyn Reporter>,
+) -> Result<Message, DlqError> {
+    let mut session = Session::open(connection.clone(), stream, reporter).await?;
+    let first = sequences.first().copied().unwrap_or_default();
+    let (letter, message) = at(&mut session, first).await?;
+    let is_part =
+        |sequence: &&u64| **sequence == letter.sequence || letter.others.contains(sequence);
+    if let Some(other) = sequences.iter().find(|sequence| !is_part(sequence)) {
+        return Err(DlqError::refused(format!(
+            "messages {first} and {other} are not parts of one dead letter"
+        )));
+    }
+    let recovered = letter.original(&mut session, message).await?;
+    Originals::new(connection)
+        .whole(&recovered, false)
+        .await
+        .map_err(DlqError::Kept)
+}
+
+/// Why the source stream does not give the original.
+enum Absence {
+    /// The stream no longer has it.
+    Gone(String),
+    /// jetsink cannot find out, or the dead letter does not match the message.
+    Unproven(String),
+}
+
+/// Finds originals.
+#[derive(Debug)]
+pub(crate) struct Originals {
+    connection: Connection,
+    /// The last stream that could not be read, with the reason. It is not asked again for the next dead letter.
+    unreadable: Option<(String, String)>,
+}
+
+impl Originals {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        Self {
+            connection: connection.clone(),
+            unreadable: None,
+        }
+    }
+
+    /// The original from the dead letter, or else from the source stream; or why there is none. Where only the body is wanted,
+    /// its headers may be incomplete.
+    pub(crate) async fn whole(
+        &mut self,
+        letter: &Recovered,
+        body_only: bool,
+    ) -> Result<Message, Kept> {
+        require_opened(letter)?;
+        let lack = match carried(letter, body_only) {
+            Ok(message) => return Ok(message),
+            // The header block is malformed, so no client can send it, even if the source stream has it.
+            Err(lack) if letter.summary.headers_unread => return Err(lack),
+            Err(lack) => lack,
+        };
+        match self.stored(letter).await {
+            Ok(message) => Ok(message),
+            Err(Absence::Gone(why) | Absence::Unproven(why)) => {
+                let advice = if letter.redacted.is_empty() {
+                    ""
+                } else {
+                    REDACTED_ADVICE
+                };
+                Err(Kept(format!("{lack}, and {why}{advice}")))
+            }
+        }
+    }
+
+    /// The original that goes into the sink. If the source stream still has the message, jetsink takes it from there. The sink
+    /// remembers the identity of each message, and a forged dead letter must not use the identity of a genuine one.
+    pub(crate) async fn proven(&mut self, letter: &Recovered) -> Result<Message, Kept> {
+        require_opened(letter)?;
+        match self.stored(letter).await {
+            Ok(message) => Ok(message),
+            Err(Absence::Gone(_)) => self.whole(letter, false).await,
+            Err(Absence::Unproven(why)) => Err(Kept(why)),
+        }
+    }
+
+    async fn stored(&mut self, letter: &Recovered) -> Result<Message, Absence> {
+        let summary = &letter.summary;
+        let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
+            return Err(Absence::Unproven(
+                "it does not say which message of which stream it is about".into(),
+            ));
+        };
+        let Some(stored_at) = summary.stored_at else {
+            return Err(Absence::Unproven(
+                "the message was lost before the dead letter was written".into(),
+            ));
+        };
+        if let Some((_, why)) = self
+            .unreadable
+            .as_ref()
+            .filter(|(unreadable, _)| unreadable == stream)
+        {
+            return Err(Absence::Unproven(why.clone()));
+        }
+        let mut found = match StreamReader::new(&self.connection, stream)
+            .get(sequence)
+            .await
+        {
+            Ok(found) => found,
+            Err(ApiError::MessageNotFound) => {
+                return Err(Absence::Gone(format!(
+                    "stream {stream} no longer has message {sequence}"
+                )));
+            }
+            Err(ApiError::StreamNotFound) => {
+                return Err(Absence::Gone(format!("there is no stream {stream}")));
+            }
+            Err(error) => {
+                let why = format!("stream {stream} cannot be read: {error}");
+                self.unreadable = Some((stream.clone(), why.clone()));
+                return Err(Absence::Unproven(why));
+            }
+        };
+        let another = format!("stream {stream} has another message {sequence} now");
+        if found.stored_at != stored_at {
+            return Err(Absence::Gone(another));
+        }
+        if found.subject != summary.subject && self.has_partitions(stream).await {
+            let partition = partition_of(&found.subject);
+            found.subject = without_partition(found.subject, partition);
+        }
+        // Anybody who can write to the dead-letter stream can name a message that he must not read. So the subject in the letter
+        // must be that of the message.
+        if found.subject != summary.subject {
+            return Err(Absence::Unproven(another));
+        }
+        Message::stored(found)
+            .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
+    }
+
+    /// Whether the stream puts a partition before its subjects, which dead letters then lack.
+    async fn has_partitions(&self, stream: &str) -> bool {
+        let found = self.connection.stream(stream).await;
+        found.is_ok_and(|found| found.config.partitions().is_some())
+    }
+}
+
+/// Advice for a dead letter with redacted headers whose original the source stream does not give.
+const REDACTED_ADVICE: &str = " (later letters keep the values of headers that dead_letter.redact_headers does not list; `jetsink dlq show \
+                        SEQ --raw` writes the body of this one, and `jetsink sign` makes a new signature for it)";
+
+/// Why a dead letter with an encrypted body gives no original.
+pub(crate) const NEEDS_KEY: &str =
+    "its body is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
+
+/// Without the key the source stream is not asked either: the operator was not meant to see the body.
+fn require_opened(letter: &Recovered) -> Result<(), Kept> {
+    match letter.sealed {
+        Some(_) => Err(Kept(NEEDS_KEY.into())),
+        None => Ok(()),
+    }
+}
+
+/// The original as the dead letter has it, or what the letter lacks.
+pub(crate) fn carried(letter: &Recovered, body_only: bool) -> Result<Message, Kept> {
+    require_opened(letter)?;
+    let payload = letter
+        .body
+        .clone()
+        .ok_or_else(|| Kept("it does not have the body".into()))?;
+    let headers = match &letter.headers {
+        headers if body_only => headers.clone().unwrap_or_default(),
+        Some(_) if !letter.redacted.is_empty() => {
+            return Err(Kept(format!(
+                "it has marks instead of the values of {} (dead_letter.redact_headers)",
+                letter.redacted.join(", ")
+            )));
+        }
+        Some(headers) if headers.raw_block().is_none() => headers.clone(),
+        Some(_) | None => {
+            return Err(Kept(
+                "it does not have the original's headers, or has them as bytes that no client can send"
+                    .into(),
+            ));
+        }
+    };
+    Ok(Message {
+        subject: letter.summary.subject.clone(),
+        headers,
+        payload,
+        stored_at: letter
+            .summary
+            .stored_at
+            .unwrap_or_else(|| SystemClock.now()),
+        stream_sequence: letter.summary.stream_sequence.unwrap_or_default(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dead_letter::Summary;
+    use crate::message::envelope::Headers;
+
+    fn letter(change: impl FnOnce(&mut Recovered)) -> Recovered {
+        let mut headers = Headers::new();
+        headers.append("Cookie", "x");
+        let summary = Summary {
+            subject: "orders.new".into(),
+            ..Summary::default()
+        };
+        let mut letter = Recovered {
+            summary,
+            headers: Some(headers),
+            redacted: Vec::new(),
+            body: Some("{}".into()),
+            sealed: None,
+        };
+        change(&mut letter);
+        letter
+    }
+
+    #[test]
+    fn a_letter_carries_its_original_or_says_what_it_lacks() {
+        assert_eq!(carried(&letter(|_| {}), false).unwrap().headers.len(), 1);
+        let headless = letter(|letter| letter.headers = None);
+        let redacted = letter(|letter| letter.redacted = vec!["Cookie".into()]);
+        let unread = letter(|letter| letter.headers = Some(Headers::unread("x".into())));
+        for (lacking, word) in [
+            (headless, "headers"),
+            (redacted, "Cookie"),
+            (unread, "no client can send"),
+        ] {
+            assert!(
+                carried(&lacking, false).unwrap_err().0.contains(word),
+                "{lacking:?}"
+            );
+            assert!(carried(&lacking, true).is_ok());
+        }
+        assert!(carried(&letter(|letter| letter.body = None), true).is_err());
+    }
+}

@@ -1,0 +1,52 @@
+//! The exact set of dead letters that a preview has shown, so that a confirmation acts on no other.
+
+use roaring::RoaringTreemap;
+
+use super::letter::Letter;
+use crate::base::clock::Timestamp;
+
+/// Dead letters by their sequences.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Previewed {
+    sequences: RoaringTreemap,
+    /// When the newest one was stored. A stream that is recreated or restored uses sequences again,
+    /// but for messages with later times.
+    newest: Timestamp,
+}
+
+impl Previewed {
+    /// The dead letters that have these sequences now, as the starting point of a preview.
+    pub(crate) fn named(sequences: &[u64]) -> Self {
+        Self {
+            sequences: sequences.iter().copied().collect(),
+            newest: Timestamp(i64::MAX),
+        }
+    }
+
+    pub(crate) fn insert(&mut self, letter: &Letter) {
+        self.sequences.insert(letter.sequence);
+        self.newest = self.newest.max(letter.stored_at);
+    }
+
+    pub(crate) fn contains(&self, letter: &Letter) -> bool {
+        self.sequences.contains(letter.sequence) && letter.stored_at <= self.newest
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.sequences.len()
+    }
+
+    /// The lowest and the highest sequence; zeros for an empty set.
+    pub(crate) fn range(&self) -> (u64, u64) {
+        let sequences = &self.sequences;
+        (sequences.min().unwrap_or(0), sequences.max().unwrap_or(0))
+    }
+
+    /// The lowest sequence that is not below `from`.
+    pub(crate) fn first_from(&self, from: u64) -> Option<u64> {
+        let below = from
+            .checked_sub(1)
+            .map_or(0, |last| self.sequences.rank(last));
+        self.sequences.select(below)
+    }
+}

@@ -1,0 +1,113 @@
+//! Creates a stream within the limits of server and account. Defaults give way to a limit; what a flag says does not.
+//!
+//! The server tells the limits of the account, but neither its own nor how much storage is reserved already. So jetsink asks for
+//! less after each refusal.
+
+use std::time::Duration;
+
+use super::streams::StreamPlan;
+use crate::base::error::chain;
+use crate::jetstream::api::{AccountInfo, StreamConfig};
+use crate::nats::{ApiError, Connection, NatsError, create_stream};
+use crate::operations::dead_letters::DlqError;
+
+/// The size of a stream that should have no limit, where the account requires one.
+const REQUIRED_SIZE_BYTES: u64 = 1 << 30;
+/// A default size does not shrink below this.
+const MIN_DEFAULT_BYTES: u64 = 1 << 20;
+/// A default size takes at most this fraction of the account's storage, since the server reserves all of it.
+const STORAGE_DIVISOR: u64 = 10;
+
+// Errors of the server.
+const NO_SUITABLE_PEERS: u64 = 10005;
+const TOO_MANY_STREAMS: u64 = 10027;
+const INSUFFICIENT_STORAGE: u64 = 10047;
+const INVALID_CONFIGURATION: u64 = 10052;
+const SUBJECTS_OVERLAP: u64 = 10065;
+const NOT_CLUSTERED: u64 = 10074;
+const MAX_BYTES_REQUIRED: u64 = 10113;
+const NO_SUCH_TIER: u64 = 10120;
+const MAX_BYTES_TOO_LARGE: u64 = 10122;
+
+/// Creates the stream. Returns the plan that the server has accepted.
+pub(super) async fn create(
+    connection: &Connection,
+    wanted: &StreamPlan,
+    account: &AccountInfo,
+) -> Result<StreamPlan, DlqError> {
+    let largest = largest_default(account, wanted.replicas);
+    let mut plan = wanted.clone();
+    if !plan.has_chosen_size {
+        plan.max_bytes = plan.max_bytes.map(|bytes| bytes.min(largest));
+    }
+    loop {
+        let Err(error) = create_stream(connection, &plan.name, &plan.config()).await else {
+            return Ok(plan);
+        };
+        let NatsError::Api(ApiError::Refused(refusal) | ApiError::Server(refusal)) = &error else {
+            return Err(error.into());
+        };
+        if !give_way(&mut plan, refusal.err_code, largest) {
+            let remedy = remedy(&plan, refusal.err_code)
+                .map(|remedy| format!("; {remedy}"))
+                .unwrap_or_default();
+            return Err(DlqError::NotCreated {
+                stream: plan.name,
+                cause: chain(&error),
+                remedy,
+            });
+        }
+    }
+}
+
+fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
+    let stream = StreamConfig {
+        num_replicas: usize::try_from(replicas).unwrap_or(1),
+        ..StreamConfig::default()
+    };
+    let (_, storage, _) = account.fill_for(&stream);
+    storage.map_or(u64::MAX, |storage| {
+        (storage / u64::from(replicas) / STORAGE_DIVISOR).max(MIN_DEFAULT_BYTES)
+    })
+}
+
+/// Changes the default that the server has refused. Returns false if there is none, or if it cannot give way any further.
+fn give_way(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
+    match (error, plan.max_bytes) {
+        (MAX_BYTES_REQUIRED, None) => plan.max_bytes = Some(REQUIRED_SIZE_BYTES.min(largest)),
+        (MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | NO_SUITABLE_PEERS, Some(bytes))
+            if !plan.has_chosen_size && bytes / 2 >= MIN_DEFAULT_BYTES =>
+        {
+            plan.max_bytes = Some(bytes / 2);
+        }
+        (INVALID_CONFIGURATION, _)
+            if !plan.has_chosen_window && !plan.duplicate_window.is_zero() =>
+        {
+            plan.duplicate_window = Duration::ZERO;
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// The flag that helps against an error.
+fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
+    Some(match error {
+        NOT_CLUSTERED | NO_SUCH_TIER => "give another number by --replicas",
+        NO_SUITABLE_PEERS if plan.has_chosen_size => {
+            "give a smaller --max-bytes, or fewer --replicas"
+        }
+        NO_SUITABLE_PEERS => "free some storage, or give fewer --replicas",
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE if plan.has_chosen_size => {
+            "give a smaller --max-bytes"
+        }
+        MAX_BYTES_REQUIRED => "give a size above 0 by --max-bytes",
+        INVALID_CONFIGURATION if plan.has_chosen_window => {
+            "if the window is too long, give a shorter --duplicate-window, or none"
+        }
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | TOO_MANY_STREAMS | SUBJECTS_OVERLAP => {
+            plan.instead
+        }
+        _ => return None,
+    })
+}

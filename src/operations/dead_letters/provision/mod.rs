@@ -1,0 +1,203 @@
+//! Creates the streams for dead letters and for advisories. An existing stream is never changed.
+
+mod creation;
+mod request;
+mod streams;
+
+use serde_json::Value;
+
+use self::creation::create;
+use self::request::Advisories;
+pub(crate) use self::request::Request;
+use self::streams::StreamPlan;
+use super::DlqError;
+use crate::base::error::chain;
+use crate::config::Settings;
+use crate::jetstream::api::AccountInfo;
+use crate::nats::{
+    Connection, FactsReader, NatsError, PublisherSettings, advisory_durable,
+    create_advisory_durable, find_capturing_stream, stream_configuration,
+};
+
+/// What was found and created.
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    /// In the order in which they happened.
+    pub(crate) events: Vec<Event>,
+    /// Why the dead-letter stream or the advisory stream is not ready, in this order.
+    pub(crate) errors: Vec<DlqError>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// A stream or a durable was created, or exists.
+    Ready(String),
+    Warning(String),
+}
+
+struct Provision<'a> {
+    connection: &'a Connection,
+    account: AccountInfo,
+    events: Vec<Event>,
+}
+
+impl Request {
+    /// Creates what is missing.
+    pub(crate) async fn run(
+        &self,
+        connection: &Connection,
+        reader: &FactsReader,
+        settings: Option<&Settings>,
+    ) -> Result<Report, DlqError> {
+        let mut provision = Provision {
+            connection,
+            account: reader.account().await.found().cloned().unwrap_or_default(),
+            events: Vec::new(),
+        };
+        let replicas = match (self.replicas, settings) {
+            (Some(replicas), _) => replicas,
+            (None, Some(settings)) => provision.replicas_of(&settings.consumer.stream).await,
+            (None, None) => 1,
+        };
+        let existing = match settings {
+            Some(settings) if self.name(Some(settings)).is_none() => {
+                existing(connection, settings).await?
+            }
+            Some(_) | None => None,
+        };
+        let plan = self.dead_letters(settings, existing, replicas)?;
+        let mut errors = Vec::new();
+        errors.extend(provision.make(&plan, "is suitable", "--stream").await.err());
+        // The advisory stream is useful even if the dead-letter stream was created by hand with
+        // other settings.
+        if let Some(advisories) = self.advisories(settings, replicas) {
+            errors.extend(provision.make_advisories(advisories).await.err());
+        }
+        Ok(Report {
+            events: provision.events,
+            errors,
+        })
+    }
+}
+
+/// The stream that already captures the dead letters of the configuration. The daemon also finds it by their subject.
+async fn existing(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<Option<String>, NatsError> {
+    let Some(subject) = settings
+        .dead_letter
+        .as_ref()
+        .map(PublisherSettings::captured_subjects)
+    else {
+        return Ok(None);
+    };
+    let found = find_capturing_stream(connection, &subject).await?;
+    Ok(found.filter(|stream| *stream != settings.consumer.stream))
+}
+
+impl Provision<'_> {
+    /// Creates the stream for advisories, and the durables that read them. Where the configuration
+    /// names no stream, any stream that captures the advisories will do.
+    async fn make_advisories(&mut self, advisories: Advisories<'_>) -> Result<(), DlqError> {
+        let Advisories {
+            source,
+            durables,
+            mut plan,
+            is_named,
+        } = advisories;
+        if !is_named
+            && let Some(subject) = plan.subjects.first()
+            && let Some(stream) = find_capturing_stream(self.connection, subject).await?
+        {
+            plan.name = stream;
+        }
+        self.make(
+            &plan,
+            "captures the advisories",
+            "dead_letter.advisory_stream",
+        )
+        .await?;
+        let stream = &plan.name;
+        for durable in &durables {
+            let is_new = create_advisory_durable(self.connection, stream, source, durable).await?;
+            let durable = advisory_durable(source, durable);
+            self.events.push(Event::Ready(if is_new {
+                format!("created durable {durable} on {stream}")
+            } else {
+                format!("durable {durable} exists on {stream}")
+            }));
+        }
+        Ok(())
+    }
+
+    /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink settles an original once that stream
+    /// has confirmed its dead letter.
+    async fn replicas_of(&mut self, stream: &str) -> u32 {
+        let why = match stream_configuration(self.connection, stream).await {
+            Ok(Some(config)) => {
+                let replicas = config.get("num_replicas").and_then(Value::as_u64);
+                return replicas
+                    .and_then(|replicas| u32::try_from(replicas).ok())
+                    .unwrap_or(1)
+                    .max(1);
+            }
+            Ok(None) => "it does not exist".to_owned(),
+            Err(error) => chain(&error),
+        };
+        self.events.push(Event::Warning(format!(
+        "the replicas of stream {stream} are not known, so the new stream gets one; --replicas sets another number: {why}"
+    )));
+        1
+    }
+
+    /// Creates the stream if it is missing, and never changes an existing stream. `fits` is the text about a suitable stream.
+    /// `named_by` is the flag or the key that names another stream.
+    async fn make(
+        &mut self,
+        plan: &StreamPlan,
+        fits: &str,
+        named_by: &str,
+    ) -> Result<(), DlqError> {
+        let name = &plan.name;
+        let Some(config) = stream_configuration(self.connection, name).await? else {
+            let created = create(self.connection, plan, &self.account).await?;
+            self.events.push(Event::Ready(format!(
+                "created stream {name} for {}",
+                plan.subjects.join(", ")
+            )));
+            if let Some(bytes) = created
+                .max_bytes
+                .filter(|_| created.max_bytes != plan.max_bytes)
+            {
+                self.events.push(Event::Warning(format!(
+                    "stream {name} has max_bytes {bytes}, to fit the limits of server and account"
+                )));
+            }
+            if created.duplicate_window != plan.duplicate_window
+                && let Some(config) = stream_configuration(self.connection, name).await?
+            {
+                self.warn_of_short_window(plan, &config);
+            }
+            return Ok(());
+        };
+        self.warn_of_short_window(plan, &config);
+        let differences = plan.differences(&config);
+        if differences.is_empty() {
+            self.events
+                .push(Event::Ready(format!("stream {name} exists and {fits}")));
+            return Ok(());
+        }
+        Err(DlqError::refused(format!(
+            "stream {name} exists and is left as it is; it differs:\n  {}\nchange it, or name another one by {named_by}",
+            differences.join("\n  ")
+        )))
+    }
+
+    fn warn_of_short_window(&mut self, plan: &StreamPlan, config: &Value) {
+        if let Some(warning) = plan.short_window(config) {
+            self.events
+                .push(Event::Warning(format!("warning: {warning}")));
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The streams that a request and a configuration ask for together. Pure.
+
+use std::time::Duration;
+
+use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
+use crate::base::subject::SubjectPattern;
+use crate::config::Settings;
+use crate::nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
+use crate::operations::dead_letters::DlqError;
+
+/// How long a restart of the daemon may take.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+/// The server's default ack wait.
+const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
+const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
+
+/// The dead-letter stream to create. What is not set comes from the configuration or is a default.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) stream: Option<String>,
+    pub(crate) subjects: Vec<SubjectPattern>,
+    pub(crate) replicas: Option<u32>,
+    pub(crate) max_age: Option<Duration>,
+    pub(crate) max_bytes: Option<u64>,
+    pub(crate) duplicate_window: Option<Duration>,
+    pub(crate) without_advisories: bool,
+}
+
+/// The stream for the advisories of one pipeline.
+pub(super) struct Advisories<'a> {
+    /// The stream that the pipeline reads.
+    pub(super) source: &'a str,
+    /// The durable of the pipeline, or of each of its partitions.
+    pub(super) durables: Vec<String>,
+    pub(super) plan: StreamPlan,
+    /// The configuration names the stream.
+    pub(super) is_named: bool,
+}
+
+impl Request {
+    /// The `nats` commands that create the same streams, one on each line.
+    pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
+        let replicas = self.replicas.unwrap_or(1);
+        let plan = self.dead_letters(settings, None, replicas)?;
+        let mut commands = command("stream", &plan.name, &plan.config());
+        if let Some(advisories) = self.advisories(settings, replicas) {
+            let plan = &advisories.plan;
+            commands.push_str(&command("stream", &plan.name, &plan.config()));
+            for durable in &advisories.durables {
+                let durable = advisory_durable_configuration(advisories.source, durable);
+                commands.push_str(&command("consumer", &plan.name, &durable));
+            }
+        }
+        Ok(commands)
+    }
+
+    pub(super) fn advisories<'a>(
+        &self,
+        settings: Option<&'a Settings>,
+        replicas: u32,
+    ) -> Option<Advisories<'a>> {
+        let settings = settings.filter(|_| !self.without_advisories)?;
+        let name = settings.dead_letter.as_ref()?.advisories.stream.clone();
+        let source = settings.consumer.stream.as_str();
+        let partitions = settings.pipelines().into_iter();
+        let durables: Vec<_> = partitions
+            .map(|partition| partition.consumer.durable)
+            .collect();
+        let subjects = durables
+            .iter()
+            .flat_map(|durable| advisory_subjects(source, durable));
+        Some(Advisories {
+            source,
+            is_named: name.is_some(),
+            plan: StreamPlan {
+                subjects: subjects.collect(),
+                ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
+            },
+            durables,
+        })
+    }
+
+    /// The name of the dead-letter stream in the request or in the configuration.
+    pub(super) fn name(&self, settings: Option<&Settings>) -> Option<String> {
+        let configured = || settings?.dead_letter.as_ref()?.stream.clone();
+        self.stream.clone().or_else(configured)
+    }
+
+    /// The plan of the dead-letter stream. A full stream refuses new dead letters, so it never removes an older one. The rejected
+    /// messages wait on the source stream.
+    pub(super) fn dead_letters(
+        &self,
+        settings: Option<&Settings>,
+        existing: Option<String>,
+        replicas: u32,
+    ) -> Result<StreamPlan, DlqError> {
+        let usual = || settings.map(|settings| format!("{}_DLQ", settings.consumer.stream));
+        let name = self
+            .name(settings)
+            .or(existing)
+            .or_else(usual)
+            .ok_or_else(|| {
+                DlqError::refused(
+                    "which stream? Name it by --stream, or give the configuration by -c",
+                )
+            })?;
+        let mut subjects: Vec<_> = self.subjects.iter().map(ToString::to_string).collect();
+        if subjects.is_empty() {
+            subjects.extend(
+                settings
+                    .and_then(|settings| settings.dead_letter.as_ref())
+                    .map(PublisherSettings::captured_subjects),
+            );
+        }
+        if subjects.is_empty() {
+            return Err(DlqError::refused(
+                "which subject? Name it by --subject, or give the configuration by -c",
+            ));
+        }
+        let ack_wait = settings
+            .and_then(|settings| settings.consumer.ack_wait)
+            .unwrap_or(DEFAULT_ACK_WAIT);
+        let max_age = self.max_age.unwrap_or_default();
+        let longest = if max_age.is_zero() {
+            Duration::MAX
+        } else {
+            max_age
+        };
+        let usual_window = (2 * ack_wait + RESTART_TIME)
+            .max(MIN_DUPLICATE_WINDOW)
+            .min(longest);
+        let window = self.duplicate_window.unwrap_or(usual_window);
+        if window > longest {
+            return Err(DlqError::refused(
+                "--duplicate-window must not be longer than --max-age",
+            ));
+        }
+        Ok(StreamPlan {
+            name,
+            description: "Dead letters of jetsink",
+            subjects,
+            replicas,
+            discard: "new",
+            max_age,
+            max_bytes: self.max_bytes,
+            has_chosen_size: self.max_bytes.is_some(),
+            duplicate_window: window,
+            has_chosen_window: self.duplicate_window.is_some(),
+            allow_direct: true,
+            needed: &DEAD_LETTERS_NEED,
+            instead: "make room for it, or name an existing stream by --stream",
+        })
+    }
+}

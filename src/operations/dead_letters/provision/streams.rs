@@ -1,0 +1,245 @@
+//! The streams that `jetsink dlq init` creates: what they should be, how an existing one differs, and the `nats` commands that
+//! create the same. Pure.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::base::subject::SubjectPattern;
+use crate::base::text::quoted;
+use crate::nats::{advisory_stream, advisory_subjects};
+
+/// What a dead-letter stream must have to be suitable.
+pub(super) const DEAD_LETTERS_NEED: [&str; 11] = [
+    "retention",
+    "storage",
+    "discard",
+    "no_ack",
+    "sealed",
+    "deny_delete",
+    "allow_direct",
+    "allow_rollup_hdrs",
+    "duplicate_window",
+    "num_replicas",
+    "max_age",
+];
+
+/// A stream for dead letters, or for advisories.
+#[derive(Clone, Debug)]
+pub(super) struct StreamPlan {
+    pub(super) name: String,
+    pub(super) description: &'static str,
+    pub(super) subjects: Vec<String>,
+    pub(super) replicas: u32,
+    /// What a full stream does: `new` refuses new messages, `old` deletes the oldest.
+    pub(super) discard: &'static str,
+    /// Zero: no limit.
+    pub(super) max_age: Duration,
+    /// `None`: no limit.
+    pub(super) max_bytes: Option<u64>,
+    /// A flag has set `max_bytes`. Otherwise it is a default, which gives way to the limits of the server.
+    pub(super) has_chosen_size: bool,
+    /// Zero: the server's default.
+    pub(super) duplicate_window: Duration,
+    /// A flag has set `duplicate_window`.
+    pub(super) has_chosen_window: bool,
+    pub(super) allow_direct: bool,
+    /// The fields that an existing stream must have as well.
+    pub(super) needed: &'static [&'static str],
+    /// What to do where the server has no room for the stream.
+    pub(super) instead: &'static str,
+}
+
+impl StreamPlan {
+    /// The stream for the advisories about messages that exceeded `max_deliver`. Each pipeline has one of its own, even where
+    /// several share a dead-letter stream.
+    pub(super) fn advisories(
+        name: Option<String>,
+        source: &str,
+        durable: &str,
+        replicas: u32,
+    ) -> Self {
+        Self {
+            name: name.unwrap_or_else(|| advisory_stream(source, durable)),
+            description: "Advisories about messages that exceeded max_deliver, for jetsink",
+            subjects: advisory_subjects(source, durable).into(),
+            replicas,
+            // Room for some hundred thousand advisories. The limits matter only while the daemon is down, and it may be down for
+            // days, not for months.
+            discard: "old",
+            max_age: Duration::from_secs(30 * 24 * 3600),
+            max_bytes: Some(256 << 20),
+            has_chosen_size: false,
+            // Advisories have no message id.
+            duplicate_window: Duration::ZERO,
+            has_chosen_window: false,
+            allow_direct: false,
+            needed: &["retention", "sealed"],
+            instead: "name an existing stream in dead_letter.advisory_stream, or use --without-advisories",
+        }
+    }
+
+    /// The configuration, with only the fields that servers of 2.9 know.
+    pub(super) fn config(&self) -> Value {
+        json!({
+            "name": self.name,
+            "description": self.description,
+            "subjects": self.subjects,
+            "retention": "limits",
+            "storage": "file",
+            "discard": self.discard,
+            "num_replicas": self.replicas,
+            "max_age": nanoseconds(self.max_age),
+            "max_bytes": self.max_bytes.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1),
+            "max_msgs": -1,
+            "max_msg_size": -1,
+            "max_msgs_per_subject": -1,
+            "max_consumers": -1,
+            "duplicate_window": nanoseconds(self.duplicate_window),
+            "allow_direct": self.allow_direct,
+            "deny_delete": false,
+            "deny_purge": false,
+            "allow_rollup_hdrs": false,
+        })
+    }
+
+    /// A warning if the stream has a shorter duplicate window than the default of this plan.
+    pub(super) fn short_window(&self, existing: &Value) -> Option<String> {
+        let window = Duration::from_nanos(existing.get("duplicate_window")?.as_u64()?);
+        (!self.has_chosen_window && window < self.duplicate_window).then(|| {
+            format!(
+                "the duplicate_window of stream {} is {window:?}; below {:?} a crash can store a dead letter twice, so raise it \
+                 if the server allows that",
+                self.name, self.duplicate_window
+            )
+        })
+    }
+
+    /// How an existing stream differs, as sentences; empty where it is suitable.
+    pub(super) fn differences(&self, existing: &Value) -> Vec<String> {
+        let wanted = self.config();
+        let mut found = Vec::new();
+        for field in self.needed {
+            // The server leaves out flags that are not set.
+            let unset = Value::Bool(false);
+            let has = existing.get(field).unwrap_or(&unset);
+            let needs = wanted.get(field).unwrap_or(&unset);
+            let is_enough = match *field {
+                // The server may allow no longer one.
+                "duplicate_window" if !self.has_chosen_window => true,
+                "duplicate_window" | "num_replicas" => has.as_i64() >= needs.as_i64(),
+                _ => has == needs,
+            };
+            if !is_enough {
+                let has = in_words(field, has);
+                let needs = in_words(field, needs);
+                found.push(format!("{field}: it has {has}, and needs {needs}"));
+            }
+        }
+        let filters = existing
+            .get("subjects")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
+        let filters: Vec<_> = filters.filter_map(Value::as_str).collect();
+        let is_captured = |subject: &str| {
+            filters.iter().any(|filter| {
+                *filter == subject
+                    || SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
+            })
+        };
+        let lost = self.subjects.iter().filter(|subject| !is_captured(subject));
+        found.extend(lost.map(|subject| format!("subjects: it does not capture {subject}")));
+        found
+    }
+}
+
+/// The `nats` command that creates a stream or a durable with this configuration. `what` is `stream` or `consumer`.
+pub(super) fn command(what: &str, stream: &str, config: &Value) -> String {
+    let config = quoted(&config.to_string());
+    format!(
+        "printf %s {config} | nats {what} add {} --config /dev/stdin\n",
+        quoted(stream)
+    )
+}
+
+fn in_words(field: &str, value: &Value) -> String {
+    match (field, value.as_u64(), value.as_str()) {
+        ("max_age", Some(0), _) => "none".to_owned(),
+        ("max_age" | "duplicate_window", Some(time), _) => {
+            format!("{:?}", Duration::from_nanos(time))
+        }
+        (_, _, Some(text)) => text.to_owned(),
+        _ => value.to_string(),
+    }
+}
+
+fn nanoseconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dead_letters() -> StreamPlan {
+        StreamPlan {
+            name: "ORDERS_DLQ".into(),
+            description: "Dead letters",
+            subjects: vec!["orders.dlq".into()],
+            replicas: 3,
+            discard: "new",
+            max_age: Duration::from_secs(86_400),
+            max_bytes: Some(1 << 30),
+            has_chosen_size: true,
+            duplicate_window: Duration::from_secs(300),
+            has_chosen_window: true,
+            allow_direct: true,
+            needed: &DEAD_LETTERS_NEED,
+            instead: "",
+        }
+    }
+
+    fn advisories() -> StreamPlan {
+        StreamPlan::advisories(None, "ORDERS", "archive", 3)
+    }
+
+    #[test]
+    fn what_it_makes_suits_it() {
+        for plan in [dead_letters(), advisories()] {
+            assert_eq!(plan.differences(&plan.config()), [""; 0]);
+        }
+        let wider = json!({ "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.>"], "retention": "limits" });
+        assert_eq!(advisories().differences(&wider), [""; 0]);
+    }
+
+    #[test]
+    fn every_difference_is_told() {
+        let other = json!({
+            "subjects": ["other.>"], "retention": "interest", "storage": "memory", "discard": "old", "no_ack": true,
+            "sealed": true, "deny_delete": true, "num_replicas": 1, "max_age": 0, "duplicate_window": 1_000_000_000,
+            "allow_rollup_hdrs": true,
+        });
+        let found = dead_letters().differences(&other);
+        assert_eq!(found.len(), 12, "{found:#?}");
+        let wider = json!({ "subjects": ["orders.>"] });
+        assert!(
+            !dead_letters()
+                .differences(&wider)
+                .iter()
+                .any(|difference| difference.starts_with("subjects"))
+        );
+        let other = json!({ "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>"], "retention": "workqueue",
+            "sealed": true });
+        assert_eq!(advisories().differences(&other).len(), 3);
+    }
+
+    #[test]
+    fn a_shell_takes_the_words_as_they_are() {
+        assert_eq!(quoted("a'b $c"), "'a'\\''b $c'");
+        assert_eq!(
+            command("stream", "S", &json!({ "name": "S" })),
+            "printf %s '{\"name\":\"S\"}' | nats stream add 'S' --config /dev/stdin\n"
+        );
+    }
+}

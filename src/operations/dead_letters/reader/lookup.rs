@@ -1,0 +1,62 @@
+//! Finds the dead letter at one sequence.
+
+use std::iter::successors;
+
+use super::parts::MAX_PART_GAP;
+use super::{Letters, SEARCH_RADIUS};
+use crate::dead_letter::{ParseError, is_newer, part_number, summarise};
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::letter::{Found, Letter};
+use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::session::Session;
+
+/// Messages that are read at a time in a search for parts.
+const SEARCH_PAGE_MESSAGES: usize = 16;
+
+/// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any part.
+pub(crate) async fn at(session: &mut Session, sequence: u64) -> Result<Found, DlqError> {
+    let Some(message) = session.pages.get(sequence).await? else {
+        return Err(DlqError::refused(format!(
+            "stream {} has no message {sequence}; if that is the sequence of the original, jetsink dlq ls --original-sequence \
+             {sequence} finds its dead letter",
+            session.pages.stream()
+        )));
+    };
+    let Some(summary) = summarise(&message.headers, &message.body) else {
+        if is_newer(&message.headers, &message.body) {
+            return Err(DlqError::refused(format!(
+                "dead letter {sequence}: {}",
+                ParseError::Newer
+            )));
+        }
+        return Err(DlqError::refused(format!(
+            "message {sequence} is not a dead letter; to see it: nats stream get {} {sequence}",
+            session.pages.stream()
+        )));
+    };
+    let alone = Letter::new(&message, summary);
+    if !alone.is_incomplete() {
+        return Ok((alone, Some(message)));
+    }
+    // The parts of other dead letters can be in between, so the first part is further away from a part with a high number.
+    let number = part_number(&message.headers)
+        .and_then(|number| u64::try_from(number).ok())
+        .unwrap_or(1);
+    let widest = MAX_PART_GAP * (number - 1).max(1);
+    drop(message);
+    let everything = Selection::default();
+    for reach in successors(Some(SEARCH_RADIUS), |reach| {
+        (*reach < widest).then(|| widest.min(reach * SEARCH_RADIUS))
+    }) {
+        let first = sequence.saturating_sub(reach).max(1);
+        let last = sequence.saturating_add(reach);
+        let mut letters = Letters::between(&everything, (first, last), session);
+        letters.ahead = SEARCH_PAGE_MESSAGES;
+        while let Some((letter, _)) = letters.next(session).await? {
+            if letter.sequence == sequence || letter.others.contains(&sequence) {
+                return Ok((letter, None));
+            }
+        }
+    }
+    Ok((alone, None))
+}

@@ -1,0 +1,254 @@
+//! Reads the chosen dead letters of a stream, oldest first, in constant memory.
+
+mod lookup;
+mod newest_first;
+mod parts;
+mod tally;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+pub(crate) use self::lookup::at;
+pub(crate) use self::newest_first::newest_first;
+use self::parts::Assembler;
+pub(crate) use self::tally::{Tally, skipped_newer};
+use super::letter::Found;
+use super::previewed::Previewed;
+use super::selection::{Chosen, Selection};
+use super::session::Session;
+use super::{DlqError, separate_kept};
+use crate::nats::StreamMessage;
+
+/// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
+/// as wide.
+const SEARCH_RADIUS: u64 = 8;
+
+/// What the progress of a reader counts.
+#[derive(Clone, Copy, Debug)]
+enum Measure {
+    MessagesRead,
+    LettersReturned,
+}
+
+/// Reads selected dead letters, the oldest first.
+#[derive(Debug)]
+pub(crate) struct Letters {
+    selection: Selection,
+    /// Sequences that the operator has named. If there are any, the selection does not apply.
+    named: VecDeque<u64>,
+    /// If set, no other dead letter is returned.
+    only: Option<Arc<Previewed>>,
+    /// The last sequence that a dead letter may begin at.
+    pub(crate) last: u64,
+    /// jetsink reads later parts up to this sequence.
+    parts_up_to: u64,
+    /// The next page begins at this sequence and ends at `up_to`.
+    next: Option<u64>,
+    up_to: u64,
+    /// How many messages jetsink may read ahead.
+    ahead: usize,
+    /// How many messages there are to read, for the progress.
+    total: u64,
+    /// What the progress counts. `None` for a search on the side, which neither shows progress nor
+    /// is stopped.
+    measure: Option<Measure>,
+    /// Dead letters that were returned.
+    returned: u64,
+    read: VecDeque<StreamMessage>,
+    assembler: Assembler,
+    /// The end is not read yet, so the parts that unfinished letters wait for may still come.
+    is_midway: bool,
+}
+
+impl Letters {
+    /// The dead letters that the operator has chosen.
+    pub(crate) async fn chosen(chosen: &Chosen, session: &mut Session) -> Result<Self, DlqError> {
+        Ok(match chosen {
+            Chosen::Sequences(sequences) => Self {
+                named: sequences.iter().copied().collect(),
+                total: sequences.len() as u64,
+                ..Self::following(&Selection::default(), 0)
+            },
+            Chosen::Selected(selection) => Self::selected(selection, session).await?,
+            Chosen::Previewed(previewed) => Self::only(previewed, session),
+        })
+    }
+
+    /// All selected dead letters.
+    pub(super) async fn selected(
+        selection: &Selection,
+        session: &mut Session,
+    ) -> Result<Self, DlqError> {
+        let range = selection.range(session).await?;
+        Ok(Self::between(selection, range, session))
+    }
+
+    /// The dead letters of a preview that are still in the stream.
+    fn only(previewed: &Arc<Previewed>, session: &Session) -> Self {
+        let (first, last) = previewed.range();
+        let range = (
+            first.saturating_sub(SEARCH_RADIUS).max(1),
+            last.min(session.state.last),
+        );
+        Self {
+            only: Some(Arc::clone(previewed)),
+            total: previewed.len(),
+            ..Self::between(&Selection::default(), range, session)
+        }
+    }
+
+    /// Makes reading these dead letters a phase of the command, which takes at most `limit` of them.
+    pub(crate) fn report_as(&mut self, phase: &'static str, limit: u64, session: &Session) {
+        self.measure = Some(if self.only.is_some() || limit < self.total {
+            Measure::LettersReturned
+        } else {
+            Measure::MessagesRead
+        });
+        session.reporter.begin(phase, Some(self.total.min(limit)));
+    }
+
+    fn report(&self, session: &Session) {
+        match self.measure {
+            Some(Measure::MessagesRead) => session.reporter.advance(self.assembler.tally.messages),
+            Some(Measure::LettersReturned) => session.reporter.advance(self.returned),
+            None => {}
+        }
+    }
+
+    /// The selected dead letters that begin between two sequences, both included.
+    fn between(selection: &Selection, (first, last): (u64, u64), session: &Session) -> Self {
+        Self {
+            next: (first <= last).then_some(first),
+            parts_up_to: session.state.last,
+            total: last
+                .saturating_add(1)
+                .saturating_sub(first)
+                .min(session.state.messages),
+            ..Self::following(selection, last)
+        }
+    }
+
+    /// The dead letters that are stored after a sequence, up to the end that [`Letters::go_on`] sets.
+    pub(crate) fn following(selection: &Selection, after: u64) -> Self {
+        Self {
+            selection: selection.clone(),
+            named: VecDeque::new(),
+            only: None,
+            last: after,
+            parts_up_to: after,
+            next: None,
+            up_to: after,
+            ahead: usize::MAX,
+            total: 0,
+            measure: None,
+            returned: 0,
+            read: VecDeque::new(),
+            assembler: Assembler::default(),
+            is_midway: false,
+        }
+    }
+
+    /// Moves the end to this sequence, since the stream has grown.
+    pub(crate) fn go_on(&mut self, newest: u64) {
+        if newest > self.last {
+            self.next = self.next.or_else(|| self.last.checked_add(1));
+            self.last = newest;
+            self.up_to = newest;
+            self.parts_up_to = newest;
+        }
+    }
+
+    /// Reads ahead only as many messages as the command handles in about a second. A slow command would otherwise work on dead
+    /// letters that were deleted long ago.
+    pub(crate) fn at_rate(mut self, rate: Option<u32>) -> Self {
+        self.ahead = rate.map_or(self.ahead, |rate| {
+            usize::try_from(rate).unwrap_or(usize::MAX)
+        });
+        self
+    }
+
+    /// The next letter; `None` at the end. A named sequence without a dead letter is an error.
+    pub(crate) async fn next(&mut self, session: &mut Session) -> Result<Option<Found>, DlqError> {
+        if let Some(sequence) = self.named.pop_front() {
+            self.assembler.tally.messages += 1;
+            self.returned += 1;
+            self.report(session);
+            // Boxed, since `at` calls this function again.
+            let found = Box::pin(at(session, sequence)).await?;
+            // The operator may have named several parts of one dead letter.
+            self.named.retain(|other| !found.0.others.contains(other));
+            return Ok(Some(found));
+        }
+        self.is_midway = true;
+        loop {
+            if self.measure.is_some() && session.stop.is_cancelled() {
+                return Ok(None);
+            }
+            let (letter, message) = if let Some(letter) = self.assembler.pop_whole() {
+                (letter, None)
+            } else if let Some(message) = self.read.pop_front() {
+                let found = self.assembler.take(message, self.last);
+                self.report(session);
+                let Some(found) = found else { continue };
+                found
+            } else if let Some(from) = self.next_page() {
+                let page = session.pages.read(from, self.up_to, self.ahead).await?;
+                self.next = page.next;
+                self.read.extend(page.messages);
+                continue;
+            } else {
+                self.is_midway = false;
+                return Ok(None);
+            };
+            if !self.selection.fits(&letter.summary, letter.stored_at)
+                || self
+                    .only
+                    .as_ref()
+                    .is_some_and(|only| !only.contains(&letter))
+            {
+                continue;
+            }
+            if self.selection.needs_headers() {
+                let original = separate_kept(letter.as_stored(session, message.clone()).await)?;
+                let headers = original.ok().and_then(|original| original.headers);
+                if !self.selection.fits_headers(headers.as_ref()) {
+                    continue;
+                }
+            }
+            self.returned += 1;
+            self.report(session);
+            return Ok(Some((letter, message)));
+        }
+    }
+
+    /// Where the next page begins. After the range, jetsink reads on only while a letter of the range lacks a part.
+    fn next_page(&mut self) -> Option<u64> {
+        if self.next.is_none() && self.up_to < self.parts_up_to {
+            self.next = Some(self.up_to + 1);
+            self.up_to = self.parts_up_to;
+        }
+        let mut next = self.next?;
+        if let Some(only) = self
+            .only
+            .as_ref()
+            .filter(|_| !self.assembler.has_unfinished())
+        {
+            // Begins a little earlier, to see another dead letter that claims the same parts.
+            next = next.max(only.first_from(next)?.saturating_sub(SEARCH_RADIUS));
+        }
+        (next <= self.last || self.assembler.expects_part_at(next, self.last)).then_some(next)
+    }
+
+    /// Counts of what was read.
+    pub(crate) fn tally(&self) -> Tally {
+        let mut tally = if self.is_midway {
+            self.assembler.tally
+        } else {
+            self.assembler.tally_at_end(self.last)
+        };
+        if !self.selection.sees_all() || self.only.is_some() {
+            tally.orphans = 0;
+        }
+        tally
+    }
+}

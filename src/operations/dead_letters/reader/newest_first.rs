@@ -1,0 +1,75 @@
+//! Reads dead letters from new to old. The server reads only from old to new, so jetsink reads one
+//! window of sequences at a time and reverses it.
+
+use std::cmp::Reverse;
+use std::io;
+
+use super::{Letters, Measure, Tally};
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::session::Session;
+
+/// Sequences in the first window. Later windows are larger where many sequences are missing.
+const FIRST_WINDOW_SEQUENCES: u64 = 500;
+/// Bytes of the selected dead letters in a window. A single letter may be larger.
+const MAX_WINDOW_BYTES: usize = 4 << 20;
+
+/// Calls `on_letter` for at most `limit` selected dead letters, the newest first.
+pub(crate) async fn newest_first(
+    session: &mut Session,
+    selection: &Selection,
+    limit: u64,
+    mut on_letter: impl FnMut(Letter) -> io::Result<()>,
+) -> Result<Tally, DlqError> {
+    let (first, mut high) = selection.range(session).await?;
+    let total = high
+        .saturating_add(1)
+        .saturating_sub(first)
+        .min(session.state.messages);
+    session.reporter.begin("reading", Some(total));
+    let mut tally = Tally::default();
+    let mut left = limit;
+    let mut width = FIRST_WINDOW_SEQUENCES;
+    while high >= first && high > 0 && left > 0 && !session.stop.is_cancelled() {
+        let low = first.max((high + 1).saturating_sub(width));
+        let mut letters = Letters::between(selection, (low, high), session);
+        letters.measure = Some(Measure::MessagesRead);
+        letters.assembler.tally = tally;
+        let mut window = Vec::new();
+        let mut bytes = 0;
+        while let Some((letter, message)) = letters.next(session).await? {
+            window.push(letter);
+            bytes += message.map_or(0, |message| message.weight());
+            if bytes > MAX_WINDOW_BYTES && high > low {
+                break;
+            }
+        }
+        if bytes > MAX_WINDOW_BYTES && high > low {
+            width = (width / 2).max(1);
+            continue;
+        }
+        let is_sparse = letters.tally().messages - tally.messages < FIRST_WINDOW_SEQUENCES / 4
+            && bytes < MAX_WINDOW_BYTES / 8;
+        width = if is_sparse {
+            width.saturating_mul(4)
+        } else {
+            width
+        };
+        tally = letters.tally();
+        high = low - 1;
+        window.sort_by_key(|letter| Reverse(letter.sequence));
+        for letter in window
+            .into_iter()
+            .take(usize::try_from(left).unwrap_or(usize::MAX))
+        {
+            on_letter(letter)?;
+            left -= 1;
+        }
+    }
+    // The dead letters of these parts may be among the messages that were not read.
+    if high >= first && high > 0 {
+        tally.orphans = 0;
+    }
+    Ok(tally)
+}

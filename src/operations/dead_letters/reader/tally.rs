@@ -1,0 +1,82 @@
+//! Counts the messages of a dead-letter stream that a reader had to skip.
+
+use crate::base::text::counted;
+
+/// Counts of what was read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    /// Stored messages.
+    pub(crate) messages: u64,
+    /// Messages that are not dead letters.
+    pub(crate) strangers: u64,
+    /// The sequences of the first three of them; 0 = none.
+    named: [u64; 3],
+    /// Dead letters in a later version of the format, and their parts.
+    pub(crate) newer: u64,
+    /// Dead letters whose later parts are missing.
+    pub(super) unfinished: u64,
+    /// Later parts whose first part was not found. The newer window counts a part whose dead letter begins in an older window.
+    /// The older window subtracts it again, so the count of one window can be negative.
+    pub(super) orphans: i64,
+}
+
+impl Tally {
+    /// Dead letters that lack a part, and later parts whose letter was not found.
+    pub(crate) fn incomplete(&self) -> u64 {
+        self.unfinished.saturating_add_signed(self.orphans.max(0))
+    }
+
+    /// Remarks for the operator, one line each.
+    pub(crate) fn remarks(&self, stream: &str) -> Vec<String> {
+        let mut remarks = Vec::new();
+        let [first, ..] = self.named;
+        if self.strangers == 1 {
+            remarks.push(format!(
+                "message {first} is not a dead letter and was skipped; to delete it: nats stream rmm {stream} {first}"
+            ));
+        } else if self.strangers > 1 {
+            let named: Vec<_> = self
+                .named
+                .iter()
+                .filter(|sequence| **sequence > 0)
+                .map(u64::to_string)
+                .collect();
+            remarks.push(format!(
+                "{} messages are not dead letters and were skipped, such as {}; to delete one: nats stream rmm {stream} {first}",
+                self.strangers,
+                named.join(", ")
+            ));
+        }
+        if self.unfinished > 0 {
+            remarks.push(format!(
+                "parts of {} are missing",
+                counted(self.unfinished, "dead letter")
+            ));
+        }
+        if self.orphans > 0 {
+            remarks.push(format!(
+                "skipped {} whose earlier parts are missing",
+                counted(self.orphans, "part")
+            ));
+        }
+        if self.newer > 0 {
+            remarks.push(skipped_newer(self.newer));
+        }
+        remarks
+    }
+
+    pub(super) fn add_stranger(&mut self, sequence: u64) {
+        self.strangers += 1;
+        if let Some(free) = self.named.iter_mut().find(|sequence| **sequence == 0) {
+            *free = sequence;
+        }
+    }
+}
+
+/// The remark about messages in a later version of the format.
+pub(crate) fn skipped_newer(count: u64) -> String {
+    format!(
+        "skipped {} made by a newer jetsink; use that version for such dead letters",
+        counted(count, "message")
+    )
+}

@@ -1,0 +1,440 @@
+//! Decides which stream has to confirm a message, and whether the message may go there.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::message::{COUNT, MESSAGE_ID, PublishOptions};
+use crate::base::subject::{SubjectPattern, partition_of};
+use crate::base::text::on_one_line;
+use crate::dead_letter::Summary;
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
+use crate::jetstream::preflight::{Seen, forgets, refuses};
+use crate::nats::{
+    ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration,
+};
+use crate::operations::dead_letters::Kept;
+use crate::operations::message::Message;
+
+/// jetsink reads a stream and its consumers again after this time, since they can change.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// A stream that keeps at most this many messages of each subject stores current values, not a history. A key-value bucket keeps
+/// at most 64.
+const MAX_VALUES_PER_KEY: i64 = 64;
+/// The advice where a message must not become the newest one of its subject.
+const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it all the same";
+const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
+
+/// What is known about the streams.
+#[derive(Debug)]
+pub(super) struct Destinations {
+    connection: Connection,
+    reader: FactsReader,
+    seen: BTreeMap<String, StreamFacts>,
+    /// Whether the server may be asked which stream captures a subject.
+    may_ask_server: bool,
+}
+
+#[derive(Debug)]
+struct StreamFacts {
+    at: Instant,
+    stream: Seen<StreamInfo>,
+    consumers: Seen<Vec<ConsumerInfo>>,
+    subjects: Vec<SubjectPattern>,
+    /// Messages and bytes that jetsink has sent to the stream since then.
+    sent: [u64; 2],
+}
+
+/// A message that may be sent.
+#[derive(Debug)]
+pub(super) struct Addressed {
+    pub(super) message: Message,
+    /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
+    /// that captures a `republish` would drop the message.
+    pub(super) stream: Option<String>,
+}
+
+/// Which stream captures a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Captured {
+    By(String),
+    /// No stream of this account captures it. A stream of another account may, through an import.
+    ByNone,
+    Unknown,
+}
+
+impl Destinations {
+    pub(super) fn new(connection: &Connection, timeout: Duration) -> Self {
+        let reader = FactsReader::new(connection, timeout);
+        Self {
+            connection: connection.clone(),
+            reader,
+            seen: BTreeMap::new(),
+            may_ask_server: true,
+        }
+    }
+
+    /// Whether there is no stream of this name.
+    pub(super) async fn is_missing(&mut self, stream: &str) -> bool {
+        self.facts_of(stream)
+            .await
+            .is_some_and(|facts| matches!(facts.stream, Seen::Missing))
+    }
+
+    /// The stream that captures a subject.
+    pub(super) async fn of(&mut self, subject: &str) -> Captured {
+        let captures = |facts: &StreamFacts| {
+            facts
+                .subjects
+                .iter()
+                .any(|pattern| pattern.matches(subject))
+        };
+        if let Some((name, _)) = self.seen.iter().find(|(_, facts)| captures(facts)) {
+            return Captured::By(name.clone());
+        }
+        if !self.may_ask_server {
+            return Captured::Unknown;
+        }
+        let Seen::Found(streams) = self.reader.capturing(subject).await else {
+            self.may_ask_server = false;
+            return Captured::Unknown;
+        };
+        streams
+            .into_iter()
+            .next()
+            .map_or(Captured::ByNone, Captured::By)
+    }
+
+    /// The stream that a message would go to, as far as its dead letter tells.
+    pub(super) async fn expected(
+        &mut self,
+        original: &Summary,
+        subject: &str,
+        options: &PublishOptions,
+    ) -> Option<String> {
+        let captured = self.of(subject).await;
+        self.stream_for(original, subject, &captured, options)
+            .await
+            .ok()
+            .flatten()
+    }
+
+    /// Finds the stream that must store the message, or says why it must not be sent.
+    pub(super) async fn check(
+        &mut self,
+        original: &Summary,
+        mut message: Message,
+        options: &PublishOptions,
+    ) -> Result<Addressed, Kept> {
+        let captured = self.of(&message.subject).await;
+        let Some(stream) = self
+            .stream_for(original, &message.subject, &captured, options)
+            .await?
+        else {
+            return Ok(Addressed {
+                message,
+                stream: None,
+            });
+        };
+        let reader = StreamReader::new(&self.connection, &stream);
+        let Some(facts) = self.facts_of(&stream).await else {
+            return Ok(Addressed {
+                message,
+                stream: Some(stream),
+            });
+        };
+        let is_captured = facts
+            .subjects
+            .iter()
+            .any(|pattern| pattern.matches(&message.subject));
+        if captured == Captured::Unknown && !is_captured && !matches!(facts.stream, Seen::Unseen(_))
+        {
+            let name = on_one_line(&stream);
+            let shown = on_one_line(&message.subject);
+            return Err(Kept(format!(
+                "stream {name} does not capture {shown}; give one of its subjects by --to"
+            )));
+        }
+        if let Some(found) = facts.stream.found()
+            && let Some(why) = refuses(
+                found,
+                &facts.consumers,
+                &message.subject,
+                message.wire_bytes(),
+            )
+        {
+            return Err(Kept(format!("{}: {why}", on_one_line(&message.subject))));
+        }
+        let newest = if options.overwrite {
+            None
+        } else {
+            facts.pushes_out(&stream, message.wire_bytes())?;
+            facts.newest(&reader, &stream, original, &message).await?
+        };
+        // The server checks this too, since a newer message can arrive first.
+        if let Some(newest) = newest
+            && !self.republishes(&stream).await
+            && !message.expect(
+                EXPECTED_NEWEST,
+                newest.to_string(),
+                self.connection.max_payload(),
+            )
+        {
+            return Err(Kept(format!(
+                "it fills max_payload, so the server cannot be asked to check that it replaces no newer message; {INSTEAD}"
+            )));
+        }
+        Ok(Addressed {
+            message,
+            stream: Some(stream),
+        })
+    }
+
+    /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
+    async fn republishes(&self, stream: &str) -> bool {
+        let config = stream_configuration(&self.connection, stream).await;
+        config.is_ok_and(|config| {
+            config.is_some_and(|config| config.get("republish").is_some_and(Value::is_object))
+        })
+    }
+
+    /// The stream that has to confirm: the one of the original, unless a stream or a subject is named.
+    async fn stream_for(
+        &mut self,
+        original: &Summary,
+        subject: &str,
+        captured: &Captured,
+        options: &PublishOptions,
+    ) -> Result<Option<String>, Kept> {
+        let stream = match (&options.to_stream, &original.stream) {
+            (Some(named), _) => named,
+            (None, _) if *subject != original.subject => {
+                return Ok(if let Captured::By(stream) = captured {
+                    Some(stream.clone())
+                } else {
+                    None
+                });
+            }
+            (None, Some(source)) => source,
+            (None, None) => {
+                return Err(Kept(
+                    "it does not say which stream it is from; name the stream by --to-stream"
+                        .into(),
+                ));
+            }
+        };
+        let found = self
+            .facts_of(stream)
+            .await
+            .and_then(|facts| facts.stream.found());
+        let other = if let Captured::By(other) = captured {
+            Some(other).filter(|other| *other != stream)
+        } else {
+            None
+        };
+        let shown = on_one_line(subject);
+        let name = on_one_line(stream);
+        // If the stream renames subjects, the dead letter has the new name, and jetsink does not know the published one.
+        if let Some(transform) = found.and_then(|found| found.config.own_transform())
+            && *subject == original.subject
+            && !lacks_partition(original, transform)
+        {
+            let from = transform.source;
+            let to = transform.destination;
+            let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
+            if is_renamed || other.is_some() || *captured == Captured::ByNone {
+                return Err(Kept(format!(
+                    "stream {name} renames subjects ({from} to {to}), and {shown} is the new name; give the published subject by \
+                     --to"
+                )));
+            }
+        }
+        let Some(other) = other else {
+            return Ok(Some(stream.clone()));
+        };
+        // Whether the stream takes over the messages of the other one unchanged, as a mirror or from a source.
+        let feeds = found
+            .into_iter()
+            .flat_map(|found| found.config.mirror.iter().chain(&found.config.sources));
+        let is_fed = feeds.into_iter().any(|feed| {
+            feed.name == *other && feed.external.is_none() && feed.subject_transforms.is_empty()
+        });
+        if is_fed {
+            return Ok(Some(other.clone()));
+        }
+        Err(Kept(format!(
+            "stream {other} captures {shown}, and the dead letter is from stream {name}; --to-stream {other} sends it there all the \
+             same"
+        )))
+    }
+
+    /// Why a stream that has confirmed a message did not keep it.
+    pub(super) async fn forgets(&mut self, stream: &str, subject: &str) -> Option<String> {
+        let facts = self.facts_of(stream).await?;
+        forgets(facts.stream.found()?, &facts.consumers, subject)
+    }
+
+    async fn facts_of(&mut self, stream: &str) -> Option<&mut StreamFacts> {
+        if self
+            .seen
+            .get(stream)
+            .is_none_or(|facts| facts.at.elapsed() >= REFRESH_INTERVAL)
+        {
+            let (found, consumers) = self.reader.target(stream).await;
+            let subjects = found
+                .found()
+                .map(|found| found.config.subjects.as_slice())
+                .unwrap_or_default();
+            let subjects = subjects
+                .iter()
+                .filter_map(|subject| SubjectPattern::parse(subject).ok())
+                .collect();
+            let facts = StreamFacts {
+                at: Instant::now(),
+                stream: found,
+                consumers,
+                subjects,
+                sent: [0; 2],
+            };
+            self.seen.insert(stream.to_owned(), facts);
+        }
+        self.seen.get_mut(stream)
+    }
+
+    /// Whether some stream deletes messages that its consumers have settled. Such a stream does not show
+    /// later whether it had a message.
+    pub(super) fn any_removes_settled(&self) -> bool {
+        let mut streams = self.seen.values().filter_map(|facts| facts.stream.found());
+        streams.any(|stream| !stream.config.keeps_what_is_settled())
+    }
+}
+
+impl StreamFacts {
+    /// Counts the message as sent. Fails if the stream is full and would remove an older message that may be unread.
+    fn pushes_out(&mut self, stream: &str, bytes: usize) -> Result<(), Kept> {
+        let Some(found) = self.stream.found() else {
+            return Ok(());
+        };
+        if found.config.keeps_what_is_settled() || found.config.discard == "new" {
+            return Ok(());
+        }
+        let [messages, size] = self.sent;
+        self.sent = [
+            messages + 1,
+            size.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX)),
+        ];
+        let [messages, size] = self.sent;
+        let [by_count, by_size] = found.fills();
+        // The number of messages on the subject is not known; it is at most that of the stream.
+        let of_subject = u64::try_from(found.config.max_msgs_per_subject)
+            .ok()
+            .filter(|limit| *limit > MAX_VALUES_PER_KEY.unsigned_abs());
+        let of_subject = ("max_msgs_per_subject", of_subject, found.state.messages);
+        for ((name, limit, stored), sent) in [
+            (by_count, messages),
+            (by_size, size),
+            (of_subject, messages),
+        ] {
+            if limit.is_some_and(|limit| stored.saturating_add(sent) > limit) {
+                return Err(Kept(format!(
+                    "stream {stream} is full ({name}) and would remove an older message, read or not; {INSTEAD}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The sequence that the newest message of the subject must have when this one is stored, 0 for none. `None` where the stream
+    /// keeps a history, so that nothing is replaced.
+    ///
+    /// # Errors
+    /// Why this message must not become the newest one.
+    async fn newest(
+        &self,
+        reader: &StreamReader,
+        stream: &str,
+        original: &Summary,
+        message: &Message,
+    ) -> Result<Option<u64>, Kept> {
+        let config = match &self.stream {
+            Seen::Found(found) => &found.config,
+            Seen::Unseen(why) => {
+                return Err(Kept(format!(
+                    "it may replace a newer message, since stream {} cannot be read: {why}; {INSTEAD}",
+                    on_one_line(stream)
+                )));
+            }
+            Seen::Missing | Seen::NotAsked => return Ok(None),
+        };
+        if !(1..=MAX_VALUES_PER_KEY).contains(&config.max_msgs_per_subject) {
+            return Ok(None);
+        }
+        let keeps = format!(
+            "stream {stream} keeps only {} of each subject",
+            config.max_msgs_per_subject
+        );
+        let is_home =
+            original.stream.as_deref() == Some(stream) && original.subject == message.subject;
+        let must_be_there = is_home && config.keeps_what_is_settled();
+        let is_stored_name = |transform| is_home && !lacks_partition(original, transform);
+        if !config.own_transform().is_none_or(is_stored_name) {
+            return Err(Kept(format!(
+                "{keeps} and renames subjects, so its newest message is not known; {INSTEAD}"
+            )));
+        }
+        match reader.last(&message.subject).await {
+            Ok(last) if is_original(&last, original) || is_successor(&last, message) => {
+                Ok(Some(last.sequence))
+            }
+            Ok(last)
+                if must_be_there
+                    || original
+                        .stored_at
+                        .is_none_or(|stored_at| last.stored_at >= stored_at) =>
+            {
+                Err(Kept(format!(
+                    "{keeps}, and the newest one is message {}: this one would replace it; {INSTEAD}",
+                    last.sequence
+                )))
+            }
+            Ok(last) => Ok(Some(last.sequence)),
+            Err(ApiError::MessageNotFound) if must_be_there => Err(Kept(format!(
+                "{keeps}, and this one was deleted there or has expired: it would come back; {INSTEAD}"
+            ))),
+            Err(ApiError::MessageNotFound) => Ok(Some(0)),
+            Err(error) => Err(Kept(format!(
+                "{keeps}, and the newest one cannot be read: {error}; {INSTEAD}"
+            ))),
+        }
+    }
+}
+
+/// Whether the dead letter is from the durable of a partition, and so has its subject as it was
+/// published.
+fn lacks_partition(original: &Summary, transform: SubjectTransform<'_>) -> bool {
+    let durable = original.consumer.as_deref().unwrap_or_default();
+    let Some(partition) = super::partition_of_durable(durable) else {
+        return false;
+    };
+    transform.only_adds_partition()
+        && partition_of(&original.subject) != Some(partition)
+        && SubjectPattern::parse(transform.source).is_ok_and(|from| from.matches(&original.subject))
+}
+
+/// Whether the newest message is still the original.
+fn is_original(last: &StreamMessage, original: &Summary) -> bool {
+    original.stream_sequence == Some(last.sequence) && original.stored_at == Some(last.stored_at)
+}
+
+/// Whether the newest message comes from an earlier redrive of the same dead letter.
+fn is_successor(last: &StreamMessage, message: &Message) -> bool {
+    let is_same = |name| {
+        message
+            .headers
+            .get(name)
+            .is_some_and(|value| last.headers.get(name) == Some(value))
+    };
+    is_same(MESSAGE_ID) && is_same(COUNT)
+}

@@ -1,0 +1,681 @@
+//! Makes the message that a redrive publishes. Pure.
+//!
+//! The original's headers are repeated, except for commands to the server (`Nats-*`, `Nmqtt-*`). Those could delete messages, or
+//! the duplicate window of the stream could drop the message for its old `Nats-Msg-Id`. They get another name instead. The old id
+//! stays the message's own id under that name ([`message_id`](crate::message::envelope::Envelope::message_id)). `Nats-Sinks-*` and
+//! `Nats-Message-Id` are not commands. A message that has another meaning without its command is not sent.
+//!
+//! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`. If it first occurs within a line, they miss the id
+//! (measured with 2.9.10). So the other names are in lower case, and a message whose own headers have the text is sent alone.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::base::clock::Timestamp;
+use crate::base::subject::{LONGEST_SUBJECT, is_service};
+use crate::config::parse_duration;
+use crate::message::envelope::{
+    Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_ID, is_command, is_id_of_jetsink,
+};
+use crate::operations::dead_letters::Kept;
+use crate::operations::message::Message;
+
+pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
+/// How often a message was redriven.
+pub(super) const COUNT: &str = "Jetsink-Redrive-Count";
+const RENAMED: &str = "Jetsink-Original-";
+pub(super) const MESSAGE_ID: &str = "Nats-Msg-Id";
+const SCHEDULE: &str = "Nats-Schedule";
+const TTL: &str = "Nats-TTL";
+/// The advice where a message has another meaning without its command.
+const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing";
+const BODY_ONLY: &str = "--without-headers sends its body as a message without that meaning";
+
+/// Headers that give a message another meaning, and why jetsink does not send it again: without the header it would do harm. The
+/// other commands can be left out.
+const MEANINGS: [(&str, &str); 5] = [
+    (
+        SCHEDULE,
+        "it is a schedule, and without that header it would end the schedule",
+    ),
+    (
+        "Nats-Rollup",
+        "it took the place of earlier messages, and sent again it could remove newer ones",
+    ),
+    ("Nats-Incr", "the counter has counted it already"),
+    (
+        "Nats-Marker-Reason",
+        "the server wrote it to mark a deleted message",
+    ),
+    (
+        "Nmqtt-RTopic",
+        "it is a retained message of the MQTT gateway",
+    ),
+];
+
+/// What the message needs from its dead letter.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source<'a> {
+    /// Where the dead letter is stored. jetsink makes the id of the redriven message from its place.
+    pub(super) stream: &'a str,
+    pub(super) sequence: u64,
+    pub(super) stored_at: Timestamp,
+    /// Where its original was stored, if the dead letter says it.
+    pub(super) origin: Option<Origin<'a>>,
+    /// The time of the redrive.
+    pub(super) now: Timestamp,
+    /// Bytes of headers and body that the server accepts.
+    pub(super) max_payload: usize,
+}
+
+/// How the messages are published.
+#[derive(Clone, Debug)]
+pub(crate) struct PublishOptions {
+    /// The subject to publish to, instead of the original's.
+    pub(crate) to: Option<String>,
+    /// The stream that must confirm, instead of the original's or the one that captures `to`.
+    pub(crate) to_stream: Option<String>,
+    /// Send a message even if it replaces a newer one of its subject.
+    pub(crate) overwrite: bool,
+    /// A message that was redriven this often is left alone.
+    pub(crate) max_redrives: u64,
+    /// Repeat the original's `Nats-Msg-Id`.
+    pub(crate) keep_message_id: bool,
+    pub(crate) without_headers: bool,
+}
+
+impl Default for PublishOptions {
+    fn default() -> Self {
+        Self {
+            to: None,
+            to_stream: None,
+            overwrite: false,
+            max_redrives: DEFAULT_MAX_REDRIVES,
+            keep_message_id: false,
+            without_headers: false,
+        }
+    }
+}
+
+/// Makes the message, or says why the dead letter has to stay.
+pub(super) fn rebuild(
+    original: Message,
+    letter: Source<'_>,
+    options: &PublishOptions,
+) -> Result<Message, Kept> {
+    let Message {
+        subject,
+        headers: received,
+        payload,
+        stored_at,
+        stream_sequence,
+    } = original;
+    if options.to.is_none() && is_service(&subject) {
+        return Err(Kept(
+            "messages on its subject are commands to the server; name another one by --to".into(),
+        ));
+    }
+    if options.to.is_none() && subject.starts_with("$O.") {
+        return Err(Kept("it is a part of a file in an object store, and sent again it would damage the file; put the whole file \
+                    again (nats object put)"
+            .into()));
+    }
+    let subject = options.to.clone().unwrap_or(subject);
+    // A replacement character stands for bytes that are not UTF-8, so the real subject is not known.
+    let is_spoilt = |sign: char| {
+        sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
+    };
+    if subject.is_empty() || subject.contains(is_spoilt) {
+        return Err(Kept(
+            "its subject cannot be published to; name another one by --to".into(),
+        ));
+    }
+    if subject.len() > LONGEST_SUBJECT {
+        return Err(Kept(
+            "its subject is too long for the server's control line; name another one by --to"
+                .into(),
+        ));
+    }
+    let redriven = received
+        .get(COUNT)
+        .and_then(|value| std::str::from_utf8(value).ok()?.trim().parse().ok());
+    // Only 32 bits: a publisher can set the header too, and `--max-redrives` must be able to go above every value.
+    let redriven = redriven.map_or(0, |count: u32| u64::from(count));
+    if redriven >= options.max_redrives {
+        return Err(Kept(format!(
+            "its header {COUNT} says that it was sent again {redriven} times already; --max-redrives {} sends it all the same",
+            redriven + 1
+        )));
+    }
+    // The body of a schedule alone would also end the schedule.
+    let ends_schedule = options.to.is_none() && received.get(SCHEDULE).is_some();
+    if !options.without_headers || ends_schedule {
+        keeps_its_meaning(&received)?;
+    }
+    let received = if options.without_headers {
+        Headers::new()
+    } else {
+        received
+    };
+    let ttl = time_left(
+        &received,
+        letter.origin.map(|origin| origin.stored_at),
+        letter.now,
+    )?;
+    let count = redriven + 1;
+    let id = kept_id(&received, options).unwrap_or_else(|| {
+        let Source {
+            stream,
+            sequence,
+            stored_at,
+            ..
+        } = letter;
+        format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0)
+            .into_bytes()
+            .into()
+    });
+    let message = |headers| Message {
+        subject: subject.clone(),
+        headers,
+        payload: payload.clone(),
+        stored_at,
+        stream_sequence,
+    };
+    let origin = Origin::of(&received)
+        .filter(|_| redriven > 0)
+        .or(letter.origin);
+    let with = |everything: bool| {
+        let mut headers = restored(&received, options.keep_message_id, everything);
+        for (name, value) in origin.filter(|_| everything).iter().flat_map(Origin::lines) {
+            headers.append(name, value);
+        }
+        if let Some(ttl) = &ttl {
+            headers.append(TTL, ttl.clone());
+        }
+        headers.append(MESSAGE_ID, id.clone());
+        headers.append(COUNT, count.to_string());
+        message(headers)
+    };
+    // If the message is too large, headers that only inform are left out. An original that fills `max_payload` has no headers, so
+    // only the id is left out.
+    let bare = || message(received.clone());
+    let mut candidates = [true, false]
+        .into_iter()
+        .map(with)
+        .chain(received.is_empty().then(bare));
+    candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
+        Kept("with the id and the count of a redrive it is above the server's max_payload; --through-pipeline needs neither".into())
+    })
+}
+
+impl Message {
+    /// Bytes as the server counts them; without headers there is no block.
+    pub(super) fn wire_bytes(&self) -> usize {
+        let headers = &self.headers;
+        let block = if headers.is_empty() {
+            0
+        } else {
+            "NATS/1.0\r\n\r\n".len()
+        };
+        block + headers.total_bytes() + headers.len() * ": \r\n".len() + self.payload.len()
+    }
+
+    /// Adds a condition that the server checks. Returns `false` where there is no room for it.
+    pub(super) fn expect(&mut self, name: &str, value: String, max_payload: usize) -> bool {
+        self.headers.append(name, value);
+        let fits = self.wire_bytes() <= max_payload;
+        if !fits {
+            drop(self.headers.remove_last(name));
+        }
+        fits
+    }
+
+    /// Whether it has no room for an id, so that the server cannot recognise a repeat.
+    pub(super) fn is_bare(&self) -> bool {
+        self.headers.get(MESSAGE_ID).is_none()
+    }
+
+    /// Whether a header other than the id has the text `Nats-Msg-Id`. An old server may miss the id then.
+    pub(super) fn hides_id(&self) -> bool {
+        let holds = |bytes: &[u8]| {
+            bytes
+                .windows(MESSAGE_ID.len())
+                .any(|part| part == MESSAGE_ID.as_bytes())
+        };
+        let mut headers = self.headers.iter();
+        headers.any(|(name, value)| (name != MESSAGE_ID && holds(name.as_bytes())) || holds(value))
+    }
+}
+
+/// Refuses a message that has another meaning without its commands.
+fn keeps_its_meaning(headers: &Headers) -> Result<(), Kept> {
+    let Some((name, why)) = MEANINGS
+        .into_iter()
+        .find(|(name, _)| headers.get(name).is_some())
+    else {
+        return Ok(());
+    };
+    let or = if name == SCHEDULE {
+        String::new()
+    } else {
+        format!("; {BODY_ONLY}")
+    };
+    Err(Kept(format!(
+        "it has the header {name}: {why}; {INSTEAD}{or}"
+    )))
+}
+
+/// What is left of the `Nats-TTL` of a message, in the server's notation; `None` where it has none.
+///
+/// # Errors
+/// Why the message cannot be sent: its time is over, or the rest is not known.
+fn time_left(
+    headers: &Headers,
+    stored_at: Option<Timestamp>,
+    now: Timestamp,
+) -> Result<Option<String>, Kept> {
+    let Some(value) = headers.get(TTL) else {
+        return Ok(None);
+    };
+    let text = std::str::from_utf8(value).unwrap_or_default().trim();
+    if text == "never" {
+        return Ok(Some(text.to_owned()));
+    }
+    let refused = |why: &str| Err(Kept(format!("{why}; {INSTEAD}; {BODY_ONLY}")));
+    let seconds = text.parse().map(Duration::from_secs).ok();
+    let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at)
+    else {
+        return refused("it has a Nats-TTL, and the rest of that time is not known");
+    };
+    let ends = stored_at.plus(ttl);
+    let left = ends.0.saturating_sub(now.0) / 1_000_000_000;
+    // The server accepts no `Nats-TTL` below one second.
+    if left < 1 {
+        return refused(&format!("its Nats-TTL ended at {}", ends.rfc3339()));
+    }
+    Ok(Some(format!("{left}s")))
+}
+
+fn kept_id(received: &Headers, options: &PublishOptions) -> Option<Bytes> {
+    if !options.keep_message_id {
+        return None;
+    }
+    let first = |name| {
+        received
+            .all_ignoring_case(name)
+            .find(|value| !value.trim_ascii().is_empty())
+    };
+    let id = first(MESSAGE_ID).filter(|id| !is_id_of_jetsink(id));
+    id.or_else(|| first(ORIGINAL_ID_HEADER).filter(|_| is_redriven(received)))
+        .cloned()
+}
+
+/// Whether jetsink has published this message before. Only then did jetsink write the header with the old id.
+fn is_redriven(received: &Headers) -> bool {
+    received
+        .all_ignoring_case(MESSAGE_ID)
+        .any(|id| is_id_of_jetsink(id))
+}
+
+/// The headers to repeat. Commands to the server get another name, or are left out where `with_commands` is false. The message id
+/// always stays, since signatures cover it and records have it.
+fn restored(received: &Headers, keep_message_id: bool, with_commands: bool) -> Headers {
+    let is_redriven = is_redriven(received);
+    let mut headers = Headers::new();
+    for (name, value) in received.iter() {
+        let is_id = name.eq_ignore_ascii_case(MESSAGE_ID);
+        // The `Nats-Expected-*` headers belong to the first publish.
+        let is_condition = name.starts_with("Nats-Expected-");
+        let is_anew =
+            is_condition || name.eq_ignore_ascii_case(COUNT) || ORIGIN_HEADERS.contains(&name);
+        if is_anew || (is_id && (keep_message_id || is_id_of_jetsink(value))) {
+            continue;
+        }
+        if name.eq_ignore_ascii_case(ORIGINAL_ID_HEADER) {
+            if is_redriven && !keep_message_id {
+                headers.append(name, value.clone());
+            }
+        } else if is_id {
+            headers.append(ORIGINAL_ID_HEADER, value.clone());
+        } else if !is_command(name) {
+            headers.append(name, value.clone());
+        } else if with_commands {
+            headers.append(
+                format!("{RENAMED}{}", name.to_ascii_lowercase()),
+                value.clone(),
+            );
+        }
+    }
+    headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LETTER: Source<'_> = Source {
+        stream: "DLQ",
+        sequence: 7,
+        stored_at: Timestamp(9),
+        origin: None,
+        now: Timestamp(10),
+        max_payload: 1024,
+    };
+
+    fn options() -> PublishOptions {
+        PublishOptions::default()
+    }
+
+    fn original(lines: &[(&str, &str)], body: usize) -> Message {
+        let mut headers = Headers::new();
+        for (name, value) in lines {
+            headers.append(*name, (*value).to_owned());
+        }
+        Message {
+            subject: "orders.new".into(),
+            headers,
+            payload: vec![b'x'; body].into(),
+            stored_at: Timestamp(0),
+            stream_sequence: 1,
+        }
+    }
+
+    fn lines(message: &Message) -> Vec<(String, String)> {
+        let lines = message.headers.iter();
+        lines
+            .map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value).into_owned()))
+            .collect()
+    }
+
+    fn expected(lines: &[(&str, &str)]) -> Vec<(String, String)> {
+        lines
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn headers_come_back_and_commands_do_not() {
+        let received = [
+            ("Tenant", "a"),
+            ("Tenant", "b"),
+            ("Nats-Sinks-Priority", "high"),
+            ("Nats-Msg-Id", "order-17"),
+            ("Nats-Expected-Stream", "S"),
+            ("nats-Trace-Dest", "t"),
+            ("Nmqtt-Pub", "1"),
+        ];
+        let message = rebuild(original(&received, 10), LETTER, &options()).unwrap();
+        let wanted = [
+            ("Tenant", "a"),
+            ("Tenant", "b"),
+            ("Nats-Sinks-Priority", "high"),
+            ("Jetsink-Original-nats-msg-id", "order-17"),
+            ("Jetsink-Original-nats-trace-dest", "t"),
+            ("Jetsink-Original-nmqtt-pub", "1"),
+            ("Nats-Msg-Id", "jetsink.redrive.DLQ.7.9.1"),
+            ("Jetsink-Redrive-Count", "1"),
+        ];
+        assert_eq!(lines(&message), expected(&wanted));
+        assert_eq!(message.subject, "orders.new");
+    }
+
+    #[test]
+    fn a_second_redrive_counts_on_and_has_another_id() {
+        let received = [
+            ("Jetsink-Original-Nats-Msg-Id", "order-17"),
+            ("Nats-Msg-Id", "jetsink.redrive.DLQ.3.1.1"),
+            (COUNT, "1"),
+        ];
+        let message = rebuild(original(&received, 10), LETTER, &options()).unwrap();
+        let wanted = [
+            ("Jetsink-Original-Nats-Msg-Id", "order-17"),
+            ("Nats-Msg-Id", "jetsink.redrive.DLQ.7.9.2"),
+            (COUNT, "2"),
+        ];
+        assert_eq!(lines(&message), expected(&wanted));
+        let kept = PublishOptions {
+            keep_message_id: true,
+            ..options()
+        };
+        let message = rebuild(original(&received, 10), LETTER, &kept).unwrap();
+        assert_eq!(
+            message.headers.get(MESSAGE_ID).map(AsRef::as_ref),
+            Some(&b"order-17"[..])
+        );
+    }
+
+    #[test]
+    fn the_first_place_of_the_original_stays_known() {
+        let origin = |stream, sequence| {
+            Some(Origin {
+                stream,
+                sequence,
+                stored_at: Timestamp(1),
+            })
+        };
+        let first = rebuild(
+            original(&[], 10),
+            Source {
+                origin: origin("A", 3),
+                ..LETTER
+            },
+            &options(),
+        )
+        .unwrap();
+        assert_eq!(Origin::of(&first.headers), origin("A", 3));
+        let again = Message {
+            headers: first.headers,
+            ..original(&[], 10)
+        };
+        let second = rebuild(
+            again,
+            Source {
+                origin: origin("A", 9),
+                ..LETTER
+            },
+            &options(),
+        )
+        .unwrap();
+        assert_eq!(Origin::of(&second.headers), origin("A", 3));
+        assert_eq!(
+            second.headers.all_ignoring_case(ORIGIN_HEADERS[0]).count(),
+            1
+        );
+    }
+
+    #[test]
+    fn a_schedule_is_not_ended_by_its_own_body() {
+        let schedule = || original(&[("Nats-Schedule", "@every 2s")], 10);
+        let body = PublishOptions {
+            without_headers: true,
+            ..options()
+        };
+        assert!(
+            rebuild(schedule(), LETTER, &options()).is_err()
+                && rebuild(schedule(), LETTER, &body).is_err()
+        );
+        let elsewhere = PublishOptions {
+            to: Some("repair".into()),
+            ..body
+        };
+        assert!(
+            rebuild(schedule(), LETTER, &elsewhere)
+                .unwrap()
+                .headers
+                .get("Nats-Schedule")
+                .is_none()
+        );
+    }
+
+    /// What the daemon takes for the message id is the same before and after, however often the message is redriven.
+    #[test]
+    fn the_message_id_stays_that_of_the_original() {
+        let id_of = |headers: &Headers| {
+            let mut envelope = crate::testing::builders::envelope(1).build();
+            envelope.headers = headers.clone();
+            envelope.message_id().map(str::to_owned)
+        };
+        for received in [
+            &[("Nats-Msg-Id", "order-17")][..],
+            &[("nats-msg-id", "order-17")],
+            &[("Nats-Msg-Id", " "), ("Nats-Message-Id", "order-17")],
+            &[("message-id", "order-17")],
+            &[("Tenant", "a")],
+            &[
+                ("Nats-Msg-Id", "order-17"),
+                ("Jetsink-Original-nats-msg-id", "no id of this message"),
+            ],
+            &[("Jetsink-Original-nats-msg-id", "no id of this message")],
+        ] {
+            let before = original(received, 10);
+            let expected = id_of(&before.headers);
+            let keep = PublishOptions {
+                keep_message_id: true,
+                ..options()
+            };
+            for runs in [
+                [options(), options()],
+                [keep.clone(), options()],
+                [options(), keep],
+            ] {
+                let mut next = before.clone();
+                for options in runs {
+                    let message = rebuild(next.clone(), LETTER, &options).unwrap();
+                    assert_eq!(
+                        id_of(&message.headers),
+                        expected,
+                        "{received:?} {options:?}"
+                    );
+                    assert!(
+                        message
+                            .headers
+                            .all_ignoring_case(ORIGINAL_ID_HEADER)
+                            .count()
+                            <= 1
+                    );
+                    next.headers = message.headers;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn what_hides_its_id_from_old_servers_is_known() {
+        let hides = |name: &str, value: &str| {
+            rebuild(original(&[(name, value)], 10), LETTER, &options())
+                .unwrap()
+                .hides_id()
+        };
+        assert!(!hides("Nats-Msg-Id", "a") && !hides("Tenant", "a"));
+        assert!(hides("X", "Nats-Msg-Id: a") && hides("X-Nats-Msg-Id", "a"));
+    }
+
+    #[test]
+    fn what_cannot_be_sent_stays() {
+        let too_often = rebuild(original(&[(COUNT, "3")], 10), LETTER, &options()).unwrap_err();
+        assert!(
+            too_often.0.contains("3 times already; --max-redrives 4"),
+            "{too_often}"
+        );
+        // A publisher can write any number.
+        let forged = || original(&[(COUNT, "4294967295")], 10);
+        let most = PublishOptions {
+            max_redrives: 4_294_967_296,
+            ..options()
+        };
+        assert!(
+            rebuild(forged(), LETTER, &options()).is_err()
+                && rebuild(forged(), LETTER, &most).is_ok()
+        );
+        let mut spaced = original(&[], 10);
+        spaced.subject = "a b\r\nPUB c 1".into();
+        assert!(rebuild(spaced.clone(), LETTER, &options()).is_err());
+        let kept = [
+            "$JS.API.STREAM.PURGE.S",
+            "$JS.hub.API.STREAM.DELETE.S",
+            "$SYS.REQ.SERVER.PING",
+            "$O.b.C.part",
+        ];
+        for service in kept {
+            let mut forged = original(&[], 10);
+            forged.subject = service.into();
+            assert!(rebuild(forged, LETTER, &options()).is_err(), "{service}");
+        }
+        let elsewhere = PublishOptions {
+            to: Some("repair".into()),
+            ..options()
+        };
+        assert_eq!(
+            rebuild(spaced, LETTER, &elsewhere).unwrap().subject,
+            "repair"
+        );
+    }
+
+    #[test]
+    fn a_body_that_fills_the_limit_goes_without_an_id_and_nothing_else() {
+        let full = rebuild(original(&[], 1024), LETTER, &options()).unwrap();
+        assert!(full.is_bare() && full.headers.is_empty() && full.payload.len() == 1024);
+        assert!(rebuild(original(&[("A", "b")], 1005), LETTER, &options()).is_err());
+        assert!(rebuild(original(&[], 1025), LETTER, &options()).is_err());
+        let long = "x".repeat(200);
+        let renamed = rebuild(
+            original(&[("A", "b"), ("Nats-Trace-Dest", &long)], 850),
+            LETTER,
+            &options(),
+        )
+        .unwrap();
+        assert_eq!(
+            renamed.headers.len(),
+            3,
+            "a message that is too large loses its renamed commands first"
+        );
+    }
+
+    fn headers(name: &str, value: &str) -> Headers {
+        let mut headers = Headers::new();
+        headers.append(name, value.to_owned());
+        headers
+    }
+
+    #[test]
+    fn only_what_the_server_would_have_obeyed_is_lost() {
+        assert!(
+            keeps_its_meaning(&headers("Nats-Schedule", "@every 2s"))
+                .unwrap_err()
+                .0
+                .contains("Nats-Schedule")
+        );
+        for name in [
+            "Nats-Scheduler",
+            "Nats-Expected-Stream",
+            "nats-schedule",
+            "Tenant",
+        ] {
+            assert_eq!(keeps_its_meaning(&headers(name, "x")), Ok(()), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_message_is_sent_with_the_time_it_has_left() {
+        const SECOND: i64 = 1_000_000_000;
+        let left = |text: &str, now: i64| {
+            time_left(
+                &headers(TTL, text),
+                Some(Timestamp(0)),
+                Timestamp(now * SECOND),
+            )
+            .ok()
+            .flatten()
+        };
+        assert_eq!(left("1h0m0s", 60).as_deref(), Some("3540s"));
+        assert_eq!(left("90", 60).as_deref(), Some("30s"));
+        assert_eq!(left("never", 60).as_deref(), Some("never"));
+        for text in ["5s", "60", "soon", ""] {
+            assert_eq!(left(text, 60), None, "{text}");
+        }
+        assert!(time_left(&headers(TTL, "5s"), None, Timestamp(0)).is_err());
+        assert_eq!(time_left(&Headers::new(), None, Timestamp(0)), Ok(None));
+    }
+}

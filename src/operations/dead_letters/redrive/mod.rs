@@ -1,0 +1,289 @@
+//! Sends originals again: to their subject, to another subject, or through the pipeline into its
+//! sink.
+//!
+//! One pass reads the dead letters in their order. For each, [`Originals`](super::original::Originals) finds the complete
+//! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
+//! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
+//! the same message ids, and the stream recognises the repeats.
+
+mod audience;
+mod destinations;
+mod forecast;
+mod message;
+mod pass;
+mod pipeline;
+mod publish;
+mod skips;
+mod verdicts;
+
+use std::io;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use self::forecast::forecast;
+pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
+pub(crate) use self::pass::Outcome;
+use self::pass::Pass;
+use self::pipeline::ThroughPipeline;
+use self::publish::Publisher;
+pub(crate) use self::verdicts::Counts;
+use super::durables::Durables;
+use super::letter::{Found, Letter};
+use super::reader::{Letters, Tally};
+use super::selection::Chosen;
+use super::session::Session;
+use super::{DlqError, Kept, separate_kept};
+use crate::nats::Requests;
+
+/// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Which dead letters to redrive, and how.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) chosen: Chosen,
+    /// The most messages to send.
+    pub(crate) limit: u64,
+    pub(crate) route: Route,
+    /// The most messages to send in a second. Not zero.
+    pub(crate) rate: Option<u32>,
+    /// Only report what would be done.
+    pub(crate) is_dry_run: bool,
+}
+
+/// Where the messages go.
+#[derive(Clone, Debug)]
+pub(crate) enum Route {
+    Publish {
+        options: PublishOptions,
+        /// How long to wait until the pipeline has accepted or rejected the messages.
+        wait: Option<Duration>,
+    },
+    /// Through the checks of the session's pipeline, and into its sink.
+    ThroughPipeline,
+}
+
+/// A redrive that can begin. Nothing is sent yet, and no sink is open, since it may take a lock.
+pub(crate) struct Plan {
+    request: Request,
+    /// `None` for the route through the pipeline.
+    publisher: Option<Box<Publisher>>,
+}
+
+/// How a redrive ended.
+pub(crate) struct Report {
+    pub(crate) outcome: Outcome,
+    /// Of the confirmed messages, or of those that a dry run would send.
+    pub(crate) durables: Durables,
+    pub(crate) tally: Tally,
+    /// The sink writes to standard output, so nothing else should be written there.
+    pub(crate) uses_stdout: bool,
+    /// The error that ended it early. The counts are correct all the same.
+    pub(crate) ended: Result<(), DlqError>,
+}
+
+/// Receives each dead letter of a dry run, with where its message would go or why it would stay.
+pub(crate) type Planned<'a> =
+    dyn FnMut(&Letter, &Result<Destination, Kept>) -> io::Result<()> + Send + 'a;
+
+/// Where a message goes, for the dry run.
+pub(crate) struct Destination {
+    /// `None`: it goes through the pipeline.
+    pub(crate) subject: Option<String>,
+    /// The stream that has to confirm, if it is known.
+    pub(crate) stream: Option<String>,
+    /// The letter lacks something, so the message comes from the source stream.
+    pub(crate) from_source_stream: bool,
+}
+
+/// How the messages are sent again.
+enum Sender {
+    Publish(Box<Publisher>),
+    Pipeline(Box<ThroughPipeline>),
+}
+
+impl Sender {
+    /// Sends the message of a dead letter. A dry run stops before the message is sent.
+    async fn redrive(
+        &mut self,
+        pass: &mut Pass<'_>,
+        found: Found,
+    ) -> Result<Destination, DlqError> {
+        match self {
+            Self::Publish(publisher) => publisher.redrive(pass, found).await,
+            Self::Pipeline(pipeline) => pipeline.redrive(pass, found).await,
+        }
+    }
+
+    /// Awaits the confirmation of everything that was sent, and deletes its dead letters.
+    async fn confirm(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
+        match self {
+            Self::Publish(publisher) => publisher.confirm(pass).await,
+            Self::Pipeline(pipeline) => pipeline.write(pass).await,
+        }
+    }
+
+    /// Confirms what is left. Then awaits the verdicts (`--wait`), or closes the sink.
+    async fn end(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
+        let confirmed = self.confirm(pass).await;
+        match self {
+            Self::Publish(publisher) => confirmed.and(publisher.decide(pass).await),
+            Self::Pipeline(pipeline) => {
+                pipeline.close(pass.session).await;
+                confirmed
+            }
+        }
+    }
+}
+
+impl Route {
+    /// Where the messages go, such as `to their original subjects`.
+    pub(crate) fn in_words(&self) -> String {
+        match self {
+            Self::ThroughPipeline => "through the pipeline".to_owned(),
+            Self::Publish { options, .. } => match &options.to {
+                Some(to) => format!("to {to}"),
+                None => "to their original subjects".to_owned(),
+            },
+        }
+    }
+}
+
+impl Plan {
+    /// Counts the dead letters that the redrive would take, and warns of other consumers that their
+    /// messages would reach.
+    pub(crate) async fn inspect(&mut self, session: &mut Session) -> Result<Durables, DlqError> {
+        let limit = self.request.limit;
+        let mut letters = Letters::chosen(&self.request.chosen, session).await?;
+        letters.report_as("counting", limit, session);
+        let mut durables = Durables::default();
+        while durables.letters() < limit
+            && let Some((letter, _)) = letters.next(session).await?
+        {
+            match (&mut self.publisher, &session.settings) {
+                (Some(publisher), _) => publisher.preview(session, &letter.summary).await,
+                (None, Some(settings))
+                    if pipeline::foreign(&letter.summary, settings).is_some() =>
+                {
+                    continue;
+                }
+                (None, _) => {}
+            }
+            durables.add(&letter.summary);
+        }
+        Ok(durables)
+    }
+
+    /// Sends the messages. An error means that nothing was sent.
+    pub(crate) async fn run(
+        self,
+        session: &mut Session,
+        planned: &mut Planned<'_>,
+    ) -> Result<Report, DlqError> {
+        let Self { request, publisher } = self;
+        let letters = Letters::chosen(&request.chosen, session).await?;
+        let mut letters = letters.at_rate(request.rate);
+        let requests = Requests::open(&session.connection).await?;
+        let mut sender = match publisher {
+            Some(publisher) => Sender::Publish(publisher),
+            None => Sender::Pipeline(Box::new(
+                ThroughPipeline::open(session, request.is_dry_run).await?,
+            )),
+        };
+        let phase = if request.is_dry_run {
+            "checking"
+        } else {
+            "redriving"
+        };
+        letters.report_as(phase, request.limit, session);
+        let mut pass = Pass {
+            session,
+            requests,
+            is_dry_run: request.is_dry_run,
+            outcome: Outcome::default(),
+            durables: Durables::default(),
+        };
+        let sent = request
+            .redrive_all(&mut pass, &mut sender, &mut letters, planned)
+            .await;
+        // Also after an error: the dead letters of messages in flight are deleted only when those
+        // are confirmed.
+        let confirmed = sender.end(&mut pass).await;
+        Ok(Report {
+            outcome: pass.outcome,
+            durables: pass.durables,
+            tally: letters.tally(),
+            uses_stdout: matches!(&sender, Sender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
+            ended: sent.and(confirmed),
+        })
+    }
+}
+
+impl Request {
+    /// Checks that the redrive is possible.
+    pub(crate) async fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+        if !self.is_dry_run {
+            session.can_delete()?;
+        }
+        let publisher = match &self.route {
+            Route::Publish { options, wait } => Some(Box::new(
+                Publisher::open(session, options.clone(), *wait).await?,
+            )),
+            Route::ThroughPipeline => None,
+        };
+        Ok(Plan {
+            request: self,
+            publisher,
+        })
+    }
+
+    async fn redrive_all(
+        &self,
+        pass: &mut Pass<'_>,
+        sender: &mut Sender,
+        letters: &mut Letters,
+        planned: &mut Planned<'_>,
+    ) -> Result<(), DlqError> {
+        let pause = self
+            .rate
+            .map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
+        let mut next_at = Instant::now();
+        let mut confirmed_at = Instant::now();
+        let mut sent = 0;
+        while sent < self.limit {
+            let Some((letter, message)) = letters.next(pass.session).await? else {
+                break;
+            };
+            if !pass.is_dry_run {
+                sleep_until(next_at).await;
+            }
+            let destination = separate_kept(sender.redrive(pass, (letter.clone(), message)).await)?;
+            if destination.is_ok() {
+                sent += 1;
+                next_at = next_at.max(Instant::now()) + pause;
+            }
+            if pass.is_dry_run {
+                if destination.is_ok() {
+                    pass.outcome.redriven += 1;
+                    pass.durables.add(&letter.summary);
+                } else {
+                    pass.outcome.kept += 1;
+                }
+                planned(&letter, &destination)?;
+            } else if let Err(why) = destination {
+                pass.keep(&letter, &why.0);
+            }
+            if confirmed_at.elapsed() >= CONFIRM_INTERVAL {
+                sender.confirm(pass).await?;
+                confirmed_at = Instant::now();
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The partition that a durable of this name would have (`ConsumerSettings::durable_of`).
+fn partition_of_durable(name: &str) -> Option<u32> {
+    name.rsplit_once('-')?.1.parse().ok()
+}

@@ -1,0 +1,94 @@
+//! One pass over the dead letters: its counts, and the deletion of the letters whose messages are
+//! confirmed.
+
+use serde::Serialize;
+
+use super::verdicts::Counts;
+use crate::nats::Requests;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::delete::{Deletion, delete};
+use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::session::Session;
+
+/// Counts of what was done.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Outcome {
+    /// Confirmed, and the dead letter deleted.
+    pub(crate) redriven: u64,
+    /// How many of these the stream or the sink had already.
+    pub(crate) already_there: u64,
+    /// Not sent or not confirmed, so the dead letter stays.
+    pub(crate) kept: u64,
+    /// Confirmed, but the dead letter could not be deleted.
+    pub(crate) not_deleted: u64,
+    /// Confirmed messages that came from the source stream, since their dead letters lack something.
+    from_source_stream: u64,
+    /// What the pipeline did with them, with `--wait`.
+    #[serde(flatten)]
+    pub(crate) verdicts: Option<Counts>,
+}
+
+/// What one pass over the dead letters works with.
+pub(super) struct Pass<'a> {
+    pub(super) session: &'a mut Session,
+    pub(super) requests: Requests,
+    pub(super) is_dry_run: bool,
+    pub(super) outcome: Outcome,
+    /// Of the confirmed messages, or of those that a dry run would send.
+    pub(super) durables: Durables,
+}
+
+/// A dead letter whose message is on its way.
+pub(super) struct Taken {
+    pub(super) letter: Letter,
+    /// The letter lacks something, so the message came from the source stream.
+    pub(super) from_source_stream: bool,
+}
+
+/// A dead letter whose message a stream or the sink has.
+pub(super) struct Confirmed {
+    pub(super) taken: Taken,
+    pub(super) already_there: bool,
+}
+
+impl Pass<'_> {
+    pub(super) fn keep(&mut self, letter: &Letter, why: &str) {
+        self.outcome.kept += 1;
+        self.session.note(letter.sequence, format!("kept: {why}"));
+    }
+
+    pub(super) async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), DlqError> {
+        let letters = confirmed.iter().map(|message| &message.taken.letter);
+        let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
+        let failed_before = self.outcome.not_deleted;
+        for (message, deletion) in confirmed.iter().zip(deletions) {
+            let taken = &message.taken;
+            let sequence = taken.letter.sequence;
+            self.durables.add(&taken.letter.summary);
+            self.outcome.from_source_stream += u64::from(taken.from_source_stream);
+            match deletion {
+                Deletion::Deleted => {}
+                Deletion::GoneAlready => {
+                    let text = "sent again, and gone already: it was deleted meanwhile, by a limit of the stream or by somebody";
+                    self.session.note(sequence, text.to_owned());
+                }
+                Deletion::Failed(why) => {
+                    self.outcome.not_deleted += 1;
+                    self.session
+                        .note(sequence, format!("sent again, and not deleted: {why}"));
+                    continue;
+                }
+            }
+            self.outcome.redriven += 1;
+            self.outcome.already_there += u64::from(message.already_there);
+        }
+        ended?;
+        if self.outcome.not_deleted > failed_before {
+            // The next redrive sends the messages of these letters once more. So jetsink stops if no letter can be deleted.
+            self.session.state.keeps_all = self.session.pages.state().await?.keeps_all;
+            self.session.can_delete()?;
+        }
+        Ok(())
+    }
+}

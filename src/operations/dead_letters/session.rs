@@ -1,0 +1,159 @@
+//! The open dead-letter stream, and where an operation reports to.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::DlqError;
+use crate::config::Settings;
+use crate::nats::{
+    Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
+    find_capturing_stream,
+};
+use crate::operations::progress::Progress;
+use crate::stages::encryption::Decryptor;
+
+const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Receives what an operation on dead letters reports besides its progress.
+pub(crate) trait Reporter: Progress {
+    fn note_letter(&self, note: &LetterNote) {
+        self.note(&note.to_string());
+    }
+
+    /// Receives the audit lines of a discard that has no audit file. None may be dropped.
+    fn audit_lines(&self, lines: &str);
+}
+
+/// What has become of one dead letter. The text can contain whatever a publisher has sent.
+#[derive(Clone, Debug)]
+pub(crate) struct LetterNote {
+    pub(crate) sequence: u64,
+    pub(crate) text: String,
+    /// The new dead letter of a message that was rejected again.
+    pub(crate) successor: Option<u64>,
+}
+
+impl fmt::Display for LetterNote {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.sequence, self.text)?;
+        match self.successor {
+            Some(successor) => write!(formatter, ": see jetsink dlq show {successor}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The open connection, what is known about the stream, and where to report.
+pub(crate) struct Session {
+    pub(crate) connection: Connection,
+    pub(crate) pages: StreamPages,
+    pub(crate) state: StreamState,
+    pub(crate) settings: Option<Settings>,
+    pub(crate) request_timeout: Duration,
+    pub(crate) reporter: Arc<dyn Reporter>,
+    /// The keys that open encrypted bodies.
+    pub(crate) decryptor: Arc<Decryptor>,
+    /// Ends the work before the next dead letter. What is in flight is still completed.
+    pub(crate) stop: CancellationToken,
+}
+
+/// The stream that captures the dead letters of a configuration.
+pub(crate) async fn find_stream(
+    connection: &Connection,
+    settings: &Settings,
+) -> Result<String, DlqError> {
+    let Some(dead_letter) = &settings.dead_letter else {
+        return Err(DlqError::refused(
+            "the configuration has no [dead_letter] section: name the stream by --stream",
+        ));
+    };
+    if let Some(stream) = &dead_letter.stream {
+        return Ok(stream.clone());
+    }
+    let subject = dead_letter.captured_subjects();
+    let found = find_capturing_stream(connection, &subject).await?;
+    found.ok_or_else(|| {
+        let why = format!("no stream captures {subject}; make one with jetsink dlq init -c FILE");
+        NatsError::Missing(why).into()
+    })
+}
+
+impl Session {
+    /// Reads the state of the stream.
+    pub(crate) async fn open(
+        connection: Connection,
+        stream: &str,
+        reporter: Arc<dyn Reporter>,
+    ) -> Result<Self, NatsError> {
+        let (pages, state) = StreamPages::open(&connection, stream).await?;
+
+        Ok(Self {
+            connection,
+            pages,
+            state,
+            settings: None,
+            request_timeout: DEFAULT_REQUEST_TIMEOUT,
+            reporter,
+            decryptor: Arc::default(),
+            stop: CancellationToken::new(),
+        })
+    }
+
+    /// Refuses streams that do not allow deletions.
+    pub(crate) fn can_delete(&self) -> Result<(), DlqError> {
+        if self.state.keeps_all {
+            return Err(DlqError::refused(format!(
+                "stream {} allows no deletion (deny_delete, or sealed); export its letters, and import them into \
+                 another one",
+                self.pages.stream()
+            )));
+        }
+        Ok(())
+    }
+
+    /// All answers to the requests that were sent. The second result is the error that ended the wait.
+    pub(super) async fn answers(
+        &self,
+        requests: &mut Requests,
+    ) -> (BTreeMap<Ticket, Answer>, Result<(), NatsError>) {
+        let mut answers = BTreeMap::new();
+        let mut refused = None;
+        let ended = loop {
+            match requests.next(self.request_timeout).await {
+                // All later requests of this kind would be denied too. But others may have been done.
+                Ok(Some((
+                    _,
+                    Answer::Published(Err(denied @ Refused::Denied))
+                    | Answer::Deleted(Err(denied @ Refused::Denied)),
+                ))) => refused = Some(denied),
+                Ok(Some((ticket, answer))) => drop(answers.insert(ticket, answer)),
+                Ok(None) => {
+                    break refused
+                        .map_or(Ok(()), |denied| Err(NatsError::Missing(denied.to_string())));
+                }
+                Err(error) => break Err(error),
+            }
+        };
+        requests.forget();
+        (answers, ended)
+    }
+
+    /// Reports what has become of one dead letter.
+    pub(super) fn note(&self, sequence: u64, text: String) {
+        self.reporter.note_letter(&LetterNote {
+            sequence,
+            text,
+            successor: None,
+        });
+    }
+
+    pub(crate) fn say_all(&self, lines: &[String]) {
+        for line in lines {
+            self.reporter.say(line);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Counts dead letters by what they have in common.
+
+use super::DlqError;
+use super::frequent::Counts;
+use super::letter::Letter;
+use super::reader::{Letters, Tally};
+use super::selection::Selection;
+use super::session::Session;
+use crate::base::clock::Timestamp;
+
+/// The counts of the selected dead letters.
+#[derive(Debug, Default)]
+pub(crate) struct Stats {
+    pub(crate) letters: u64,
+    pub(crate) body_bytes: u64,
+    pub(crate) oldest: Option<Timestamp>,
+    pub(crate) newest: Option<Timestamp>,
+    pub(crate) reasons: Counts,
+    pub(crate) stages: Counts,
+    /// By `stream > durable`.
+    pub(crate) origins: Counts,
+    pub(crate) subjects: Counts,
+    pub(crate) tally: Tally,
+}
+
+impl Stats {
+    pub(crate) async fn count(
+        session: &mut Session,
+        selection: &Selection,
+    ) -> Result<Self, DlqError> {
+        let mut letters = Letters::selected(selection, session).await?;
+        letters.report_as("counting", u64::MAX, session);
+        let mut stats = Self::default();
+        while let Some((letter, _)) = letters.next(session).await? {
+            stats.add(&letter);
+        }
+        stats.tally = letters.tally();
+        Ok(stats)
+    }
+
+    fn add(&mut self, letter: &Letter) {
+        let summary = &letter.summary;
+        let at = letter.rejected_at();
+        self.letters += 1;
+        self.body_bytes = self
+            .body_bytes
+            .saturating_add(summary.body_bytes.unwrap_or(0));
+        self.oldest = Some(self.oldest.map_or(at, |oldest| oldest.min(at)));
+        self.newest = self.newest.max(Some(at));
+        let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
+        let origin = format!("{} > {}", text(&summary.stream), text(&summary.consumer));
+        self.reasons.add(letter.reason());
+        self.stages.add(&text(&summary.stage));
+        self.origins.add(&origin);
+        self.subjects.add(&summary.subject);
+    }
+}
