@@ -100,6 +100,18 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "stages",
             "telemetry",
         ],
+        // The console works through the operations, and never through the command line.
+        "console" => &[
+            "admin",
+            "config",
+            "dead_letter",
+            "delivery",
+            "message::record",
+            "nats",
+            "operations",
+            "sinks",
+            "stages",
+        ],
         "app" | "daemon" | "cli" | "main" | "lib" | "old_paths" => return None,
         _ => panic!("src/{layer} is new: add it to `may_import` in tests/tidy/imports.rs"),
     })

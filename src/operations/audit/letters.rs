@@ -23,11 +23,7 @@ impl<'a> DeadLetters<'a> {
         settings: &PublisherSettings,
         progress: &'a dyn Progress,
     ) -> Result<Self, NatsError> {
-        let subject = if settings.subject_tokens.is_empty() {
-            settings.subject.clone()
-        } else {
-            format!("{}.>", settings.subject)
-        };
+        let subject = settings.captured_subjects();
         let stream = match &settings.stream {
             Some(stream) => stream.clone(),
             None => find_capturing_stream(connection, &subject)
