@@ -1,4 +1,5 @@
-//! Operations and the console work without a terminal. `imports.rs` keeps `cli` out of both.
+//! Operations work without a terminal, and the command line has one set of flags for connecting.
+//! `imports.rs` keeps `cli` out of the operations and the console.
 
 use crate::files::{fail_with, rust_files};
 use crate::source::code;
@@ -44,4 +45,35 @@ fn operations_use_no_flag_exit_code_or_standard_stream() {
         broken.extend(used.map(|text| format!("{}: {text}", path.display())));
     }
     fail_with(&broken, "an operation that uses a part of the command line");
+}
+
+/// The fields of the flags for connecting, as clap derives them.
+const CONNECTION_FIELDS: [&str; 7] = [
+    "server",
+    "context",
+    "creds",
+    "nkey",
+    "password_file",
+    "tls_ca",
+    "inbox_prefix",
+];
+
+/// The names of the fields in this code that have `#[arg(…)]`.
+fn flag_fields(code: &str) -> impl Iterator<Item = &str> {
+    code.split("#[arg(").skip(1).filter_map(|rest| {
+        let (_, field) = rest.split_once(")]\n")?;
+        field.split_once(':')?.0.split_whitespace().last()
+    })
+}
+
+#[test]
+fn the_flags_for_connecting_are_declared_once() {
+    let mut declared = Vec::new();
+    for path in rust_files("src") {
+        let code = code(&path);
+        let fields = flag_fields(&code).filter(|field| CONNECTION_FIELDS.contains(field));
+        declared.extend(fields.map(|field| format!("{}: {field}", path.display())));
+    }
+    let expected = CONNECTION_FIELDS.map(|field| format!("src/cli/connection.rs: {field}"));
+    assert_eq!(declared, expected);
 }
