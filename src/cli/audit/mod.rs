@@ -129,7 +129,7 @@ async fn audit(arguments: &Arguments, mut settings: Settings) -> Result<Report, 
 
 /// A repair writes only what the operator has named, so a range needs both ends.
 fn closed_range(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let range = parse_range(text.trim())?;
+    let range = parse_range(text.trim()).map_err(|error| error.to_string())?;
     if *range.start() == 0 || *range.end() == u64::MAX {
         return Err("name sequences from 1, and both ends of a range, such as 7 or 7..9".into());
     }
