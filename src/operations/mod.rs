@@ -16,3 +16,4 @@ pub(crate) mod progress;
 pub(crate) mod replay;
 pub(crate) mod sample;
 pub(crate) mod signing;
+pub(crate) mod trial;

@@ -32,7 +32,6 @@ mod sink;
 mod sql;
 mod sql_settings;
 mod storable;
-mod unmatched;
 mod version;
 
 pub use mapping::RowMapping;
