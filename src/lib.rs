@@ -29,8 +29,9 @@
 //!
 //! | around it | |
 //! |---|---|
-//! | [`cli`] | The commands. |
-//! | `operations` | What an operator can do, without a terminal: preview, audit, redrive. |
+//! | `operations` | What an operator can do, without a terminal: preview, redrive, audit, import. |
+//! | [`cli`] | The commands: flags, questions, text and JSON, exit codes. |
+//! | `console` | The dead letters in a browser. Like `cli`, it calls `operations`. |
 //! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
 //! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |
 //! | [`config`] | Loads and validates the settings, which each module declares for itself. |
@@ -86,6 +87,7 @@ pub mod base;
 pub mod cli;
 pub mod config;
 mod conformance;
+mod console;
 mod daemon;
 pub mod dead_letter;
 pub mod delivery;

@@ -84,6 +84,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "stages",
             "telemetry",
         ],
+        // What an operator can do. Its callers are `cli` and `console`.
         "operations" => &[
             "config",
             "dead_letter",
@@ -93,10 +94,23 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "message::expression",
             "message::record",
             "nats",
+            "pipeline",
             "runner",
             "sinks",
             "stages",
             "telemetry",
+        ],
+        // The console works through the operations, and never through the command line.
+        "console" => &[
+            "admin",
+            "config",
+            "dead_letter",
+            "delivery",
+            "message::record",
+            "nats",
+            "operations",
+            "sinks",
+            "stages",
         ],
         "app" | "daemon" | "cli" | "main" | "lib" | "old_paths" => return None,
         _ => panic!("src/{layer} is new: add it to `may_import` in tests/tidy/imports.rs"),
@@ -241,7 +255,7 @@ fn only_the_list_of_sinks_names_them() {
     assert!(sinks.len() > 1, "{sinks:?}");
     let mut broken = Vec::new();
     // The second one translates the keys of another program.
-    let may = ["src/sinks", "src/cli/config_import/keys.rs"];
+    let may = ["src/sinks", "src/operations/config_import/keys.rs"];
     let others = rust_files("src").into_iter();
     for path in others.filter(|path| !may.iter().any(|folder| path.starts_with(folder))) {
         let imports = imports(&path)
