@@ -1,0 +1,127 @@
+//! What a check says about a message, for `explain`, `verify` and `test`.
+
+use serde::Serialize;
+
+use super::preview;
+use crate::base::error::chain;
+use crate::base::text::on_one_line;
+use crate::delivery::{Rejection, Verdict};
+use crate::stages::explain::Finding;
+
+/// What a check says.
+#[derive(Clone, Serialize)]
+pub(crate) struct FindingReport {
+    pub(crate) result: Outcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stage: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error_type: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
+}
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outcome {
+    Passes,
+    Warns,
+    Fails,
+    Skipped,
+    NotReached,
+    CannotJudge,
+}
+
+impl Outcome {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Passes => "passes",
+            Self::Warns => "passes with a warning",
+            Self::Fails => "fails",
+            Self::Skipped => "skipped",
+            Self::NotReached => "not judged",
+            Self::CannotJudge => "cannot be judged here",
+        }
+    }
+}
+
+impl FindingReport {
+    fn new(result: Outcome, rejection: Option<&Rejection>) -> Self {
+        Self {
+            result,
+            stage: rejection.map(|rejection| rejection.stage.as_str()),
+            reason: rejection.map(|rejection| rejection.reason.as_str()),
+            error_type: rejection.map(|rejection| rejection.error_type.as_str()),
+            detail: rejection.map(|rejection| rejection.detail.clone()),
+        }
+    }
+
+    /// The message cannot be judged here, since a key or a schema is missing for instance.
+    pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
+        Self {
+            detail: Some(chain(error)),
+            ..Self::new(Outcome::CannotJudge, None)
+        }
+    }
+
+    /// The `keep` of a transform is false.
+    pub(crate) fn skipped() -> Self {
+        Self::new(Outcome::Skipped, None)
+    }
+
+    /// The outcome, and where it has one the reason.
+    pub(crate) fn on_one_line(&self) -> String {
+        format!("{}{}", self.result.as_str(), self.because())
+    }
+
+    /// The reason with a colon before it; nothing where there is none.
+    pub(crate) fn because(&self) -> String {
+        let detail = self.detail.as_deref().map(on_one_line).unwrap_or_default();
+        match (self.stage, self.reason, self.error_type) {
+            (Some(stage), Some(reason), Some(error_type)) => {
+                format!(": {reason} (stage {stage}, {error_type}): {detail}")
+            }
+            _ if detail.is_empty() => String::new(),
+            _ => format!(": {detail}"),
+        }
+    }
+}
+
+impl From<&Finding> for FindingReport {
+    fn from(finding: &Finding) -> Self {
+        match finding {
+            Finding::Passes => Self::new(Outcome::Passes, None),
+            Finding::Warns(rejection) => Self::new(Outcome::Warns, Some(rejection)),
+            Finding::Fails(rejection) => Self::new(Outcome::Fails, Some(rejection)),
+            Finding::NotReached(rejection) => Self::new(Outcome::NotReached, Some(rejection)),
+            Finding::CannotJudge(error) => Self::cannot_judge(error),
+        }
+    }
+}
+
+impl From<&Verdict> for FindingReport {
+    fn from(verdict: &Verdict) -> Self {
+        match verdict {
+            Verdict::Permitted => Self::new(Outcome::Passes, None),
+            Verdict::PermittedWithWarning(rejection) => Self::new(Outcome::Warns, Some(rejection)),
+            Verdict::Rejected(rejection) => Self::new(Outcome::Fails, Some(rejection)),
+        }
+    }
+}
+
+impl From<&preview::Outcome> for FindingReport {
+    fn from(outcome: &preview::Outcome) -> Self {
+        match outcome {
+            preview::Outcome::Stored(stored) => match &stored.warning {
+                Some(warning) => Self::new(Outcome::Warns, Some(warning)),
+                None => Self::new(Outcome::Passes, None),
+            },
+            preview::Outcome::Skipped => Self::skipped(),
+            preview::Outcome::Rejected(rejection) | preview::Outcome::Refused(rejection) => {
+                Self::new(Outcome::Fails, Some(rejection))
+            }
+        }
+    }
+}
