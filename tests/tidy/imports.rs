@@ -106,6 +106,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "config",
             "dead_letter",
             "delivery",
+            "message::expression",
             "message::record",
             "nats",
             "operations",

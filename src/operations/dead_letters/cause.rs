@@ -89,7 +89,7 @@ fn split_word(text: &str) -> (&str, &str) {
 fn split_quoted(text: &str, quote: char) -> (&str, &str) {
     let text = text.strip_prefix(quote).unwrap_or(text);
     let mut is_escaped = false;
-    let closing = text.split_once(|sign| {
+    let closing = text.split_once(|sign: char| {
         let closes = sign == quote && !is_escaped;
         is_escaped = sign == '\\' && !is_escaped;
         closes
