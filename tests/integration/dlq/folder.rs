@@ -42,7 +42,7 @@ fn settings(rig: &Rig, durable: &str) -> Settings {
 async fn reject(rig: &Rig, rejections: &[(&str, u64)]) {
     for (durable, sequence) in rejections {
         let original = envelope(*sequence)
-            .source(SourceNames::shared("SRC", durable))
+            .source(SourceNames::shared("SRC", *durable))
             .subject("src.a")
             .payload(format!("{{\"number\":{sequence}}}"));
         let rejection = (Stage::Sink, ReasonCode::SinkRefused);
