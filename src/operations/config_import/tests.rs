@@ -9,7 +9,7 @@ use crate::config::{self, Environment, Loaded};
 /// What jetsink makes of a configuration of nats-sinks: the text, the keys that it leaves out, and the settings.
 fn import(theirs: &Value) -> (String, Vec<String>, Loaded) {
     let Translation { settings, left_out } = translate(theirs.as_object().unwrap());
-    let text = super::toml(&settings).unwrap();
+    let text = super::sections_as_toml(&settings).unwrap();
     let loaded = config::parse(&text, Path::new("c.toml"), &Environment::default());
     let loaded = loaded.unwrap_or_else(|error| panic!("{error}\n{text}"));
     let keys = left_out
